@@ -28,6 +28,7 @@ pub mod routing;
 pub mod schedule;
 pub mod secret_or_config;
 pub mod service;
+pub mod stack;
 pub mod standby;
 pub mod starling;
 pub mod swarm;

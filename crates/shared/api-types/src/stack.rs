@@ -1,0 +1,124 @@
+//! `/stacks`, a Starling extension: the revisions of a stack, and the writes that change all its services together.
+
+use crate::Timestamp;
+use crate::macros::go_json;
+use crate::service::ServiceSpec;
+use crate::starling::{Difference, DryRunPlan};
+use crate::swarm_images::ImageNote;
+
+go_json! {
+    /// The response to `GET /stacks/{name}/history`.
+    pub struct StackHistory {
+        /// Oldest first; empty if none was recorded.
+        revisions: Vec<StackRevision> = "Revisions",
+        /// The revision to which a rollback without a number returns; 0 if there is none.
+        rollback_to: u64 = "RollbackTo",
+        /// The IDs of the secrets and configs that these revisions need.
+        kept: Vec<String> = "Kept",
+    }
+
+    /// The services of a stack at one time.
+    pub struct StackRevision {
+        number: u64 = "Number",
+        created_at: Timestamp = "CreatedAt",
+        /// Empty for the causes `found` and `return`.
+        user: String = "User" omitempty,
+        /// `deploy`, `rollback`, `return` (after a failed atomic deploy) or `found` (changed in another way).
+        cause: String = "Cause",
+        /// The revision to which a rollback or a return went back; 0 is a stack without services.
+        restores: u64 = "Restores" omitempty,
+        /// `running`, `awaiting promotion`, `succeeded`, `failed`, `returned`, `superseded` or `unpromoted`.
+        outcome: String = "Outcome",
+        atomic: bool = "Atomic" omitempty,
+        /// When the leader returns this atomic deploy, if it is still running.
+        deadline: Option<Timestamp> = "Deadline" omitempty,
+        failure: Option<StackFailure> = "Failure" omitempty,
+        /// By name, with those that this revision removed.
+        services: Vec<StackService> = "Services",
+    }
+
+    /// Why a revision failed.
+    pub struct StackFailure {
+        /// The name of the service.
+        service: String = "Service",
+        task_id: String = "TaskID" omitempty,
+        message: String = "Message",
+    }
+
+    /// A service in a revision, or in a rollback.
+    pub struct StackService {
+        name: String = "Name",
+        /// `create`, `update`, `remove` or `keep`. A rollback also has `stay`, for a finished job that differs.
+        action: String = "Action",
+        /// The service's own revision.
+        revision: u64 = "Revision" omitempty,
+        image: String = "Image",
+        /// The ID to which the image is pinned, if it was built or loaded on a manager.
+        image_id: String = "ImageID" omitempty,
+        /// The changes of an update.
+        diff: Vec<Difference> = "Diff" omitempty,
+        /// In the last revision: the newest revision of the stack whose tasks the service starts now; 0 for none.
+        runs: u64 = "Runs" omitempty,
+    }
+
+    /// The body of `POST /stacks/{name}/deploy`. Services that it does not name stay as they are.
+    pub struct StackDeployRequest {
+        /// The number of the last revision that the client has read; 0 if there was none.
+        after: u64 = "After",
+        /// The services to create or update, in this order.
+        services: Vec<StackServiceWrite> = "Services",
+        /// The names of the services to remove first.
+        remove: Vec<String> = "Remove" omitempty,
+        /// Whether the leader returns the stack if a service fails, or after the timeout.
+        atomic: bool = "Atomic" omitempty,
+        /// With `Atomic`, in nanoseconds, from 1 second to 24 hours; 0 is 10 minutes.
+        timeout: i64 = "Timeout" omitempty,
+    }
+
+    /// A service that a deploy creates or updates.
+    pub struct StackServiceWrite {
+        spec: ServiceSpec = "Spec",
+        /// The version that the client has read; 0 creates the service.
+        version: u64 = "Version" omitempty,
+        /// As the header `X-Registry-Auth`. If it is empty, the stored credentials stay.
+        registry_auth: String = "RegistryAuth" omitempty,
+    }
+
+    /// The response to a deploy.
+    pub struct StackDeployResponse {
+        /// The new revision, or the last one if the deploy has changed nothing.
+        revision: u64 = "Revision",
+        /// In the order of the request.
+        services: Vec<StackServiceWritten> = "Services",
+    }
+
+    /// A service that a deploy has created or updated.
+    pub struct StackServiceWritten {
+        name: String = "Name",
+        id: String = "ID",
+        /// They include the message of the note.
+        warnings: Vec<String> = "Warnings" omitempty,
+        image_note: Option<ImageNote> = "ImageNote" omitempty,
+    }
+
+    /// The response to a rollback and to its dry run.
+    pub struct StackRollbackResponse {
+        /// The new revision; 0 in a dry run.
+        revision: u64 = "Revision",
+        /// The revision that it returns to.
+        to: u64 = "To",
+        services: Vec<StackService> = "Services",
+        /// What does not go back, for the user.
+        notes: Vec<String> = "Notes",
+        /// In a dry run, the effects on tasks.
+        plan: Option<DryRunPlan> = "Plan" omitempty,
+    }
+
+    /// The response to a promotion and to its dry run.
+    pub struct StackPromoteResponse {
+        /// The names of the services that have canaries.
+        services: Vec<String> = "Services",
+        /// In a dry run, the effects on tasks.
+        plan: Option<DryRunPlan> = "Plan" omitempty,
+    }
+}

@@ -1,0 +1,305 @@
+//! The revisions of a stack.
+//!
+//! A deploy or a rollback is one proposal, which writes all services and records the revision. So no stack is half
+//! written, and the leader needs no client to finish or to return it. Only the last revision can be open.
+
+use crate::{Meta, SecretOrConfigId, ServiceId, ServiceSpec, TaskId, Timestamp};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time for an atomic deploy that names none: enough to pull large images and to replace some dozen tasks in turn.
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
+/// The times that an atomic deploy may name. Nothing starts in less, and it keeps other deploys out for that long.
+pub const TIMEOUTS: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
+
+/// The history of a stack. Written by the store, which removes it with the stack's last service.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stack {
+    /// The value of its services' stack label.
+    pub name: String,
+    /// Its version changes with each revision.
+    pub meta: Meta,
+    /// Oldest first, at most [`MAX_REVISIONS`](crate::service::MAX_REVISIONS).
+    pub revisions: Vec<Arc<StackRevision>>,
+}
+
+/// The services of a stack at one time.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackRevision {
+    /// From 1, without gaps.
+    pub number: u64,
+    /// The log index of its proposal, and so the spec version of the services that it wrote.
+    pub index: u64,
+    /// When it was recorded (leader's clock).
+    pub created_at: Timestamp,
+    /// Who requested it; empty if nobody did.
+    pub user: String,
+    /// Why it was recorded.
+    pub cause: StackCause,
+    /// The revision to which a rollback or a return went back; 0 is a stack without services.
+    pub restores: u64,
+    /// Set for an atomic deploy, which returns to the revision before it.
+    pub timeout: Option<Duration>,
+    /// How far it has come.
+    pub outcome: StackOutcome,
+    /// When it got that outcome (leader's clock).
+    pub since: Timestamp,
+    /// Why it failed or was returned.
+    pub failure: Option<StackFailure>,
+    /// By name.
+    pub services: Vec<StackMember>,
+}
+
+/// A service in a revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StackMember {
+    /// Its spec.
+    pub spec: Arc<ServiceSpec>,
+    /// The service's own revision.
+    pub revision: u64,
+    /// Whether this revision created or updated it. Only those decide the outcome.
+    pub is_written: bool,
+}
+
+/// Why a revision failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackFailure {
+    /// The name of the service.
+    pub service: String,
+    /// Its last task that failed.
+    pub task: Option<TaskId>,
+    /// The reason, for the user.
+    pub message: String,
+}
+
+/// Why a revision was recorded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StackCause {
+    /// A client deployed it.
+    #[default]
+    Deploy,
+    /// The next revision found this state, which no revision had.
+    Found,
+    /// A client requested a rollback.
+    Rollback,
+    /// The leader undid an atomic deploy.
+    Return,
+}
+
+/// How far a revision has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum StackOutcome {
+    /// Some services are not ready yet.
+    #[default]
+    Running,
+    /// Only a promotion is missing. The timeout begins again after it.
+    AwaitingPromotion,
+    /// All services that it wrote became ready.
+    Succeeded,
+    /// A service failed, and the others went on.
+    Failed,
+    /// It failed, and the leader undid it.
+    Returned,
+    /// Another revision, the removal of a service or a restore came before its end.
+    Superseded,
+    /// It was superseded while it had canaries.
+    Unpromoted,
+}
+
+/// A client's request about a whole stack.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StackWrite {
+    /// The stack.
+    pub name: String,
+    /// Refused unless this is the number of the last revision; 0 if there is none.
+    pub after: u64,
+    /// What to do.
+    pub action: StackAction,
+}
+
+/// What a [`StackWrite`] does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StackAction {
+    /// Writes services, and records a revision.
+    Deploy(StackDeploy),
+    /// Returns to the revision with this number.
+    Rollback(u64),
+    /// Promotes all canaries.
+    Promote,
+    /// Removes the history of a stack that has no services.
+    Forget,
+}
+
+/// The whole plan of a deploy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackDeploy {
+    /// The names of the services to remove first.
+    pub remove: Vec<String>,
+    /// The services to create or update, in this order.
+    pub services: Vec<DeployedService>,
+    /// Makes it atomic.
+    pub timeout: Option<Duration>,
+}
+
+/// A service that a deploy creates or updates.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeployedService {
+    /// The version that the client read; 0 creates the service.
+    pub version: u64,
+    /// The whole new spec.
+    pub spec: Arc<ServiceSpec>,
+}
+
+/// A change of a stack's history.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StackChange {
+    /// The stack.
+    pub name: String,
+    /// Refused unless this is the number of the last revision; 0 if there is none.
+    pub after: u64,
+    /// What changes.
+    pub step: StackStep,
+}
+
+/// What a [`StackChange`] does.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StackStep {
+    /// Adds a revision with the services that the stack has at this point of the proposal.
+    Record {
+        /// See [`StackRevision::cause`].
+        cause: StackCause,
+        /// See [`StackRevision::restores`].
+        restores: u64,
+        /// See [`StackRevision::timeout`].
+        timeout: Option<Duration>,
+    },
+    /// Sets the outcome of the last revision. Refused unless that is open.
+    Judge {
+        /// The outcome.
+        outcome: StackOutcome,
+        /// Why it failed.
+        failure: Option<StackFailure>,
+    },
+    /// Lets a job that has just got an earlier spec count as completed, without a run.
+    SkipRun(ServiceId),
+    /// Removes the history.
+    Forget,
+}
+
+impl StackCause {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Deploy => "deploy",
+            Self::Found => "found",
+            Self::Rollback => "rollback",
+            Self::Return => "return",
+        }
+    }
+}
+
+impl StackOutcome {
+    /// The name in the API.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::AwaitingPromotion => "awaiting promotion",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+            Self::Returned => "returned",
+            Self::Superseded => "superseded",
+            Self::Unpromoted => "unpromoted",
+        }
+    }
+
+    /// Whether the leader still watches the revision.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Running | Self::AwaitingPromotion)
+    }
+}
+
+impl StackRevision {
+    /// The service with this name.
+    pub fn service(&self, name: &str) -> Option<&StackMember> {
+        let at = (self.services).binary_search_by(|it| it.spec.name.as_str().cmp(name));
+        self.services.get(at.ok()?)
+    }
+
+    /// When the leader returns it, if it is atomic and still running.
+    pub fn deadline(&self) -> Option<Timestamp> {
+        (self.outcome == StackOutcome::Running).then_some(self.since + self.timeout?)
+    }
+
+    /// The secrets and configs of its tasks and routes. One may repeat.
+    pub fn secrets_and_configs(&self) -> impl Iterator<Item = SecretOrConfigId> {
+        self.services.iter().flat_map(|StackMember { spec, .. }| {
+            let of_tasks = crate::secret_or_config::used_by(&spec.task.container);
+            of_tasks.into_iter().chain(spec.route_secrets().cloned())
+        })
+    }
+}
+
+impl Stack {
+    /// The last revision.
+    pub fn last(&self) -> Option<&StackRevision> {
+        self.revisions.last().map(AsRef::as_ref)
+    }
+
+    /// The number of the last revision; 0 if there is none.
+    pub fn number(&self) -> u64 {
+        self.last().map_or(0, |it| it.number)
+    }
+
+    /// The revision with this number, if it is still kept.
+    pub fn revision(&self, number: u64) -> Option<&StackRevision> {
+        let found = self.revisions.iter().find(|it| it.number == number);
+        found.map(AsRef::as_ref)
+    }
+
+    /// The last revision, if it is open.
+    pub fn open(&self) -> Option<&StackRevision> {
+        self.last().filter(|it| it.outcome.is_open())
+    }
+
+    /// The revision to which an open atomic deploy would return.
+    pub fn fallback(&self) -> Option<&StackRevision> {
+        self.revision(self.open().filter(|it| it.timeout.is_some())?.number - 1)
+    }
+
+    /// The atomic deploy that the leader has undone, until the next deploy or rollback.
+    pub fn returned(&self) -> Option<&StackRevision> {
+        let last = self.last().filter(|it| it.cause == StackCause::Return)?;
+        self.revision(last.restores + 1)
+    }
+
+    /// The target of a rollback without a number: the newest earlier revision that did not fail or remain unpromoted.
+    pub fn rollback_target(&self) -> Option<&StackRevision> {
+        let mut earlier = self.revisions.iter().rev().skip(1).map(AsRef::as_ref);
+        earlier.find(|it: &&StackRevision| {
+            matches!(
+                it.outcome,
+                StackOutcome::Succeeded | StackOutcome::Superseded
+            ) && !it.services.is_empty()
+        })
+    }
+
+    /// The specs of all revisions. One may repeat.
+    pub fn specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let members = self.revisions.iter().flat_map(|it| &it.services);
+        members.map(|it| it.spec.as_ref())
+    }
+
+    /// Ends the open revision, if there is one, without a verdict on its services.
+    pub fn supersede(&mut self, at: Timestamp) {
+        if let Some(last) = self.revisions.last_mut().filter(|it| it.outcome.is_open()) {
+            let last = Arc::make_mut(last);
+            last.since = at;
+            last.outcome = match last.outcome {
+                StackOutcome::AwaitingPromotion => StackOutcome::Unpromoted,
+                _ => StackOutcome::Superseded,
+            };
+        }
+    }
+}
