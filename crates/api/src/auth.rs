@@ -64,6 +64,19 @@ pub(crate) enum SentCredentials {
     Auth(Option<RegistryAuth>),
 }
 
+/// As [`of_service`], for the value of the header in a body.
+pub(crate) fn of_text(text: &str) -> Result<SentCredentials, ApiError> {
+    if text.is_empty() {
+        return Ok(SentCredentials::Nothing);
+    }
+    let auth = Auth::from_header(text).map_err(|_| {
+        ApiError::bad_request("invalid RegistryAuth: send base64url of a JSON object")
+    })?;
+    Ok(SentCredentials::Auth(
+        auth.map(|_| RegistryAuth(text.to_owned())),
+    ))
+}
+
 /// The credentials to store with a service.
 pub(crate) fn of_service(headers: &HeaderMap) -> Result<SentCredentials, ApiError> {
     let Some((text, auth)) = read(headers)? else {

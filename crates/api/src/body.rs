@@ -189,6 +189,29 @@ impl Update {
         }
     }
 
+    /// Decodes a body that replaces several objects, each the `field` of an item of `list`. Those are returned apart, and
+    /// leave only their names.
+    pub(crate) fn with_parts<T: DeserializeOwned>(
+        self,
+        list: &str,
+        field: &str,
+    ) -> Result<(T, Vec<Update>), ApiError> {
+        let mut rest = self.0;
+        let items = rest.get_mut(list).and_then(Value::as_array_mut);
+        let parts = items
+            .into_iter()
+            .flatten()
+            .filter_map(|it| it.get_mut(field));
+        let parts = parts
+            .map(|it| {
+                let name = serde_json::json!({"Name": it["Name"]});
+                Update(std::mem::replace(it, name))
+            })
+            .collect();
+        limits::check(&rest)?;
+        Ok((api_types::from_value(rest).map_err(malformed)?, parts))
+    }
+
     /// The JSON, if it exceeds no limit that the `stored` specs keep.
     pub(crate) fn replacing<T: Serialize>(
         self,

@@ -8,13 +8,14 @@ use std::path::Path;
 
 /// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
 /// may have ten thousand small ones.
-const BOXED_CHANGES: [&str; 15] = [
+const BOXED_CHANGES: [&str; 16] = [
     "create_cluster",
     "update_cluster",
     "backup",
     "recovery",
     "create_service",
     "update_service",
+    "stack",
     "create_node",
     "set_node_description",
     "set_trust",
@@ -95,11 +96,12 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
     "job_runs.proto",
+    "stacks.proto",
     "move_state.proto",
     "routes.proto",
     "route_changes.proto",

@@ -18,6 +18,7 @@ mod secret_or_config;
 mod service_in;
 mod service_out;
 mod settings;
+pub(crate) mod stack;
 mod standbys;
 mod tolerate;
 

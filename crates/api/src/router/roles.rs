@@ -42,6 +42,9 @@ fn here(route: &str) -> &'static [UserRole] {
         | "volume.list_backups"
         | "swarm.backup_schedule" => &[Viewer],
 
+        "stack.history" => &[Viewer, Deployer],
+        "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
+
         // Clients use `registry.inspect` to pin an image to its digest.
         "service.create" | "service.update" | "service.restart" | "service.remove"
         | "secret.create" | "secret.update" | "secret.remove" | "config.create"
@@ -146,6 +149,11 @@ mod tests {
         --d POST /services/{id}/restart
         -vd GET /services/{id}/history
         -vd GET /services/{id}/logs
+        -vd GET /stacks/{name}/history
+        --d DELETE /stacks/{name}/history
+        --d POST /stacks/{name}/deploy
+        --d POST /stacks/{name}/rollback
+        --d POST /stacks/{name}/promote
         mvd GET /tasks
         -vd GET /tasks/{id}
         -vd GET /tasks/{id}/logs

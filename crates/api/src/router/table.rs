@@ -4,6 +4,7 @@ use super::route::{Access, Action, Resource, Route};
 use crate::routes::backup;
 use crate::routes::copies;
 use crate::routes::moves;
+use crate::routes::stacks;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, read, restore};
 use crate::routes::{addresses, routing};
@@ -224,6 +225,12 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/services/{id}/restart" "service.restart"   Write Service Client |call, id| service_actions::restart(call, id).await;
     GET    "/services/{id}/history" "service.history"   Read  Service Client |call, id| service_actions::history(call, id).await;
     GET    "/services/{id}/logs"    "service.logs"      Read  Service Client |call, id| logs::of_service(call, id).await;
+
+    GET    "/stacks/{name}/history"  "stack.history"  Read  Service Client |call, name| stacks::history(call, name).await;
+    DELETE "/stacks/{name}/history"  "stack.forget"   Write Service Client |call, name| stacks::forget(call, name).await;
+    POST   "/stacks/{name}/deploy"   "stack.deploy"   Write Service Client |call, name| stacks::deploy(call, name).await;
+    POST   "/stacks/{name}/rollback" "stack.rollback" Write Service Client |call, name| stacks::rollback(call, name).await;
+    POST   "/stacks/{name}/promote"  "stack.promote"  Write Service Client |call, name| stacks::promote(call, name).await;
 
     GET "/tasks"           "task.list"    Read Task Client |call| tasks::list(call).await;
     GET "/tasks/{id}"      "task.inspect" Read Task Client |call, id| tasks::inspect(call, id).await;

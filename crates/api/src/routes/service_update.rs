@@ -63,12 +63,17 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
         auth: auth::of_service(&call.headers)?,
         dry_run: call.query.boolean("dryRun")?,
         resolves_image: call.query.boolean(RESOLVE_IMAGE)?,
-        api_version: match crate::version::is_named(&call.uri) {
-            true => call.version,
-            // Such a client may be older than the newest fields.
-            false => crate::version::Version::OF_0_2,
-        },
+        api_version: api_version(call),
     })
+}
+
+/// The version whose fields the client knows.
+pub(super) fn api_version(call: &Call) -> crate::version::Version {
+    match crate::version::is_named(&call.uri) {
+        true => call.version,
+        // Such a client may be older than the newest fields.
+        false => crate::version::Version::OF_0_2,
+    }
 }
 
 /// Route `service.update`: Updates a service. Raising `TaskTemplate.ForceUpdate` starts a run of a scheduled job.
@@ -102,7 +107,8 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         }
         None => {
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
-            let (mut spec, warnings) = new_spec(&service, sent, &params)?;
+            let auth = registry_auth(&service, &params)?;
+            let (mut spec, warnings) = new_spec(&service, sent, params.api_version, auth)?;
             note = pins::settle(&api, &mut spec, Some(&*service), params.resolves_image).await?;
             let spec = Arc::new(spec);
             let write = Write::UpdateService {
@@ -144,38 +150,47 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     }
     api.write(write).await?;
     warnings.extend(note.as_ref().map(|it| it.message.clone()));
-    warnings.extend(convert::selinux_warning(&new));
-    let old = &service.spec;
-    if old.task.log_driver != new.task.log_driver {
-        warnings.extend(
-            new.task
-                .log_driver
-                .as_ref()
-                .and_then(model::validate::log_warning),
-        );
-    }
-    if old.task.container.mounts != new.task.container.mounts {
-        warnings.extend(super::services::bind_warnings(&api, &new));
-    }
-    if old.replicas() <= 1 || old.task.container.mounts != new.task.container.mounts {
-        warnings.extend(super::claims::warnings(&api, &service.id, &new).await);
-    }
-    warnings.extend(super::backup_labels::warning(&api, &service.id, &new).await);
+    warnings.extend(warnings_after(&api, &service.id, Some(&*service.spec), &new).await);
     Ok(json(&json_service::ServiceUpdateResponse {
         warnings: (!warnings.is_empty()).then_some(warnings),
         image_note: note,
     }))
 }
 
+/// The warnings about a spec that has been written, apart from those that `old` has had.
+pub(super) async fn warnings_after(
+    api: &crate::Api,
+    id: &model::ServiceId,
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Vec<String> {
+    let mut warnings = Vec::from_iter(convert::selinux_warning(new));
+    if old.is_none_or(|old| old.task.log_driver != new.task.log_driver) {
+        let driver = new.task.log_driver.as_ref();
+        warnings.extend(driver.and_then(model::validate::log_warning));
+    }
+    let has_new_mounts =
+        old.is_none_or(|old| old.task.container.mounts != new.task.container.mounts);
+    if has_new_mounts {
+        warnings.extend(super::services::bind_warnings(api, new));
+    }
+    if has_new_mounts || old.is_some_and(|old| old.replicas() <= 1) {
+        warnings.extend(super::claims::warnings(api, id, new).await);
+    }
+    warnings.extend(super::backup_labels::warning(api, id, new).await);
+    warnings
+}
+
 /// The new spec: what the client sent, plus the current fields that it cannot know. Also returns the warnings about
 /// what was sent.
-fn new_spec(
+pub(super) fn new_spec(
     service: &Service,
     sent: Value,
-    params: &UpdateParams,
+    api_version: crate::version::Version,
+    auth: Option<RegistryAuth>,
 ) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let current = convert::service_spec_out(&service.spec, false);
-    let merged = convert::keep_unknown(sent, &current, params.api_version);
+    let merged = convert::keep_unknown(sent, &current, api_version);
     let mut sent: json_service::ServiceSpec = api_types::from_value(merged).map_err(malformed)?;
     let additions = sent.starling.clone();
     let mut warnings = convert::tolerate(&mut sent);
@@ -194,7 +209,7 @@ fn new_spec(
             .volumes_of
             .clone_from(&service.spec.task.volumes_of);
     }
-    spec.registry_auth = registry_auth(service, params)?;
+    spec.registry_auth = auth;
     validate(&spec, &service.last_specs())?;
     Ok((spec, warnings))
 }

@@ -125,11 +125,7 @@ fn with_freeze(
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let auth = auth::of_service(&call.headers)?;
-    let mut sent: json_service::ServiceSpec = read_json(&call.headers, call.body).await?;
-    let additions = sent.starling.clone();
-    let mut tolerated = convert::tolerate(&mut sent);
-    let mut spec = convert::service_spec(sent)?;
-    tolerated.extend(convert::settle_additions(&mut spec, additions, None)?);
+    let (mut spec, mut tolerated) = first_spec(read_json(&call.headers, call.body).await?)?;
     if let auth::SentCredentials::Auth(auth) = auth {
         spec.registry_auth = auth;
     }
@@ -177,6 +173,17 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             ApiError::internal("the service was created but the leader returned no ID"),
         ),
     }
+}
+
+/// The spec of a new service, with the warnings about what was sent.
+pub(super) fn first_spec(
+    mut sent: json_service::ServiceSpec,
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let additions = sent.starling.clone();
+    let mut tolerated = convert::tolerate(&mut sent);
+    let mut spec = convert::service_spec(sent)?;
+    tolerated.extend(convert::settle_additions(&mut spec, additions, None)?);
+    Ok((spec, tolerated))
 }
 
 /// Refuses a spec that a manager would refuse, with the same text, and new log options that a node would refuse.

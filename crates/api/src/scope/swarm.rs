@@ -54,6 +54,7 @@ impl Swarm for Scoped {
             Query::Cluster
             | Query::Nodes(_)
             | Query::Services(_)
+            | Query::Stack(_)
             | Query::HeldBack
             | Query::Routes
             | Query::Tasks(_)
@@ -63,6 +64,11 @@ impl Swarm for Scoped {
             Query::Claims => names = self.service_names().await?,
             Query::Plan(_, write) => {
                 names = self.service_names().await?;
+                if let Write::Stack(write) = &**write
+                    && let Some(stack) = self.query(Query::Stack(write.name.clone())).await?.stack
+                {
+                    names.extend(stack.specs().map(|it| it.name.clone()));
+                }
                 if let Write::CreateService(spec) = &**write {
                     names.insert(spec.name.clone());
                 }
@@ -71,6 +77,7 @@ impl Swarm for Scoped {
         }
         let grant = &self.actor.grant;
         let mut found = self.all.query(query).await?;
+        found.stack.take_if(|it| !grant.stacks.contains(&it.name));
         found.services.retain(|it| grant.owns(&it.spec.labels));
         found.routes.retain(|it| grant.stacks.contains(&it.stack));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));

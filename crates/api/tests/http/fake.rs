@@ -46,6 +46,7 @@ pub(crate) struct FakeState {
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) nodes: Vec<FoundNode>,
     pub(crate) services: Vec<Arc<Service>>,
+    pub(crate) stack: Option<Arc<model::stack::Stack>>,
     pub(crate) tasks: Vec<FoundTask>,
     pub(crate) secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     pub(crate) networks: Vec<Arc<Network>>,
@@ -241,6 +242,7 @@ impl FakeState {
         let job = spec.mode.is_job().then_some(JobStatus {
             iteration: self.index,
             last_execution: Timestamp(NOW),
+            is_skipped: false,
         });
         self.services.push(Arc::new(Service {
             id: id.clone(),
@@ -451,6 +453,10 @@ impl FakeState {
                 );
             }
             // As a leader of 0.3.0 does.
+            Query::Stack(_) => {
+                found.stack.clone_from(&self.stack);
+                found.services.clone_from(&self.services);
+            }
             Query::HeldBack => found.services.clone_from(&self.services),
             Query::Claims => {
                 found.claims.clone_from(&self.claims);

@@ -143,6 +143,8 @@ pub enum Change {
         /// The service's ID.
         id: ServiceId,
     },
+    /// Changes the history of a stack.
+    Stack(Box<crate::stack::StackChange>),
     /// Creates a task from a service's current spec.
     CreateTask(NewTask),
     /// Raises the desired state. Lowering is refused.

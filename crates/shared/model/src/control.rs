@@ -65,6 +65,8 @@ pub enum Write {
     },
     /// Answers [`Written::Done`].
     RemoveService(ServiceId),
+    /// Changes the services of a stack together. Answers [`Written::Done`].
+    Stack(crate::stack::StackWrite),
     /// Replaces these tasks according to their services' update configuration. Answers [`Written::Done`].
     RestartTasks(Vec<TaskId>),
     /// Moves tasks to better-suited nodes according to their services' update configuration. An empty list means all
@@ -232,6 +234,8 @@ pub enum Query {
     Services(Selector<ServiceId>),
     /// The services that are [held back](crate::held_back). A leader up to 0.3.0 answers all services.
     HeldBack,
+    /// The history and the services of the stack with this name. Fails while older managers remain.
+    Stack(String),
     /// The audit log; answers [`Found::audit`].
     Audit,
     /// Tasks.
@@ -295,6 +299,8 @@ pub struct Found {
     pub nodes: Vec<FoundNode>,
     /// Services, by id.
     pub services: Vec<Arc<Service>>,
+    /// The history of a stack.
+    pub stack: Option<Arc<crate::stack::Stack>>,
     /// Tasks, by ID, each with whether it matches its service's current spec (Docker's `_up-to-date`).
     pub tasks: Vec<FoundTask>,
     /// The counts of services' tasks.

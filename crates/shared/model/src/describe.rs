@@ -3,6 +3,7 @@
 use crate::backup::BackupChange;
 use crate::control::Write;
 use crate::routing::RoutingWrite;
+use crate::stack::StackAction;
 use crate::user::UserAction;
 use crate::volume_backup::VolumeBackupChange;
 use crate::{Feature, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
@@ -71,6 +72,15 @@ impl Write {
             Write::RemoveToken { name } => ("swarm", "remove_token", Name(name), None),
             Write::UpdateCluster { .. } => ("swarm", "update", Name(""), None),
             Write::RotateCa { .. } => ("swarm", "rotate_ca", Name(""), Some(CaRotation)),
+            Write::Stack(write) => {
+                let verb = match write.action {
+                    StackAction::Deploy(_) => "deploy",
+                    StackAction::Rollback(_) => "rollback",
+                    StackAction::Promote => "promote",
+                    StackAction::Forget => "forget",
+                };
+                ("stack", verb, Name(&write.name), Some(Feature::Stacks))
+            }
             Write::User(write) => {
                 let verb = match write.action {
                     UserAction::Create { .. } => "create",

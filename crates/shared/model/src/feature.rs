@@ -115,6 +115,7 @@ features! {
     Unready:          "tasks that are unready",               V0_4, Managers | OwnNode;
     VolumeBackups:    "backups of volumes",                   V0_4, Managers | OwnNode;
     Standbys:         "standby copies of volumes",            V0_4, Managers | OwnNode;
+    Stacks:           "the history of stacks",                V0_4, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -27,6 +27,9 @@ impl Replicas {
     ) -> Replicas {
         let (spec, mut count) = (&service.spec, Replicas::default());
         count.desired = spec.completions().map_or(spec.replicas(), |(most, _)| most);
+        if service.is_skipped() {
+            count.completed = spec.completions().map_or(0, |(_, total)| total);
+        }
         let wanted = LazyCell::new(|| {
             let wanted = tasks.iter().filter(|task| task.is_wanted());
             wanted.map(|task| &task.id).collect::<BTreeSet<_>>()

@@ -102,6 +102,8 @@ pub struct JobStatus {
     pub iteration: u64,
     /// When the run started (leader's clock).
     pub last_execution: Timestamp,
+    /// Whether the run counts as completed without tasks, because the rollback of a stack wrote the spec.
+    pub is_skipped: bool,
 }
 
 /// The value of Docker's `X-Registry-Auth` header: base64 of JSON. Never printed.

@@ -26,6 +26,8 @@ pub struct Snapshot {
     pub secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     /// By id.
     pub networks: Vec<Arc<Network>>,
+    /// By name.
+    pub stacks: Vec<Arc<crate::stack::Stack>>,
     /// By volume.
     pub claims: Vec<Arc<Claim>>,
     /// By host name.

@@ -1,4 +1,10 @@
-//! The labels that assign an object to a stack, or share it with stacks.
+//! The labels that assign an object to a stack, or share it with stacks, and the history of stacks.
+
+mod history;
+mod rollback;
+
+pub use history::*;
+pub use rollback::RollbackStep;
 
 use crate::Labels;
 use crate::actor::STACK_LABEL;

@@ -19,6 +19,7 @@ mod references;
 mod routes;
 mod service;
 mod settings;
+mod stacks;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -80,6 +81,7 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
             | Write::RollbackService { .. }
             | Write::PromoteService { .. }
             | Write::RemoveService(_)
+            | Write::Stack(_)
             | Write::RestartTasks(_)
             | Write::Rebalance(_)
             | Write::CreateSecretOrConfig { .. }
@@ -145,6 +147,7 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
             existing(id, &|old| service::rollback(view, grant, old, to))?;
         }
         Write::PromoteService { id, .. } => existing(id, &manageable)?,
+        Write::Stack(write) => stacks::write(view, grant, write)?,
         // A removal gives no access, so the spec does not matter.
         Write::RemoveService(id) => existing(id, &|old| owned(grant, "service", &old.spec.labels))?,
         Write::RestartTasks(tasks) => {

@@ -49,17 +49,43 @@ pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u6
         }
     };
     let Some(target) = target else { return Ok(()) };
-    let in_target = |why| format!("in the spec to roll back to, {why}");
-    let stack = check(view, grant, &target).map_err(in_target)?;
-    aliases::check(view, grant, Some(&old.spec), &target).map_err(in_target)?;
-    routes::check(view, grant, stack, Some(old), &target.routes).map_err(in_target)?;
     let later = old.history.iter();
     let later = later.filter(|it| to.is_some_and(|number| it.number > number));
-    for since in later.map(|it| &it.spec).chain([&old.spec]) {
-        volumes::were_kept(stack, &target.task, &since.task).map_err(in_target)?;
+    earlier(
+        view,
+        grant,
+        Some(old),
+        &target,
+        later.map(|it| &*it.spec.task),
+    )
+}
+
+/// Checks an earlier spec that replaces `old`, or creates its service again. `later` are the templates in between.
+pub(crate) fn earlier<'a>(
+    view: &Store,
+    grant: &Grant,
+    old: Option<&Service>,
+    target: &ServiceSpec,
+    later: impl Iterator<Item = &'a TaskSpec>,
+) -> Verdict {
+    let in_target = |why| format!("in the spec to roll back to, {why}");
+    let stack = check(view, grant, target).map_err(in_target)?;
+    aliases::check(view, grant, old.map(|it| &*it.spec), target).map_err(in_target)?;
+    routes::check(view, grant, stack, old, &target.routes).map_err(in_target)?;
+    for since in later {
+        volumes::were_kept(stack, &target.task, since).map_err(in_target)?;
     }
-    backups::command(view, grant, stack, Some(old), &target).map_err(in_target)?;
-    credentials(old, &target)
+    let current = old.map(|it| Arc::clone(&it.spec.task)).unwrap_or_default();
+    volumes::were_kept(stack, &target.task, &current).map_err(in_target)?;
+    backups::command(view, grant, stack, old, target).map_err(in_target)?;
+    match old {
+        Some(old) => credentials(old, target),
+        None => {
+            names::new(view, grant, stack, &target.name)?;
+            volumes::named(&target.task)
+                .try_for_each(|it| volumes::new(view, grant, stack, &target.name, it))
+        }
+    }
 }
 
 /// Checks a service that is to be changed. A failed update returns to its spec, so that must be allowed too.

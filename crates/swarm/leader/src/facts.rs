@@ -451,6 +451,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
             Event::Cluster(_)
             | Event::SecretOrConfig(_)
             | Event::Claim(_)
+            | Event::Stack(_)
             | Event::SiteCertificate(_) => {}
         }
     }

@@ -38,6 +38,7 @@ mod reports;
 mod requests;
 mod rotation;
 pub mod routing;
+mod stacks;
 pub mod standbys;
 #[cfg(test)]
 mod tests;
@@ -279,6 +280,7 @@ impl Leader {
         self.dirty = Dirty::everything();
         self.loop_state = loops::LoopState::default();
         self.deciding.clear();
+        self.loop_state.stacks.note_all(step.now, step.view);
         self.due = Agenda::default();
         self.rebalance.wait(step.now, self.limits.rebalance_quiet);
         self.sessions.clear();
@@ -337,6 +339,7 @@ impl Leader {
             self.loop_state.backlog.due(),
             self.rebalance.due(),
             self.loop_state.moves_due,
+            self.loop_state.stacks.due.first(),
             self.loop_state.backups.due,
         ];
         let loops = loops.into_iter().flatten().min();

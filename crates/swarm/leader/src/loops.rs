@@ -29,6 +29,7 @@ pub(crate) struct LoopState {
     pub(crate) moves_due: Option<Timestamp>,
     pub(crate) backups: Backups,
     pub(crate) backlog: Backlog,
+    pub(crate) stacks: crate::stacks::Stacks,
 }
 
 /// The changes that the loops propose, and when they must run again without an event.
@@ -126,6 +127,7 @@ impl Leader {
         let later = step.now + PROGRESS_DELAY;
         for event in events {
             self.loop_state.backups.note(step.view, event);
+            self.loop_state.stacks.note(step.now, step.view, event);
             match is_mass.then(|| plain_progress(step.view, event)).flatten() {
                 Some(service) if self.due.get(service).is_some_and(|at| *at <= later) => {}
                 Some(service) => self.due.insert(service.clone(), later),
@@ -154,7 +156,7 @@ impl Leader {
 
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
-        if self.awaits_outcome() || self.awaits_nodes(step) {
+        if self.awaits_outcome() || self.awaits_nodes(step) || self.judges_stacks(step) {
             return;
         }
         mark_due(&mut self.due, step.now, &mut self.dirty);

@@ -2,7 +2,7 @@
 
 use super::host::unix_nanos;
 use backend::events::{
-    EventHub, TaskChange, event, of_network, of_node, of_secret_or_config, of_service,
+    EventHub, TaskChange, event, of_network, of_node, of_secret_or_config, of_service, of_stack,
 };
 use engine::{ContainerEvent, Engine, LOCAL_DRIVER, VolumeEvent};
 use store::{Changed, Event};
@@ -79,6 +79,9 @@ fn cluster(happened: &Event, index: u64, now: i64) -> Option<api_types::events::
     match happened {
         Event::Service(Changed { old, new, .. }) => {
             of_service(old.as_deref(), new.as_deref(), index, now)
+        }
+        Event::Stack(Changed { old, new, .. }) => {
+            of_stack(old.as_deref(), new.as_deref(), index, now)
         }
         Event::Node(Changed { old, new, .. }) => {
             of_node(old.as_deref(), new.as_deref(), index, now)

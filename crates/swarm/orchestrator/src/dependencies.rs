@@ -13,7 +13,7 @@ use std::sync::Arc;
 use store::Store;
 
 /// Why a dependency is not met.
-enum Unmet {
+pub(crate) enum Unmet {
     NotYet,
     Promotion,
     Stuck(String),
@@ -185,11 +185,14 @@ fn check(now: Timestamp, view: &Store, on: &Dependency, is_scheduled: bool) -> R
     }
 }
 
-fn check_tasks(
+pub(crate) fn check_tasks(
     plan: &ServicePlan<'_>,
     condition: Condition,
     counts: fn(&Member) -> bool,
 ) -> Result<(), Unmet> {
+    if plan.service.is_skipped() {
+        return Ok(());
+    }
     let spec = &plan.service.spec;
     let (slots, needed) = if spec.mode.is_global() {
         let slots = global::wanted_slots(plan);

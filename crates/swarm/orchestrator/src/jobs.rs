@@ -49,7 +49,7 @@ fn run(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
             }
         }
     }
-    if !stopped && plan.service.hold.is_none() {
+    if !stopped && plan.service.hold.is_none() && !plan.service.is_skipped() {
         start(ctx, plan);
     }
 }

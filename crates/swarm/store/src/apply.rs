@@ -9,6 +9,7 @@ mod node;
 mod routing;
 mod secret_or_config;
 mod service;
+mod stack;
 mod standbys;
 mod task;
 mod volume_backups;
@@ -101,7 +102,11 @@ impl Store {
                     Change::CreateNetwork(network) => Some(Written::Network(network.id.clone())),
                     _ => None,
                 });
-            let written = created.unwrap_or(Written::Done);
+            let is_of_stack = proposal
+                .changes
+                .iter()
+                .any(|it| matches!(it, Change::Stack(_)));
+            let written = created.filter(|_| !is_of_stack).unwrap_or(Written::Done);
             self.requests.insert(AppliedRequest { id, written });
         }
         for change in &proposal.changes {
@@ -164,7 +169,7 @@ impl Run<'_> {
                 self.tables.slot_is_not_crowded(&new.service, &slot)?;
             }
         }
-        Ok(())
+        self.follow_removals(changes)
     }
 
     fn one(&mut self, change: &Change) -> Result<(), Refusal> {
@@ -175,6 +180,7 @@ impl Run<'_> {
             Change::SetUsers { .. } => self.change_cluster(change),
             Change::SetTrust { .. } => self.change_cluster(change),
             Change::Backup(change) => self.change_backups(change),
+            Change::Stack(change) => self.change_stack(change),
             Change::Recovery(change) => self.change_recovery(change),
             Change::UpdateService { id, .. } | Change::RemoveService { id } => {
                 self.change_service(change)?;

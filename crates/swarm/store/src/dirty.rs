@@ -71,8 +71,8 @@ impl Dirty {
             }
             // Services are checked for their secrets and configs when they are written; a loop needs none of them.
             Event::SecretOrConfig(_) => {}
-            // No task depends on a certificate.
-            Event::SiteCertificate(_) => {}
+            // No task depends on a certificate or on history.
+            Event::SiteCertificate(_) | Event::Stack(_) => {}
             // Tasks and services that wait for an address are retried when one may be free.
             Event::Network(_) => self.room = true,
             Event::Claim(Changed {

@@ -2,6 +2,7 @@
 
 use crate::object::{Changed, Kind};
 use model::site_certificate::SiteCertificate;
+use model::stack::Stack;
 use model::{Claim, Cluster, Network, Node, SecretOrConfig, Service, Task};
 
 /// One change of one object.
@@ -11,6 +12,8 @@ pub enum Event {
     Cluster(Changed<Cluster>),
     /// A service.
     Service(Changed<Service>),
+    /// The history of a stack.
+    Stack(Changed<Stack>),
     /// A task. Its spec never changes.
     Task(Changed<Task>),
     /// A node.
@@ -31,6 +34,7 @@ impl Event {
         match self {
             Event::Cluster(changed) => changed.kind,
             Event::Service(changed) => changed.kind,
+            Event::Stack(changed) => changed.kind,
             Event::Task(changed) => changed.kind,
             Event::Node(changed) => changed.kind,
             Event::SecretOrConfig(changed) => changed.kind,

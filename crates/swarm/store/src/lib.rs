@@ -25,6 +25,7 @@ mod requests;
 mod routes;
 mod size;
 mod snapshot;
+mod stacks;
 mod tables;
 mod touched;
 mod usage;
@@ -40,7 +41,7 @@ pub use model::snapshot::{AppliedRequest, NodeFailures, RemovedNode, Snapshot};
 pub use object::{Changed, Kind, Object};
 pub use removed::REMEMBERED_BEYOND;
 pub use requests::MAX_REQUESTS;
-pub use size::MAX_STATE_BYTES;
+pub use size::{MAX_STATE_BYTES, spec as spec_size};
 pub use touched::MAX_TOUCHED;
 pub use usage::{GenericUse, Usage, fits, leaves_room};
 

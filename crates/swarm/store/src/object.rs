@@ -3,6 +3,7 @@
 use crate::Event;
 use crate::tables::Tables;
 use model::site_certificate::SiteCertificate;
+use model::stack::Stack;
 use model::{
     Claim, Cluster, ClusterId, Meta, Network, NetworkId, Node, NodeId, SecretOrConfig,
     SecretOrConfigId, Service, ServiceId, Task, TaskId,
@@ -43,6 +44,7 @@ macro_rules! objects {
 objects! {
     Cluster id ClusterId;
     Service id ServiceId;
+    Stack name String;
     Task id TaskId;
     Node id NodeId;
     SecretOrConfig id SecretOrConfigId;

@@ -6,6 +6,7 @@
 
 use crate::{Changed, Event, Store};
 use model::site_certificate::SiteCertificate;
+use model::stack::Stack;
 use model::{Change, Claim, Network, Node, SecretOrConfig, Service, ServiceSpec, Task};
 use std::fmt::{self, Write};
 use std::hash::{Hash, Hasher};
@@ -49,7 +50,8 @@ fn length(value: &impl fmt::Debug) -> u64 {
     length.0
 }
 
-fn spec(spec: &ServiceSpec) -> u64 {
+/// An upper estimate of the bytes of an encoded spec.
+pub fn spec(spec: &ServiceSpec) -> u64 {
     // Every manager does this for every write, and `Debug` takes ten times as long.
     let mut length = Length(0);
     spec.hash(&mut length);
@@ -99,6 +101,14 @@ fn secret_or_config(secret_or_config: &SecretOrConfig) -> u64 {
     OBJECT + length(&secret_or_config.spec) + secret_or_config.spec.data.0.len() as u64
 }
 
+fn stack(stack: &Stack) -> u64 {
+    let revisions = stack
+        .revisions
+        .iter()
+        .map(|it| OBJECT + length(&it.failure));
+    OBJECT + revisions.chain(stack.specs().map(spec)).sum::<u64>()
+}
+
 fn task(task: &Task) -> u64 {
     let status = &task.status;
     let container = status.container.as_ref().map_or(0, |c| c.id.len());
@@ -142,6 +152,7 @@ fn of_event(event: &Event) -> (u64, u64) {
             ..
         }) if Arc::ptr_eq(&old.spec, &new.spec) && old.history.len() == new.history.len() => (0, 0),
         Event::Service(Changed { old, new, .. }) => both_services(old.as_deref(), new.as_deref()),
+        Event::Stack(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), stack),
         Event::Task(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), task),
         Event::Node(Changed { old, new, .. }) => both(old.as_deref(), new.as_deref(), node),
         Event::SecretOrConfig(Changed { old, new, .. }) => {
@@ -209,6 +220,7 @@ impl Store {
         let networks: u64 = self.networks().map(|n| network(n)).sum();
         let claims: u64 = self.claims().map(|c| claim(c)).sum();
         let certificates: u64 = self.site_certificates().map(|c| site_certificate(c)).sum();
-        services + tasks + nodes + secrets_and_configs + networks + claims + certificates
+        let stacks: u64 = self.stacks().map(|it| stack(it)).sum();
+        services + stacks + tasks + nodes + secrets_and_configs + networks + claims + certificates
     }
 }

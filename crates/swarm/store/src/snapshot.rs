@@ -1,7 +1,7 @@
 //! The whole state at one index, to be written to disk or sent to a member that is behind.
 
 use crate::Store;
-use crate::object::Stored;
+use crate::object::{Stored, Table};
 use model::Timestamp;
 use model::snapshot::Snapshot;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ impl Store {
             index: self.index,
             cluster: self.tables.cluster().cloned(),
             services: self.tables.services.values().cloned().collect(),
+            stacks: self.stacks().cloned().collect(),
             tasks: self.tables.tasks.values().cloned().collect(),
             nodes: self.tables.nodes.values().cloned().collect(),
             secrets_and_configs: self.tables.secrets_and_configs.values().cloned().collect(),
@@ -42,6 +43,9 @@ impl Store {
         }
         for service in snapshot.services {
             store.put(service);
+        }
+        for stack in snapshot.stacks {
+            store.put(stack);
         }
         for task in snapshot.tasks {
             store.put(task);
@@ -79,6 +83,26 @@ impl Store {
             store.time = store.newest_change();
         }
         store
+    }
+
+    /// A copy of what the checks of a service's spec read. Its cost does not grow with the tasks.
+    pub fn without_tasks(&self) -> Store {
+        let mut store = Store {
+            index: self.index,
+            format: self.format,
+            ..Store::default()
+        };
+        store.put_all(&self.tables.clusters);
+        store.put_all(&self.tables.services);
+        store.put_all(&self.tables.nodes);
+        store.put_all(&self.tables.secrets_and_configs);
+        store.put_all(&self.tables.networks);
+        store.put_all(&self.tables.claims);
+        store
+    }
+
+    fn put_all<T: Stored>(&mut self, table: &Table<T>) {
+        table.values().for_each(|it| self.put(Arc::clone(it)));
     }
 
     fn put<T: Stored>(&mut self, object: Arc<T>) {

@@ -4,6 +4,7 @@ use crate::Event;
 use crate::indexes::Indexes;
 use crate::object::{Stored, Table, replace};
 use model::site_certificate::SiteCertificate;
+use model::stack::Stack;
 use model::{
     Claim, Cluster, ClusterId, Network, NetworkId, Node, NodeId, SecretOrConfig, SecretOrConfigId,
     Service, ServiceId, Task, TaskId,
@@ -15,6 +16,7 @@ pub(crate) struct Tables {
     /// One at most.
     pub(crate) clusters: Table<Cluster>,
     pub(crate) services: Table<Service>,
+    pub(crate) stacks: Table<Stack>,
     pub(crate) tasks: Table<Task>,
     pub(crate) nodes: Table<Node>,
     pub(crate) secrets_and_configs: Table<SecretOrConfig>,
@@ -36,6 +38,12 @@ impl Stored for Service {
         let (old, new) = (changed.old.as_deref(), changed.new.as_deref());
         tables.indexes.service_changed(old, new);
         Event::Service(changed)
+    }
+}
+
+impl Stored for Stack {
+    fn set(tables: &mut Tables, name: String, new: Option<Arc<Self>>) -> Event {
+        Event::Stack(replace(&mut tables.stacks, name, new))
     }
 }
 
@@ -97,6 +105,7 @@ impl Tables {
         match event {
             Event::Cluster(changed) => Cluster::set(self, changed.id, changed.old),
             Event::Service(changed) => Service::set(self, changed.id, changed.old),
+            Event::Stack(changed) => Stack::set(self, changed.id, changed.old),
             Event::Task(changed) => Task::set(self, changed.id, changed.old),
             Event::Node(changed) => Node::set(self, changed.id, changed.old),
             Event::SecretOrConfig(changed) => SecretOrConfig::set(self, changed.id, changed.old),

@@ -48,6 +48,7 @@ impl Touched {
             | Event::SecretOrConfig(_)
             | Event::Network(_)
             | Event::Claim(_)
+            | Event::Stack(_)
             | Event::SiteCertificate(_) => {}
         }
     }

@@ -72,6 +72,7 @@ oneof! {
     values {
         CreateService.0 = CreateService,
         RemoveService.0 = RemoveService,
+        Stack.0 = Stack,
         RestartTasks.0 = RestartTasks,
         Rebalance.0 = Rebalance,
         CreateNetwork.0 = CreateNetwork,

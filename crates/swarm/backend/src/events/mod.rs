@@ -7,7 +7,9 @@ mod images;
 mod swarm;
 
 pub use images::of_removal;
-pub use swarm::{TaskChange, of_leader, of_network, of_node, of_secret_or_config, of_service};
+pub use swarm::{
+    TaskChange, of_leader, of_network, of_node, of_secret_or_config, of_service, of_stack,
+};
 
 use api_types::StringMap;
 use api_types::events::{Actor, Event};

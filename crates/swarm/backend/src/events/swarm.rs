@@ -6,6 +6,7 @@ use api_types::events::Event;
 use api_types::starling::StarlingEvent;
 use model::actor::STACK_LABEL;
 use model::service::Service;
+use model::stack::Stack;
 use model::{
     DesiredState, Labels, Network, Node, SecretOrConfig, SecretOrConfigKind, Task, TaskState,
 };
@@ -176,6 +177,25 @@ pub fn of_network(
         "network",
         action(old, new),
         id,
+        attributes,
+        index,
+        now,
+    ))
+}
+
+/// The event for a stack's new revision or outcome, a Starling extension.
+pub fn of_stack(old: Option<&Stack>, new: Option<&Stack>, index: u64, now: i64) -> Option<Event> {
+    let subject = new.or(old)?;
+    let attributes = StringMap::from([
+        ("name".into(), subject.name.clone()),
+        (model::actor::STACK_LABEL.into(), subject.name.clone()),
+        ("revision".into(), subject.number().to_string()),
+        ("outcome".into(), subject.last()?.outcome.name().into()),
+    ]);
+    Some(indexed(
+        "stack",
+        action(old, new),
+        &subject.name,
         attributes,
         index,
         now,

@@ -39,7 +39,7 @@ pub enum Next {
 
 /// The IDs of the images that services pin, also for a rollback.
 pub fn pinned(view: &Store) -> BTreeSet<String> {
-    let specs = view.services().flat_map(|it| it.specs_with_history());
+    let specs = view.specs_with_history();
     let ids = specs.filter_map(|spec| spec.task.pinned_id());
     ids.map(str::to_owned).collect()
 }

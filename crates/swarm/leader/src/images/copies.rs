@@ -166,6 +166,19 @@ impl Directory {
                 }
             }
         }
+        // A stack can return to any of its revisions, and no registry has these images.
+        let of_stacks = view.stacks().flat_map(|it| it.specs());
+        for id in of_stacks
+            .filter_map(|it| it.task.pinned_id())
+            .filter(|id| copied.insert(*id))
+        {
+            orders.report.insert(id.to_owned());
+            orders.pinned.insert(id.to_owned());
+            for node in self.copiers(view, id) {
+                let of_node = orders.copies.entry(node.id.clone()).or_default();
+                of_node.insert(id.to_owned(), None);
+            }
+        }
         if orders.report.len() * view.nodes().len() > MAX_LISTED {
             orders.only = Some(managers.iter().map(|it| it.0.id.clone()).collect());
         }

@@ -233,6 +233,20 @@ impl Directory {
                 }
             }
         }
+        for spec in view.stacks().flat_map(|it| it.specs()) {
+            if let Some(id) = spec
+                .task
+                .pinned_id()
+                .filter(|it| only.is_none_or(|only| only == *it))
+            {
+                let held = images
+                    .entry(id)
+                    .or_insert_with(|| self.held(view, id, &spec.task));
+                if !held.services.contains(&spec.name) {
+                    held.services.push(spec.name.clone());
+                }
+            }
+        }
         images.into_values().collect()
     }
 

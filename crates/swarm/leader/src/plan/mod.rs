@@ -155,7 +155,7 @@ impl Subject {
             }
             Write::PromoteService { id, .. } => Ok(Subject::Service(id.clone())),
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
-            Write::Rebalance(_) => Ok(Subject::Cluster),
+            Write::Rebalance(_) | Write::Stack(_) => Ok(Subject::Cluster),
             Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) => {
                 Ok(Subject::NoTask)
             }

@@ -11,6 +11,7 @@ mod routes;
 mod routing;
 mod secrets_and_configs;
 mod services;
+pub(crate) mod stacks;
 mod tasks;
 mod tokens;
 mod users;
@@ -306,6 +307,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         Write::RollbackService { id, version, to } => services::rollback(context, id, version, to),
         Write::PromoteService { id, version } => services::promote(context, id, version),
         Write::RemoveService(id) => services::remove(context, id),
+        Write::Stack(write) => stacks::write(context, write),
         Write::RestartTasks(tasks) => tasks::restart(context, tasks),
         Write::Rebalance(services) => tasks::rebalance(context, services),
         Write::Record { .. } => audit::record_only(context),

@@ -21,6 +21,12 @@ pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -
     volume_backups::check_labels(context.view, &spec, &[])?;
     is_within_limits(context.view, &spec, &[])?;
     schedule_is_valid(&spec)?;
+    let spec = routes::resolve(context, None, spec);
+    create_resolved(context, spec)
+}
+
+/// Creates a service from a valid spec whose routes have the IDs of their secrets.
+pub(super) fn create_resolved(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     secrets_and_configs_exist(context.view, &spec.task.container)?;
     if context.view.service_by_name(&spec.name).is_some() {
         let taken = Refusal::NameTaken {
@@ -30,7 +36,6 @@ pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -
         return Err(Rejected(ControlError::AlreadyExists(taken.to_string())));
     }
     ensure_no_cycle(context.view, &spec)?;
-    let spec = routes::resolve(context, None, spec);
     routes::check(context, None, &spec)?;
     let (mut changes, spec) = networks::connect(context, None, spec)?;
     let id = ServiceId::generate(context.ids);
@@ -108,6 +113,18 @@ pub(super) fn rollback(
             (spec, RevisionCause::Rollback(number), message)
         }
     };
+    go_back(context, service, spec, cause, message)
+}
+
+/// Gives a service a spec that it had before.
+pub(super) fn go_back(
+    context: &mut RequestContext<'_>,
+    service: &Service,
+    spec: Arc<ServiceSpec>,
+    cause: RevisionCause,
+    message: String,
+) -> Planned {
+    let (id, version) = (service.id.clone(), service.meta.version);
     validate::not_held_back(&spec, Some(&service.spec))?;
     if !spec.routes.is_empty() && spec.task.uses_host_network() {
         return precondition(

@@ -59,7 +59,7 @@ impl Table {
                 Event::SiteCertificate(Changed { id, .. }) => {
                     others.insert(RoutingKey::Certificate(id.clone()));
                 }
-                Event::Node(_) | Event::Network(_) | Event::Claim(_) => {}
+                Event::Node(_) | Event::Network(_) | Event::Claim(_) | Event::Stack(_) => {}
             }
         }
         self.refresh(view, services, others)

@@ -28,6 +28,11 @@ pub(super) fn unknown(what: &str) -> ControlError {
     ControlError::FailedPrecondition(Outdated::SomeManager.refusal(what))
 }
 
+/// By its code, clients know that they must deploy service by service.
+pub(super) fn no_stacks() -> ControlError {
+    ControlError::Unimplemented(Outdated::SomeManager.refusal(Feature::Stacks.name()))
+}
+
 /// Fills in whether a plan fails, which version 0.1.0 does not report.
 pub(super) fn completed(mut found: Found) -> Found {
     if let Some(plan) = &mut found.plan {
@@ -46,6 +51,9 @@ pub(super) async fn answer(
         Query::Plan(_, write) => admit(here, leader, write).await.map(|()| None),
         Query::Audit if !Feature::Audit.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Audit.name())))
+        }
+        Query::Stack(_) if !Feature::Stacks.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(no_stacks()))
         }
         // Such a cluster has no networks, so the local view cannot be stale.
         Query::Networks(_) if !Feature::Networks.is_in(reads(here, leader).await?) => {

@@ -37,6 +37,11 @@ pub(crate) fn answer(
             found.nodes = nodes.collect();
         }
         Query::Services(selector) => found.services = select_services(view, selector)?,
+        Query::Stack(_) if !view.has(Feature::Stacks) => return Err(super::older::no_stacks()),
+        Query::Stack(name) => {
+            found.stack = view.stack(name).cloned();
+            found.services = view.services_in(name).cloned().collect();
+        }
         Query::HeldBack => {
             let held_back = view.services().filter(|it| it.held_back().is_some());
             found.services = held_back.cloned().collect();

@@ -13,7 +13,7 @@ pub(super) fn of_services(view: &Store) -> ImageNames {
         .flat_map(|service| service.specs_in_use().chain(&service.previous_spec));
     let names = specs.map(|spec| spec.task.container.image.as_str());
     // No registry has a pinned image, so it stays as long as any revision names it.
-    let revisions = view.services().flat_map(|it| it.specs_with_history());
+    let revisions = view.specs_with_history();
     let pins = revisions.filter_map(|spec| spec.task.pinned_id());
     let names: BTreeSet<&str> = names.chain(pins).collect();
     ImageNames {

@@ -139,7 +139,7 @@ impl ImageDirectory {
 
 fn concerns_images(event: &Event) -> bool {
     match event {
-        Event::Node(_) => true,
+        Event::Node(_) | Event::Stack(_) => true,
         Event::Service(service) => {
             let versions = service.old.iter().chain(&service.new);
             let mut specs = versions.flat_map(|it| it.specs_with_history());

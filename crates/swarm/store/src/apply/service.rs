@@ -298,6 +298,7 @@ impl Run<'_> {
         spec.mode.is_job().then_some(JobStatus {
             iteration: self.index,
             last_execution: self.at,
+            is_skipped: false,
         })
     }
 }

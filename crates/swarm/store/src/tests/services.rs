@@ -119,6 +119,7 @@ fn each_update_of_a_job_is_another_run() {
         Some(JobStatus {
             iteration: at,
             last_execution: seconds(at),
+            is_skipped: false,
         })
     };
     assert_eq!(service(&fixture).job, run(1));

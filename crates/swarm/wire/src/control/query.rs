@@ -14,6 +14,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Cluster => Kind::Cluster(pb::AllCluster {}),
             Query::Nodes(selector) => Kind::Nodes(selector.into()),
             Query::Services(selector) => Kind::Services(selector.into()),
+            Query::Stack(name) => Kind::Stack(name.clone()),
             Query::HeldBack => Kind::Services((&Selector::<String>::All).into()),
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
             Query::Replicas(ids) => Kind::Tasks((&TaskSelector::Services(ids.clone())).into()),
@@ -51,6 +52,7 @@ impl TryFrom<pb::QueryRequest> for Query {
         Ok(match need("the query (or it is unknown)", request.query)? {
             Kind::Cluster(pb::AllCluster {}) => Query::Cluster,
             Kind::Nodes(selector) => Query::Nodes(selector.try_into()?),
+            Kind::Stack(name) => Query::Stack(name),
             Kind::Services(_) if request.held_back => Query::HeldBack,
             Kind::Services(selector) => Query::Services(selector.try_into()?),
             Kind::Tasks(selector) => match TaskSelector::try_from(selector)? {

@@ -34,6 +34,13 @@ enumerations! {
     "the phase of a backup": model::volume_backup::Phase, pb::BackupPhase {
         Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning,
     }
+    "the cause of a stack's revision": model::stack::StackCause, pb::StackCause {
+        Deploy = Deploy, Found = Found, Rollback = Rollback, Return = Return,
+    }
+    "the outcome of a stack's revision": model::stack::StackOutcome, pb::StackOutcome {
+        Running = Running, AwaitingPromotion = AwaitingPromotion, Succeeded = Succeeded, Failed = Failed,
+        Returned = Returned, Superseded = Superseded, Unpromoted = Unpromoted,
+    }
     "the role of a user": model::actor::UserRole, pb::UserRole {
         Monitor = Monitor, Viewer = Viewer, Deployer = Deployer, Admin = Admin,
     }

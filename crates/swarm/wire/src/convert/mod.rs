@@ -16,6 +16,7 @@ pub(crate) mod rules;
 mod schedule;
 mod secret_or_config;
 mod service;
+mod stack;
 mod task;
 mod trust;
 mod user;

@@ -37,7 +37,7 @@ messages! {
         state, started_at, completed_at, message, total_slots, failures, replaced_at, progressed_at,
         reason: Named,
     }
-    JobStatus = pb::JobStatus { iteration, last_execution }
+    JobStatus = pb::JobStatus { iteration, last_execution, is_skipped }
     Dependency = pb::Dependency { service, condition }
     Canary = pb::Canary { stable: Required("the stable spec of a service"), stable_version, since }
 }

@@ -75,6 +75,7 @@ oneof! {
         Audit.0 = Audit,
         RaiseFormat.format = RaiseFormat,
         RemoveService.id = RemoveService,
+        Stack.0 = Stack: Boxed,
         CreateTask.0 = CreateTask,
         SetFailureCounted.id = SetFailureCounted,
         RemoveTask.id = RemoveTask,

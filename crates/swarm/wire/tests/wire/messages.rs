@@ -63,6 +63,7 @@ fn change() -> BoxedStrategy<Change> {
         (id(), copies()).prop_map(|(id, copies)| Change::SetNodeCopies { id, copies }),
         (text(), vec((id(), text()), 0..3))
             .prop_map(|(volume, copies)| Change::SettleCopies { volume, copies }),
+        stacks::change().prop_map(Change::Stack),
         move_change().prop_map(Change::Move),
         standbys::change().prop_map(Change::Standbys),
         volume_backups::change().prop_map(Change::VolumeBackups),
@@ -208,7 +209,11 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
         vec(task().prop_map(Arc::new), 0..3),
         vec(node().prop_map(Arc::new), 0..3),
         vec(secret_or_config().prop_map(Arc::new), 0..3),
-        (vec(request, 0..3), vec(audit_record(), 0..3)),
+        (
+            vec(request, 0..3),
+            vec(audit_record(), 0..3),
+            vec(stacks::stack(), 0..2),
+        ),
         (
             vec(failures, 0..3),
             vec(removed, 0..3),
@@ -234,6 +239,7 @@ pub(crate) fn snapshot() -> BoxedStrategy<Snapshot> {
                     claims,
                     requests: requests.0,
                     audit: requests.1,
+                    stacks: requests.2,
                     failures,
                     removed,
                     time,
@@ -311,6 +317,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             target,
             avoid
         }),
+        stacks::write().prop_map(Write::Stack),
         text().prop_map(Write::CancelMove),
         (text(), id(), any::<bool>()).prop_map(|(volume, target, force)| Write::FailOver {
             volume,
@@ -387,6 +394,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
             Just(Query::Claims),
             Just(Query::Routes),
             Just(Query::HeldBack),
+            text().prop_map(Query::Stack),
             vec(id(), 0..3).prop_map(Query::Replicas),
             of(text()).prop_map(Query::Images)
         ],
@@ -514,6 +522,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     services,
                     tasks,
                     secrets_and_configs,
+                    stack: None,
                     plan: plan.0,
                     audit: plan.1,
                     images: plan.2,

@@ -44,6 +44,7 @@ pub(super) fn rewrite(
         index,
         cluster: _,
         mut services,
+        mut stacks,
         mut tasks,
         mut nodes,
         secrets_and_configs,
@@ -79,6 +80,10 @@ pub(super) fn rewrite(
         }
         Arc::make_mut(service).schedule_status.restore();
         advance(&mut Arc::make_mut(service).meta, epoch);
+    }
+    // A deploy that was open in the backup may have succeeded since, so its deadline must not return the stack.
+    for stack in &mut stacks {
+        Arc::make_mut(stack).supersede(now);
     }
     if target.clone {
         (tasks, nodes, removed, audit) = Default::default();
@@ -148,6 +153,7 @@ pub(super) fn rewrite(
         index: epoch,
         cluster: Some(Arc::new(cluster)),
         services,
+        stacks,
         tasks,
         nodes,
         secrets_and_configs,
@@ -243,7 +249,7 @@ fn is_finished(job: &Service, tasks: &[Arc<Task>]) -> bool {
     let done = tasks.clone();
     let done = done.filter(|task| task.status.state == TaskState::Complete);
     let total = job.spec.completions().map_or(1, |(_, total)| total);
-    done.count() as u64 >= total && !tasks.any(|task| task.may_run())
+    (job.is_skipped() || done.count() as u64 >= total) && !tasks.any(|task| task.may_run())
 }
 
 /// What the operator must know about a state that was rewritten from that of the cluster `saved`.

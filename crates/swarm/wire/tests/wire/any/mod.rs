@@ -9,6 +9,7 @@ mod networks;
 pub mod routes;
 mod schedules;
 mod settings;
+pub mod stacks;
 pub mod standbys;
 mod trust;
 mod users;
@@ -361,6 +362,7 @@ pub fn service() -> BoxedStrategy<Service> {
             },
         );
     let job = (any::<u64>(), time()).prop_map(|(iteration, last_execution)| JobStatus {
+        is_skipped: iteration % 2 == 1,
         iteration,
         last_execution,
     });

@@ -1,0 +1,152 @@
+//! The history of a stack, and the steps of its rollback.
+
+use super::{differences, service_spec_out, timestamp};
+use crate::pins;
+use api_types::stack as json;
+use api_types::starling::Difference;
+use model::stack::{RollbackStep, Stack, StackCause, StackRevision};
+use model::{Service, ServiceSpec};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+fn diff(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Difference> {
+    let [from, to] = [old, new].map(|it| service_spec_out(it, false));
+    let mut diff = differences(Some(&from), &to);
+    diff.extend(pins::difference(Some(old), new));
+    diff
+}
+
+fn service(spec: &ServiceSpec, action: &str) -> json::StackService {
+    json::StackService {
+        name: spec.name.clone(),
+        action: action.into(),
+        image: spec.task.container.image.clone(),
+        image_id: spec.task.pinned_id().unwrap_or_default().into(),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn step(step: &RollbackStep<'_>) -> json::StackService {
+    let (action, diff) = match step {
+        RollbackStep::Remove(_) => ("remove", Vec::new()),
+        RollbackStep::Create(_) => ("create", Vec::new()),
+        RollbackStep::Update(old, new) => ("update", diff(&old.spec, new)),
+        RollbackStep::Keep(_) => ("keep", Vec::new()),
+        RollbackStep::Stay(_) => ("stay", Vec::new()),
+    };
+    json::StackService {
+        diff,
+        ..service(step.spec(), action)
+    }
+}
+
+/// What a rollback leaves as it is.
+pub(crate) fn notes(steps: &[RollbackStep<'_>]) -> Vec<String> {
+    let mut notes = vec![
+        "volumes and finished migrations stay as they are: a rollback restores no data".to_owned(),
+    ];
+    for step in steps {
+        let name = &step.spec().name;
+        match step {
+            RollbackStep::Stay(_) => {
+                notes.push(format!("job {name} has finished, and does not run again"))
+            }
+            RollbackStep::Create(spec) | RollbackStep::Update(_, spec) if spec.is_one_off() => {
+                notes.push(format!("job {name} gets its earlier spec without a run: 'service restart {name}' runs it"));
+            }
+            _ => {}
+        }
+    }
+    notes
+}
+
+fn revision(stack: &Stack, revision: &StackRevision, with_diff: bool) -> json::StackRevision {
+    let before = stack.revision(revision.number.saturating_sub(1));
+    let mut services = Vec::from_iter(revision.services.iter().map(|member| {
+        let old = before.and_then(|it| it.service(&member.spec.name));
+        let changed = old.filter(|old| old.spec != member.spec);
+        // Of the oldest revision, only what it wrote is known.
+        let is_new = before.is_some() || (member.is_written && member.revision == 1);
+        let action = match old {
+            None if is_new => "create",
+            _ if member.is_written || changed.is_some() => "update",
+            _ => "keep",
+        };
+        let changed = changed.filter(|_| with_diff);
+        json::StackService {
+            revision: member.revision,
+            diff: changed.map_or_else(Vec::new, |old| diff(&old.spec, &member.spec)),
+            ..service(&member.spec, action)
+        }
+    }));
+    let earlier = before.into_iter().flat_map(|it| &it.services);
+    let removed = earlier.filter(|it| revision.service(&it.spec.name).is_none());
+    services.extend(removed.map(|it| service(&it.spec, "remove")));
+    services.sort_by(|a, b| a.name.cmp(&b.name));
+    json::StackRevision {
+        number: revision.number,
+        created_at: timestamp(revision.created_at),
+        user: revision.user.clone(),
+        cause: revision.cause.name().into(),
+        restores: revision.restores,
+        outcome: revision.outcome.name().into(),
+        atomic: revision.timeout.is_some(),
+        deadline: revision.deadline().map(timestamp),
+        failure: revision.failure.as_ref().map(|it| json::StackFailure {
+            service: it.service.clone(),
+            task_id: it
+                .task
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            message: it.message.clone(),
+        }),
+        services,
+    }
+}
+
+/// The newest revision whose tasks the service starts now.
+fn runs(stack: &Stack, service: &Service) -> Option<u64> {
+    let (spec, _) = service.stable()?;
+    let found = stack.revisions.iter().rfind(|revision| {
+        let member = revision.service(&spec.name);
+        member.is_some_and(|it| !it.spec.replaces_tasks_of(spec))
+    });
+    found.map(|it| it.number)
+}
+
+/// All revisions with their differences, or the `last` ones without.
+pub(crate) fn history(
+    stack: &Stack,
+    services: &[Arc<Service>],
+    last: Option<u64>,
+) -> json::StackHistory {
+    let shown = stack.revisions.iter();
+    let shown = shown.filter(|it| last.is_none_or(|last| stack.number() - it.number < last));
+    let mut revisions = Vec::from_iter(shown.map(|it| revision(stack, it, last.is_none())));
+    for shown in revisions
+        .last_mut()
+        .into_iter()
+        .flat_map(|it| &mut it.services)
+    {
+        let service = services.iter().find(|it| it.spec.name == shown.name);
+        shown.runs = service.and_then(|it| runs(stack, it)).unwrap_or(0);
+    }
+    let kept = stack
+        .revisions
+        .iter()
+        .flat_map(|it| it.secrets_and_configs());
+    json::StackHistory {
+        revisions,
+        rollback_to: stack.rollback_target().map_or(0, |it| it.number),
+        kept: Vec::from_iter(BTreeSet::from_iter(kept.map(|id| id.to_string()))),
+    }
+}
+
+/// The revision that a write after the revision `after` has recorded; `after` if it has recorded none.
+pub(crate) fn recorded(stack: &Stack, after: u64) -> u64 {
+    let mut later = stack.revisions.iter().filter(|it| it.number > after);
+    later
+        .find(|it| it.cause != StackCause::Found)
+        .map_or(after, |it| it.number)
+}

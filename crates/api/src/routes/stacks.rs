@@ -1,0 +1,242 @@
+//! `/stacks`: the history of a stack, and the writes that change all its services together.
+
+use super::service_update::{self, new_spec};
+use super::services::{self, planned};
+use crate::auth::{self, SentCredentials};
+use crate::body::{self, Body, Update, json, malformed};
+use crate::convert::{self, stack as shown};
+use crate::router::Call;
+use crate::version::Version;
+use crate::{Api, ApiError, pins};
+use api_types::stack as sent;
+use api_types::swarm_images::RESOLVE_IMAGE;
+use http::{Response, StatusCode};
+use model::control::{Query, TaskSelector, Write};
+use model::stack::{DEFAULT_TIMEOUT, DeployedService, Stack, StackAction, StackDeploy, StackWrite};
+use model::{Service, ServiceSpec};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A version that no service has.
+const STALE: u64 = u64::MAX;
+
+/// The history and the services of a stack.
+async fn find(api: &Api, name: &str) -> Result<(Arc<Stack>, Vec<Arc<Service>>), ApiError> {
+    let found = api.swarm.query(Query::Stack(name.into())).await?;
+    Ok((found.stack.unwrap_or_default(), found.services))
+}
+
+fn write(name: &str, after: u64, action: StackAction) -> Write {
+    Write::Stack(StackWrite {
+        name: name.into(),
+        after,
+        action,
+    })
+}
+
+/// Route `stack.history`: Lists the last ten revisions of a stack, oldest first.
+/// - Query `last` (`u64`): Lists only this many, without differences.
+/// - Response 200 (`stack::StackHistory`)
+/// - Response 501 (`ErrorResponse`): A manager runs an older version.
+pub(crate) async fn history(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let last = call.query.number("last")?;
+    let (stack, services) = find(&call.api, name).await?;
+    Ok(json(&shown::history(&stack, &services, last)))
+}
+
+/// Route `stack.forget`: Removes the history of a stack that has no services.
+/// - Response 204
+pub(crate) async fn forget(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let after = find(&call.api, name).await?.0.number();
+    if after > 0 {
+        call.api
+            .write(write(name, after, StackAction::Forget))
+            .await?;
+    }
+    Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// A spec as the routes of single services read it, with the warnings about what was sent.
+fn spec_of(
+    body: Update,
+    old: Option<&Service>,
+    auth: &str,
+    version: Version,
+) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let auth = match auth::of_text(auth)? {
+        SentCredentials::Auth(auth) => auth,
+        SentCredentials::Nothing => old.and_then(|it| it.spec.registry_auth.clone()),
+    };
+    let stored = old.map(Service::last_specs).unwrap_or_default();
+    let value = body.replacing(
+        stored
+            .into_iter()
+            .map(|it| convert::service_spec_out(it, false)),
+    )?;
+    if let Some(old) = old {
+        return new_spec(old, value, version, auth);
+    }
+    let (mut spec, warnings) =
+        services::first_spec(api_types::from_value(value).map_err(malformed)?)?;
+    spec.registry_auth = auth;
+    services::validate(&spec, &[])?;
+    Ok((spec, warnings))
+}
+
+/// Route `stack.deploy`: Removes, creates and updates services of a stack, all or none, and records a revision.
+/// - Query `resolveImage` (`bool`): Looks up again which images the names mean on the manager.
+/// - Body (`stack::StackDeployRequest`)
+/// - Response 200 (`stack::StackDeployResponse`)
+/// - Response 501 (`ErrorResponse`): A manager runs an older version, or the stack is too large for a revision.
+pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    if call.query.boolean("dryRun")? {
+        return Err(ApiError::bad_request(
+            "this route has no dry run: use those of the services",
+        ));
+    }
+    let (resolves, version) = (
+        call.query.boolean(RESOLVE_IMAGE)?,
+        service_update::api_version(&call),
+    );
+    let body = Update::read(&call.headers, call.body.detach()).await?;
+    let (request, specs): (sent::StackDeployRequest, _) = body.with_parts("Services", "Spec")?;
+    if specs.len() != request.services.len() {
+        return Err(ApiError::bad_request(
+            "each of Services needs a Spec, spelled exactly so",
+        ));
+    }
+    let timeout = match (request.atomic, u64::try_from(request.timeout)) {
+        (atomic, Ok(0)) => atomic.then_some(DEFAULT_TIMEOUT),
+        (true, Ok(nanos)) => Some(Duration::from_nanos(nanos)),
+        _ => {
+            return Err(ApiError::bad_request(
+                "Timeout needs Atomic, and cannot be negative",
+            ));
+        }
+    };
+    let api = &call.api;
+    let (_, before) = find(api, name).await?;
+    let (mut services, mut results) = (Vec::new(), Vec::new());
+    for (one, body) in request.services.into_iter().zip(specs) {
+        let name = one.spec.name;
+        let about = |error: ApiError| ApiError {
+            message: format!(
+                "service {}: {}",
+                model::audit::object_name(&name),
+                error.message
+            ),
+            ..error
+        };
+        let old = before
+            .iter()
+            .map(|it| &**it)
+            .find(|it| it.spec.name == name && one.version != 0);
+        let (mut spec, mut warnings) =
+            spec_of(body, old, &one.registry_auth, version).map_err(about)?;
+        let note = pins::settle(api, &mut spec, old, resolves)
+            .await
+            .map_err(about)?;
+        warnings.extend(spec.schedule.as_ref().and_then(|it| it.warning()));
+        warnings.extend(super::routing::warning(api, old.map(|it| &*it.spec), &spec).await);
+        warnings.extend(note.as_ref().map(|it| it.message.clone()));
+        // The spec has parts of the copy that was read. The leader refuses it, unless this repeats an applied request.
+        let is_current = old.map_or(0, |it| it.meta.version) == one.version;
+        let (version, spec) = (if is_current { one.version } else { STALE }, Arc::new(spec));
+        let result = sent::StackServiceWritten {
+            name,
+            id: String::new(),
+            warnings,
+            image_note: note,
+        };
+        results.push((result, old, Arc::clone(&spec)));
+        services.push(DeployedService { version, spec });
+    }
+    let plan = StackDeploy {
+        remove: request.remove,
+        services,
+        timeout,
+    };
+    api.write(write(name, request.after, StackAction::Deploy(plan)))
+        .await?;
+    let (stack, after) = find(api, name).await?;
+    for (result, old, spec) in &mut results {
+        if let Some(service) = after.iter().find(|it| it.spec.name == result.name) {
+            result.id = service.id.to_string();
+            let old = old.map(|it| &*it.spec);
+            result
+                .warnings
+                .extend(service_update::warnings_after(api, &service.id, old, spec).await);
+        }
+    }
+    Ok(json(&sent::StackDeployResponse {
+        revision: shown::recorded(&stack, request.after),
+        services: results.into_iter().map(|it| it.0).collect(),
+    }))
+}
+
+/// Route `stack.rollback`: Returns all services of a stack to a revision, and records that as a new one.
+/// - Query `to` (`u64`): The revision. The default is the newest earlier one that did not fail.
+/// - Query `after` (`u64`): Rolls back only if this is still the last revision.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`stack::StackRollbackResponse`)
+pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let (api, dry_run) = (&call.api, call.query.boolean("dryRun")?);
+    let (to, after) = (call.query.number("to")?, call.query.number("after")?);
+    let (stack, services) = find(api, name).await?;
+    let to = to.or(stack.rollback_target().map(|it| it.number));
+    let to = to.ok_or_else(|| {
+        ApiError::bad_request(format!("stack {name} has no earlier revision that succeeded: see 'starling stack history {name}'"))
+    })?;
+    let ids = services.iter().map(|it| it.id.clone()).collect();
+    let tasks = api
+        .swarm
+        .query(Query::Tasks(TaskSelector::Services(ids)))
+        .await?
+        .tasks;
+    let has_finished = |service: &Service| {
+        service.has_finished(
+            tasks
+                .iter()
+                .map(|it| &it.task)
+                .filter(|it| it.service == service.id),
+        )
+    };
+    // The leader refuses a revision that does not exist.
+    let steps = stack
+        .revision(to)
+        .map(|it| it.steps_from(services.iter(), has_finished));
+    let steps = steps.unwrap_or_default();
+    let mut answer = sent::StackRollbackResponse {
+        to,
+        services: steps.iter().map(shown::step).collect(),
+        notes: shown::notes(&steps),
+        ..Default::default()
+    };
+    let after = after.unwrap_or(stack.number());
+    let write = write(name, after, StackAction::Rollback(to));
+    if dry_run {
+        answer.plan = Some(convert::plan(&planned(api, write).await?, Vec::new()));
+    } else {
+        api.write(write).await?;
+        answer.revision = shown::recorded(&find(api, name).await?.0, after);
+    }
+    Ok(json(&answer))
+}
+
+/// Route `stack.promote`: Promotes the canaries of all services of a stack, or none if some are not healthy.
+/// - Query `after` (`u64`): Promotes only if this is still the last revision.
+/// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
+/// - Response 200 (`stack::StackPromoteResponse`)
+pub(crate) async fn promote(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let (after, dry_run) = (call.query.number("after")?, call.query.boolean("dryRun")?);
+    let (stack, mut services) = find(&call.api, name).await?;
+    services.retain(|it| it.canary.is_some() && it.hold.is_none());
+    let mut services = Vec::from_iter(services.iter().map(|it| it.spec.name.clone()));
+    services.sort();
+    let write = write(name, after.unwrap_or(stack.number()), StackAction::Promote);
+    let plan = match dry_run {
+        true => Some(convert::plan(&planned(&call.api, write).await?, Vec::new())),
+        false => call.api.write(write).await.map(|_| None)?,
+    };
+    Ok(json(&sent::StackPromoteResponse { services, plan }))
+}

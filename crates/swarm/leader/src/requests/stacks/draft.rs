@@ -1,0 +1,149 @@
+//! One proposal for several services. Each is decided on a copy of the state that has the changes before it, so a port or
+//! a route can pass from one service to the next.
+
+use crate::requests::{Planned, Rejected, RequestContext, refused, services};
+use model::control::{ControlError, Written};
+use model::network::Endpoint;
+use model::service::RevisionCause;
+use model::stack::{RollbackStep, StackChange, StackStep};
+use model::{Change, Proposal};
+use std::sync::Arc;
+use store::Store;
+
+pub(super) struct Draft<'a, 'b> {
+    context: &'a mut RequestContext<'b>,
+    name: &'a str,
+    pub(super) state: Store,
+    pub(super) changes: Vec<Change>,
+}
+
+/// Says which service a refusal is about.
+pub(super) fn about(name: &str, Rejected(mut error): Rejected) -> Rejected {
+    use ControlError::*;
+    // For a stack, these two mean that the daemon has no history, and clients then write each service alone.
+    if let NotFound(text) | Unimplemented(text) = &error {
+        error = FailedPrecondition(text.clone());
+    }
+    if let InvalidArgument(text)
+    | InvalidValue { text, .. }
+    | AlreadyExists(text)
+    | FailedPrecondition(text) = &mut error
+    {
+        *text = format!("service {name}: {text}");
+    }
+    Rejected(error)
+}
+
+impl<'a, 'b> Draft<'a, 'b> {
+    pub(super) fn new(context: &'a mut RequestContext<'b>, name: &'a str) -> Self {
+        let state = context.view.without_tasks();
+        Draft {
+            context,
+            name,
+            state,
+            changes: Vec::new(),
+        }
+    }
+
+    fn apply(&mut self, changes: Vec<Change>) -> Result<(), Rejected> {
+        let proposal = Proposal {
+            request: None,
+            at: self.context.now,
+            changes,
+        };
+        let applied = self.state.apply(self.context.view.index() + 1, &[proposal]);
+        let outcome: Result<(), _> = applied.outcomes.into_iter().collect();
+        outcome.map_err(|it| Rejected(refused(it)))
+    }
+
+    /// Adds the changes of one service, or none if they are refused.
+    pub(super) fn add(
+        &mut self,
+        decide: impl FnOnce(&mut RequestContext<'_>) -> Planned,
+    ) -> Result<Written, Rejected> {
+        let (changes, written) = decide(&mut RequestContext {
+            now: self.context.now,
+            view: &self.state,
+            ids: &mut *self.context.ids,
+            grant: self.context.grant,
+            check_key: self.context.check_key,
+        })?;
+        self.apply(changes.clone())?;
+        if let Some(Change::UpdateService { id, .. }) = changes.last()
+            && self
+                .state
+                .service(id)
+                .is_some_and(|it| it.specs_in_use().count() == 1)
+        {
+            // The allocator is going to free the ports that the new spec lacks.
+            self.apply(vec![Change::SetEndpoint {
+                id: id.clone(),
+                if_spec_version: self.state.index(),
+                endpoint: Endpoint::default(),
+            }])?;
+        }
+        self.changes.extend(changes);
+        Ok(written)
+    }
+
+    /// Adds a change of the history.
+    pub(super) fn note(&mut self, step: StackStep) {
+        let is_record = |it: &&Change| matches!(it, Change::Stack(it) if matches!(it.step, StackStep::Record { .. }));
+        let stored = self
+            .context
+            .view
+            .stack(self.name)
+            .map_or(0, |it| it.number());
+        let after = stored + self.changes.iter().filter(is_record).count() as u64;
+        let name = self.name.to_owned();
+        self.changes
+            .push(Change::Stack(Box::new(StackChange { name, after, step })));
+    }
+
+    /// Takes all steps that are possible, in an order that works. Returns the first other one's service and refusal.
+    pub(super) fn go_back(
+        &mut self,
+        mut steps: Vec<RollbackStep<'_>>,
+        message: &str,
+    ) -> Option<(String, Rejected)> {
+        loop {
+            let (before, mut first) = (steps.len(), None);
+            steps.retain(|step| {
+                let Err(why) = self.take(step, message) else {
+                    return false;
+                };
+                first.get_or_insert((step.spec().name.clone(), why));
+                true
+            });
+            if steps.len() == before {
+                return first;
+            }
+        }
+    }
+
+    fn take(&mut self, step: &RollbackStep<'_>, message: &str) -> Result<(), Rejected> {
+        let written = match step {
+            RollbackStep::Keep(_) | RollbackStep::Stay(_) => return Ok(()),
+            RollbackStep::Remove(old) => self.add(|it| services::remove(it, old.id.clone()))?,
+            RollbackStep::Create(spec) => self.add(|it| {
+                model::validate::not_held_back(spec, None)?;
+                services::create_resolved(it, Arc::clone(spec))
+            })?,
+            RollbackStep::Update(old, spec) => {
+                let own = old
+                    .history
+                    .iter()
+                    .rfind(|it| !it.spec.begins_revision(spec));
+                let cause = RevisionCause::Rollback(own.map_or(0, |it| it.number));
+                self.add(|it| services::go_back(it, old, Arc::clone(spec), cause, message.into()))?;
+                Written::Service(old.id.clone())
+            }
+        };
+        if let Written::Service(id) = written
+            && step.spec().is_one_off()
+        {
+            self.note(StackStep::SkipRun(id));
+        }
+        Ok(())
+    }
+}

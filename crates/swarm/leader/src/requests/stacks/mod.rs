@@ -1,0 +1,294 @@
+//! Whole stacks: deploy, roll back, promote, and the return of an atomic deploy. Each is one proposal.
+
+mod draft;
+
+use super::{
+    Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition, services,
+};
+use draft::{Draft, about};
+use model::actor::STACK_LABEL;
+use model::control::{ControlError, Written};
+use model::service::RevisionCause;
+use model::stack::{
+    self, DeployedService, Stack, StackAction, StackCause, StackChange, StackDeploy, StackFailure,
+    StackOutcome, StackRevision, StackStep, StackWrite, TIMEOUTS,
+};
+use model::{Change, Feature, Service, validate};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use store::Store;
+
+/// The most bytes of specs in one revision. They must fit into one log entry, and ten revisions into one answer.
+const MAX_REVISION_BYTES: u64 = 3 << 20;
+/// The most services in one revision. The leader does nothing else while it checks them.
+const MAX_SERVICES: usize = 500;
+
+pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Planned {
+    let StackWrite {
+        name,
+        after,
+        action,
+    } = write;
+    ensure_managers_have(context.view, Feature::Stacks)?;
+    let none = Stack {
+        name: name.clone(),
+        ..Stack::default()
+    };
+    let stack = context.view.stack(&name).map_or(&none, |it| &**it);
+    if stack.number() != after {
+        return precondition(format!(
+            "stack {name} is at revision {}, not {after}: nothing was changed; see 'starling stack history {name}', and try again",
+            stack.number()
+        ));
+    }
+    let changes = match action {
+        StackAction::Deploy(plan) => deploy(context, stack, plan)?,
+        StackAction::Rollback(to) => rollback(context, stack, to)?,
+        StackAction::Promote => promote(context, stack)?,
+        StackAction::Forget => vec![change(stack, StackStep::Forget)],
+    };
+    Ok((changes, Written::Done))
+}
+
+pub(crate) fn change(stack: &Stack, step: StackStep) -> Change {
+    let (name, after) = (stack.name.clone(), stack.number());
+    Change::Stack(Box::new(StackChange { name, after, step }))
+}
+
+pub(crate) fn judge(outcome: StackOutcome, failure: Option<StackFailure>) -> StackStep {
+    StackStep::Judge { outcome, failure }
+}
+
+fn record(cause: StackCause, restores: u64) -> StackStep {
+    StackStep::Record {
+        cause,
+        restores,
+        timeout: None,
+    }
+}
+
+fn too_large<T>(name: &str) -> Result<T, Rejected> {
+    Err(Rejected(ControlError::Unimplemented(format!(
+        "stack {name} is too large for a revision, which holds {MAX_SERVICES} services and {} MiB of specs: split it",
+        MAX_REVISION_BYTES >> 20
+    ))))
+}
+
+fn ensure_fits(view: &Store, name: &str) -> Result<(), Rejected> {
+    let size = |it: &Arc<Service>| it.specs_in_use().map(|it| store::spec_size(it)).max();
+    let sizes = Vec::from_iter(view.services_in(name).filter_map(size));
+    match sizes.len() <= MAX_SERVICES && sizes.iter().sum::<u64>() <= MAX_REVISION_BYTES {
+        true => Ok(()),
+        false => too_large(name),
+    }
+}
+
+/// Whether the last revision describes the services. Unless that must be `exact`, they may have failed to reach it.
+fn is_recorded(view: &Store, stack: &Stack, exact: bool) -> bool {
+    let services = Vec::from_iter(view.services_in(&stack.name));
+    let Some(last) = stack.last() else {
+        return services.is_empty();
+    };
+    let is_in = |service: &&Arc<Service>| {
+        let has_failed =
+            (service.history.last()).is_some_and(|it| it.cause == RevisionCause::FailedUpdate);
+        last.service(&service.spec.name).is_some_and(|it| {
+            it.spec == *service.serving_spec()
+                || (!exact && (has_failed || it.spec == service.spec))
+        })
+    };
+    services.len() == last.services.len() && services.iter().all(is_in)
+}
+
+/// Begins the next revision, after one for the present state if that would be lost.
+fn begin<'a, 'b>(
+    context: &'a mut RequestContext<'b>,
+    stack: &'a Stack,
+    exact: bool,
+) -> Result<Draft<'a, 'b>, Rejected> {
+    let view = context.view;
+    ensure_fits(view, &stack.name)?;
+    let mut draft = Draft::new(context, &stack.name);
+    if stack.open().is_some() && view.services_in(&stack.name).any(|it| it.canary.is_some()) {
+        draft.note(judge(StackOutcome::Unpromoted, None));
+    }
+    if !is_recorded(view, stack, exact) {
+        draft.note(record(StackCause::Found, 0));
+    }
+    Ok(draft)
+}
+
+fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
+    if plan.timeout.is_some_and(|it| !TIMEOUTS.contains(&it)) {
+        return invalid("the timeout of an atomic deploy must be between 1s and 24h");
+    }
+    // The names of its services begin with it.
+    if name.is_empty() || name.len() > validate::MAX_NAME_LEN {
+        return invalid(format!(
+            "the name of a stack must have 1 to {} characters",
+            validate::MAX_NAME_LEN
+        ));
+    }
+    if plan.services.len() > MAX_SERVICES {
+        return too_large(name);
+    }
+    let specs = || plan.services.iter().map(|it| &it.spec);
+    if let Some(spec) = specs().find(|it| stack::of(&it.labels) != Some(name)) {
+        return invalid(format!(
+            "service {} needs the label {STACK_LABEL}={name}",
+            spec.name
+        ));
+    }
+    let mut seen = BTreeSet::new();
+    match specs().find(|it| !seen.insert(it.name.to_ascii_lowercase())) {
+        Some(spec) => invalid(format!(
+            "service {} is in the deploy twice: send it once",
+            spec.name
+        )),
+        None => Ok(()),
+    }
+}
+
+fn deploy(
+    context: &mut RequestContext<'_>,
+    stack: &Stack,
+    plan: StackDeploy,
+) -> Result<Vec<Change>, Rejected> {
+    let name = &stack.name;
+    check_plan(name, &plan)?;
+    if let Some(open) = stack.open().filter(|it| it.timeout.is_some()) {
+        return precondition(format!(
+            "revision {} of stack {name}, an atomic deploy by {}, is still {}: wait for its end, or use 'stack promote' or 'stack rollback'",
+            open.number,
+            open.user,
+            open.outcome.name()
+        ));
+    }
+    // Deploys that change nothing must not displace the revisions that differ. After a failure, one accepts the state.
+    let has_failed =
+        stack.returned().is_some() || stack.last().is_some_and(|it| it.failure.is_some());
+    let is_empty = plan.services.is_empty() && plan.remove.is_empty();
+    if is_empty && !has_failed && is_recorded(context.view, stack, false) {
+        return Ok(Vec::new());
+    }
+    let mut draft = match is_empty {
+        true => Draft::new(context, name),
+        false => begin(context, stack, plan.timeout.is_some())?,
+    };
+    for service in &plan.remove {
+        if let Some(id) = draft
+            .state
+            .service_in(name, service)
+            .map(|it| it.id.clone())
+        {
+            draft.add(|it| services::remove(it, id))?;
+        }
+    }
+    for DeployedService { version, spec } in plan.services {
+        let service = spec.name.clone();
+        let id = draft
+            .state
+            .service_in(name, &service)
+            .map(|it| it.id.clone());
+        let added = draft.add(|it| match (version, id) {
+            (0, _) => services::create(it, spec),
+            (_, Some(id)) => services::update(it, id, version, spec),
+            (_, None) => Err(Rejected(ControlError::OutOfSequence)),
+        });
+        added.map_err(|why| about(&service, why))?;
+    }
+    ensure_fits(&draft.state, name)?;
+    draft.note(StackStep::Record {
+        cause: StackCause::Deploy,
+        restores: 0,
+        timeout: plan.timeout,
+    });
+    Ok(draft.changes)
+}
+
+fn rollback(
+    context: &mut RequestContext<'_>,
+    stack: &Stack,
+    to: u64,
+) -> Result<Vec<Change>, Rejected> {
+    let name = &stack.name;
+    let Some(target) = stack.revision(to) else {
+        return invalid(format!(
+            "stack {name} has no revision {to}: see 'starling stack history {name}'"
+        ));
+    };
+    if target.services.is_empty() {
+        return invalid(format!(
+            "revision {to} of stack {name} has no services: use 'starling stack rm {name}'"
+        ));
+    }
+    let steps = context.view.rollback_steps(name, target);
+    let mut draft = begin(context, stack, false)?;
+    let message = format!("rollback of stack {name} to revision {to}");
+    if let Some((service, why)) = draft.go_back(steps, &message) {
+        return Err(about(
+            &format!("{service} cannot return to revision {to}"),
+            why,
+        ));
+    }
+    draft.note(record(StackCause::Rollback, to));
+    Ok(draft.changes)
+}
+
+fn promote(context: &RequestContext<'_>, stack: &Stack) -> Result<Vec<Change>, Rejected> {
+    let (name, mut changes) = (&stack.name, Vec::new());
+    for service in context.view.services_in(name) {
+        // One that waits for another's promotion has started no canaries yet.
+        if service.canary.is_some() && service.hold.is_none() {
+            changes.extend(services::promote(context, service.id.clone(), service.meta.version)?.0);
+        }
+    }
+    if changes.is_empty() {
+        return precondition(format!(
+            "stack {name} has no canaries to promote: see 'starling stack services {name}'"
+        ));
+    }
+    if stack.open().is_some() {
+        changes.push(change(stack, judge(StackOutcome::Running, None)));
+    }
+    Ok(changes)
+}
+
+/// Undoes what the open atomic deploy `failed` has written and removed. Nobody could correct a refusal, so a service that
+/// cannot go back stays, and the return records that as its failure.
+pub(crate) fn undo(
+    context: &mut RequestContext<'_>,
+    stack: &Stack,
+    failed: &StackRevision,
+    why: StackFailure,
+) -> Vec<Change> {
+    let empty = StackRevision::default();
+    let target = stack.fallback().unwrap_or(&empty);
+    let mut steps = context.view.rollback_steps(&stack.name, target);
+    steps.retain(|step| match failed.service(&step.spec().name) {
+        Some(member) => member.is_written,
+        // The deploy has removed it, and nobody has created it again.
+        None => context
+            .view
+            .service_in(&stack.name, &step.spec().name)
+            .is_none(),
+    });
+    let message = format!(
+        "stack {} was returned, because service {} failed",
+        stack.name, why.service
+    );
+    let mut draft = Draft::new(context, &stack.name);
+    draft.note(judge(StackOutcome::Returned, Some(why)));
+    let left = draft.go_back(steps, &message);
+    draft.note(record(StackCause::Return, target.number));
+    if let Some((service, Rejected(why))) = left {
+        let message = format!("it could not be returned: {why}");
+        let failure = StackFailure {
+            service,
+            task: None,
+            message,
+        };
+        draft.note(judge(StackOutcome::Failed, Some(failure)));
+    }
+    draft.changes
+}

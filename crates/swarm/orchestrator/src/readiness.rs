@@ -1,0 +1,100 @@
+//! Whether a service has reached its spec, for the outcome of a stack's revision.
+
+use crate::dependencies::{Unmet, check_tasks};
+use crate::plan::ServicePlan;
+use model::dependency::Condition;
+use model::reason::released::without_task_prefix;
+use model::service::UpdateState;
+use model::{Service, Task, TaskState, Timestamp};
+use std::collections::BTreeMap;
+use store::Store;
+
+/// The failures of one slot after which a service without a rolling update has failed. A new service often fails once or
+/// twice while its database starts.
+const MAX_FAILURES: usize = 3;
+
+/// How far a service has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// It runs its spec, or has nothing to run now.
+    Ready,
+    /// Only a promotion of its own or a dependency's canaries is missing.
+    Promotion,
+    /// It may become ready, perhaps at this time without an event.
+    NotYet(Option<Timestamp>),
+    /// It waits for a dependency that needs an operator.
+    Blocked(String),
+    /// It has failed.
+    Failed(String),
+}
+
+/// The tasks that were created from the spec version `since` or a later one, and have failed.
+pub fn failed_tasks<'a>(
+    view: &'a Store,
+    service: &'a Service,
+    since: u64,
+) -> impl Iterator<Item = &'a Task> {
+    let tasks = view.tasks_of_service(&service.id).map(|it| &**it);
+    tasks.filter(move |it| {
+        it.spec_version >= since
+            && matches!(it.status.state, TaskState::Failed | TaskState::Rejected)
+    })
+}
+
+/// How far `service` has come with its current spec.
+pub fn readiness(now: Timestamp, view: &Store, service: &Service) -> Readiness {
+    let (spec, tasks) = (&service.spec, || view.tasks_of_service(&service.id));
+    if spec.schedule.is_some() || spec.stopped.is_some() || service.has_finished(tasks()) {
+        return Readiness::Ready;
+    }
+    if let Some(status) = &service.update_status {
+        let says = status.message.clone();
+        match status.state {
+            _ if status.is_behind_promotion() => return Readiness::Promotion,
+            UpdateState::AwaitingPromotion => return Readiness::Promotion,
+            UpdateState::Paused if service.hold.is_some() => return Readiness::Blocked(says),
+            UpdateState::Paused | UpdateState::RollbackPaused => return Readiness::Failed(says),
+            UpdateState::Updating | UpdateState::RollbackStarted => return Readiness::NotYet(None),
+            UpdateState::Completed | UpdateState::RollbackCompleted => {}
+        }
+    }
+    if service.hold.is_some() || service.canary.is_some() {
+        return Readiness::NotYet(None);
+    }
+    // The plan is only used to read the slots; its decision is discarded.
+    let (mut decision, mut moves, mut capacity) = Default::default();
+    let plan = ServicePlan::new(now, view, service, &mut decision, &mut moves, &mut capacity);
+    let condition = match spec.mode.is_job() {
+        true => Condition::Completed,
+        false => Condition::Healthy,
+    };
+    match check_tasks(&plan, condition, |member| !member.dirty) {
+        Err(Unmet::Stuck(why)) => Readiness::Failed(why),
+        Err(_) => keeps_failing(view, service).map_or(Readiness::NotYet(None), Readiness::Failed),
+        Ok(()) => {
+            // The updater monitors only replacements, and only if it acts on their failures.
+            let new = tasks().filter(|it| it.spec_version == service.spec_version);
+            let running = new.filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
+            let last = running.filter_map(|it| it.running_at).max();
+            match last.map(|at| at + spec.update_config().monitor()) {
+                Some(until) if until > now => Readiness::NotYet(Some(until)),
+                _ => Readiness::Ready,
+            }
+        }
+    }
+}
+
+fn keeps_failing(view: &Store, service: &Service) -> Option<String> {
+    // Its own limit of attempts decides.
+    if service.spec.task.restart_policy().max_attempts > 0 {
+        return None;
+    }
+    let mut failures = BTreeMap::new();
+    let task = failed_tasks(view, service, service.spec_version).find(|task| {
+        let count = failures.entry(task.slot_key()).or_insert(0);
+        *count += 1;
+        *count == MAX_FAILURES
+    })?;
+    let error = without_task_prefix(&task.status.error);
+    Some(format!("its task has failed {MAX_FAILURES} times: {error}"))
+}

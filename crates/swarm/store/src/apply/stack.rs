@@ -1,0 +1,166 @@
+//! Changes of the history of stacks.
+
+use super::Run;
+use crate::guard::{ensure, version};
+use crate::{Changed, Event};
+use model::service::MAX_REVISIONS;
+use model::stack::{
+    self, Stack, StackCause, StackChange, StackMember, StackOutcome, StackRevision, StackStep,
+};
+use model::{Change, Refusal, Service};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Run<'_> {
+    pub(super) fn change_stack(&mut self, change: &StackChange) -> Result<(), Refusal> {
+        let name = &change.name;
+        let mut stack = match self.tables.stacks.get(name) {
+            Some(old) => Stack::clone(old),
+            None => Stack {
+                name: name.clone(),
+                meta: self.new_meta(),
+                revisions: Vec::new(),
+            },
+        };
+        version(stack.number(), change.after)?;
+        match &change.step {
+            StackStep::Record {
+                cause,
+                restores,
+                timeout,
+            } => {
+                stack.supersede(self.at);
+                stack.revisions.push(Arc::new(StackRevision {
+                    number: change.after + 1,
+                    restores: *restores,
+                    timeout: *timeout,
+                    ..self.revision_of_stack(name, *cause)
+                }));
+                let surplus = stack.revisions.len().saturating_sub(MAX_REVISIONS);
+                stack.revisions.drain(..surplus);
+                self.write_spec(&mut stack.meta);
+                self.put(stack);
+            }
+            StackStep::Judge { outcome, failure } => {
+                let open = stack.revisions.last_mut().filter(|it| it.outcome.is_open());
+                let open = Arc::make_mut(open.ok_or(Refusal::OutOfSequence)?);
+                (open.outcome, open.since, open.failure) = (*outcome, self.at, failure.clone());
+                self.put(stack);
+            }
+            StackStep::SkipRun(id) => {
+                let mut service = Service::clone(&*self.tables.known_service(id)?);
+                let run = service.job.as_mut();
+                run.ok_or(Refusal::Invariant("only a job has runs"))?
+                    .is_skipped = true;
+                service.hold = None;
+                self.put(service);
+            }
+            StackStep::Forget => {
+                ensure(
+                    self.tables.services_in(name).next().is_none(),
+                    "the stack still has services: remove them first",
+                )?;
+                if change.after > 0 {
+                    self.remove::<Stack>(name);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn revision_of_stack(&self, name: &str, cause: StackCause) -> StackRevision {
+        let is_found = cause == StackCause::Found;
+        let mut services = Vec::from_iter(self.tables.services_in(name).map(|service| {
+            let is_written = !is_found && service.spec_version == self.index;
+            // A rollback skips canaries and dependencies, so it must not find a spec that still waited for them.
+            let spec = if is_written {
+                &service.spec
+            } else {
+                service.serving_spec()
+            };
+            let own = service
+                .history
+                .iter()
+                .rfind(|it| !it.spec.begins_revision(spec));
+            StackMember {
+                spec: Arc::clone(spec),
+                revision: own.map_or(0, |it| it.number),
+                is_written,
+            }
+        }));
+        services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
+        let (user, outcome) = match is_found {
+            true => ("", StackOutcome::Succeeded),
+            false => (self.user, StackOutcome::Running),
+        };
+        StackRevision {
+            index: self.index,
+            created_at: self.at,
+            user: user.into(),
+            cause,
+            outcome,
+            since: self.at,
+            services,
+            ..StackRevision::default()
+        }
+    }
+
+    /// Adapts stacks to what the proposal has removed. Docker's `stack rm` knows no history, so that goes when a part of
+    /// a stack is removed and no service is left.
+    pub(super) fn follow_removals(&mut self, changes: &[Change]) -> Result<(), Refusal> {
+        if self.tables.stacks.is_empty() || changes.iter().any(|it| matches!(it, Change::Stack(_)))
+        {
+            return Ok(());
+        }
+        let mut names = BTreeSet::new();
+        for event in &self.events {
+            let labels = match event {
+                Event::Service(Changed {
+                    old: Some(old),
+                    new: None,
+                    ..
+                }) => &old.spec.labels,
+                Event::SecretOrConfig(Changed {
+                    old: Some(old),
+                    new: None,
+                    ..
+                }) => {
+                    self.no_return_needs(|it| it.secrets_and_configs().any(|id| id == old.id))?;
+                    &old.spec.labels
+                }
+                Event::Network(Changed {
+                    old: Some(old),
+                    new: None,
+                    ..
+                }) => {
+                    let joins = |it: &StackMember| {
+                        it.spec
+                            .task
+                            .joined_networks()
+                            .any(|id| id == old.id.as_str())
+                    };
+                    self.no_return_needs(|it| it.services.iter().any(joins))?;
+                    &old.spec.labels
+                }
+                _ => continue,
+            };
+            names.extend(stack::of(labels).map(str::to_owned));
+        }
+        for name in names {
+            if self.tables.stacks.contains_key(&name)
+                && self.tables.services_in(&name).next().is_none()
+            {
+                self.remove::<Stack>(&name);
+            }
+        }
+        Ok(())
+    }
+
+    fn no_return_needs(&self, needs: impl Fn(&StackRevision) -> bool) -> Result<(), Refusal> {
+        let mut fallbacks = self.tables.stacks.values().filter_map(|it| it.fallback());
+        ensure(
+            !fallbacks.any(needs),
+            "an atomic deploy needs it to return its stack: remove it when that deploy has ended",
+        )
+    }
+}

@@ -1,0 +1,39 @@
+//! The history of stacks, its changes, and the requests for them.
+
+use super::rules::Required;
+use crate::pb::{control, objects as pb};
+use model::stack::{
+    DeployedService, Stack, StackAction, StackChange, StackDeploy, StackFailure, StackMember,
+    StackRevision, StackStep, StackWrite,
+};
+
+const SPEC: Required = Required("the spec of a service");
+
+messages! {
+    Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions }
+    StackRevision = pb::StackRevision {
+        number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services,
+    }
+    StackMember = pb::StackMember { spec: SPEC, revision, is_written }
+    StackFailure = pb::StackFailure { service, task, message }
+    StackChange = pb::StackChange { name, after, step: Required("a change of a stack (or it is unknown)") }
+    StackWrite = control::StackWrite { name, after, action: Required("a write of a stack (or it is unknown)") }
+    StackDeploy = control::StackDeploy { remove, services, timeout }
+    DeployedService = control::DeployedService { version, spec: SPEC }
+}
+
+oneof! {
+    StackStep = pb::stack_change::Step;
+    messages {
+        Record = Record(pb::RecordStack) { cause, restores, timeout }
+        Judge = Judge(pb::JudgeStack) { outcome, failure }
+    }
+    values { SkipRun.0 = SkipRun }
+    units { Forget = Forget(true) }
+}
+
+oneof! {
+    StackAction = control::stack_write::Action;
+    values { Deploy.0 = Deploy, Rollback.0 = Rollback }
+    units { Promote = Promote(true), Forget = Forget(true) }
+}

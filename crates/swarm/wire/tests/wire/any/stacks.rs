@@ -1,0 +1,122 @@
+//! The history of stacks.
+
+use super::volume_backups::nanos;
+use super::{id, meta, service, text, texts, time};
+use model::stack::*;
+use proptest::collection::vec;
+use proptest::option::of;
+use proptest::prelude::*;
+use proptest::sample::select;
+use std::sync::Arc;
+
+fn cause() -> BoxedStrategy<StackCause> {
+    use StackCause::*;
+    select(vec![Deploy, Found, Rollback, Return]).boxed()
+}
+
+fn verdict() -> BoxedStrategy<(StackOutcome, Option<StackFailure>)> {
+    use StackOutcome::*;
+    let outcomes = vec![
+        Running,
+        AwaitingPromotion,
+        Succeeded,
+        Failed,
+        Returned,
+        Superseded,
+        Unpromoted,
+    ];
+    let failure = (text(), of(id()), text()).prop_map(|(service, task, message)| StackFailure {
+        service,
+        task,
+        message,
+    });
+    (select(outcomes), of(failure)).boxed()
+}
+
+pub fn stack() -> BoxedStrategy<Arc<Stack>> {
+    let member = (service(), any::<bool>()).prop_map(|(it, is_written)| StackMember {
+        spec: it.spec,
+        revision: it.spec_version,
+        is_written,
+    });
+    let revision = (
+        any::<[u64; 3]>(),
+        time(),
+        time(),
+        text(),
+        cause(),
+        of(nanos()),
+        verdict(),
+        vec(member, 0..2),
+    )
+        .prop_map(|it| {
+            Arc::new(StackRevision {
+                number: it.0[0],
+                index: it.0[1],
+                restores: it.0[2],
+                created_at: it.1,
+                since: it.2,
+                user: it.3,
+                cause: it.4,
+                timeout: it.5,
+                outcome: it.6.0,
+                failure: it.6.1,
+                services: it.7,
+            })
+        });
+    (text(), meta(), vec(revision, 0..3))
+        .prop_map(|(name, meta, revisions)| {
+            Arc::new(Stack {
+                name,
+                meta,
+                revisions,
+            })
+        })
+        .boxed()
+}
+
+pub fn change() -> BoxedStrategy<Box<StackChange>> {
+    let record = (cause(), any::<u64>(), of(nanos())).prop_map(|(cause, restores, timeout)| {
+        StackStep::Record {
+            cause,
+            restores,
+            timeout,
+        }
+    });
+    let step = prop_oneof![
+        record,
+        verdict().prop_map(|(outcome, failure)| StackStep::Judge { outcome, failure }),
+        id().prop_map(StackStep::SkipRun),
+        Just(StackStep::Forget),
+    ];
+    (text(), any::<u64>(), step)
+        .prop_map(|(name, after, step)| Box::new(StackChange { name, after, step }))
+        .boxed()
+}
+
+pub fn write() -> BoxedStrategy<StackWrite> {
+    let sent = service().prop_map(|it| DeployedService {
+        version: it.spec_version,
+        spec: it.spec,
+    });
+    let plan = (texts(), vec(sent, 0..2), of(nanos())).prop_map(|(remove, services, timeout)| {
+        StackDeploy {
+            remove,
+            services,
+            timeout,
+        }
+    });
+    let action = prop_oneof![
+        plan.prop_map(StackAction::Deploy),
+        any::<u64>().prop_map(StackAction::Rollback),
+        Just(StackAction::Promote),
+        Just(StackAction::Forget),
+    ];
+    (text(), any::<u64>(), action)
+        .prop_map(|(name, after, action)| StackWrite {
+            name,
+            after,
+            action,
+        })
+        .boxed()
+}
