@@ -37,6 +37,7 @@ pub mod traffic;
 pub mod visitors;
 mod wait;
 pub mod web;
+pub mod webhook;
 pub mod writers;
 
 pub use api::{Api, ApiError, Reply, filters};

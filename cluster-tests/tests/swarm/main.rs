@@ -29,6 +29,7 @@ mod migration;
 mod networks;
 mod new_addresses;
 mod nodes_in_full;
+mod notify;
 mod one_replica;
 mod panels;
 mod pebble;

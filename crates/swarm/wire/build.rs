@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
 /// may have ten thousand small ones.
-const BOXED_CHANGES: [&str; 16] = [
+const BOXED_CHANGES: [&str; 17] = [
     "create_cluster",
     "update_cluster",
     "backup",
@@ -22,6 +22,7 @@ const BOXED_CHANGES: [&str; 16] = [
     "create_network",
     "create_claim",
     "volume_move",
+    "receivers",
     "routing",
     "volume_backups",
     "standbys",
@@ -52,6 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         // Otherwise every change and request is 2 KiB, which is copied at each move.
         .boxed(".starling.objects.ServiceSpec.task")
+        .boxed(".starling.control.WriteRequest.write.receivers")
         .boxed(".starling.objects.StandbyChange.change.set")
         .boxed(".starling.control.WriteRequest.write.routing")
         // Secrets are never printed. `src/redacted.rs` implements `Debug` for these.
@@ -64,6 +66,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.RegistryAuth",
             ".starling.log.JoinSecrets",
             ".starling.objects.S3Access",
+            ".starling.objects.ReceiverAccess",
             ".starling.objects.BackupTarget",
             ".starling.volume_backups.Access",
             ".starling.objects.RootCa",
@@ -96,13 +99,14 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
     "job_runs.proto",
     "stacks.proto",
     "move_state.proto",
+    "notify.proto",
     "routes.proto",
     "route_changes.proto",
     "backup_state.proto",

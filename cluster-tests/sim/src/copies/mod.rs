@@ -64,6 +64,7 @@ pub(crate) fn cluster() -> Cluster {
         users: Default::default(),
         backups: Default::default(),
         volume_backups: Default::default(),
+        receivers: Vec::new(),
         routing: Default::default(),
         worker_token: JoinSecret("worker".into()),
         manager_token: JoinSecret("manager".into()),

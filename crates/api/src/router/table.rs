@@ -5,6 +5,7 @@ use crate::routes::backup;
 use crate::routes::copies;
 use crate::routes::moves;
 use crate::routes::stacks;
+use crate::routes::notify;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, read, restore};
 use crate::routes::{addresses, routing};
@@ -196,6 +197,11 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST "/routes/{host}/renew" "route.renew"     Write Swarm  Client |call, host| routing::renew(call, host).await;
     GET  "/router/counters"     "router.counters" Read  System Tunnel |call| Ok(routing::counters::of_node(call).await);
     GET  "/router/logs"         "router.logs"     Read  System Tunnel |call| routing::logs::of_node(call).await;
+
+    GET    "/receivers"             "receiver.list"   Read  Swarm Client |call| notify::list(call).await;
+    POST   "/receivers/create"      "receiver.create" Write Swarm Client |call| notify::create(call).await;
+    POST   "/receivers/{name}/test" "receiver.test"   Write Swarm Client |call, name| notify::test(call, name).await;
+    DELETE "/receivers/{name}"      "receiver.remove" Write Swarm Client |call, name| notify::remove(call, name).await;
 
     GET    "/addresses"                "address.list"   Read  Swarm Client |call| addresses::list(call).await;
     POST   "/addresses/create"         "address.create" Write Swarm Client |call| addresses::create(call).await;

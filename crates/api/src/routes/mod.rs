@@ -31,6 +31,7 @@ mod network_status;
 pub(crate) mod networks;
 pub(crate) mod node_engine;
 pub(crate) mod nodes;
+pub(crate) mod notify;
 pub(crate) mod routing;
 pub(crate) mod secrets_and_configs;
 pub(crate) mod service_actions;

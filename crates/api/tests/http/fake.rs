@@ -111,6 +111,7 @@ fn initial_state() -> FakeState {
         users: Default::default(),
         backups: Default::default(),
         volume_backups: Default::default(),
+        receivers: Vec::new(),
         routing: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),
@@ -464,7 +465,7 @@ impl FakeState {
                 found.nodes.clone_from(&self.nodes);
             }
             Query::Plan(..) => found.plan = Some(plan()),
-            Query::Audit | Query::Images(_) => {}
+            Query::Audit | Query::TestReceiver(_) | Query::Images(_) => {}
             Query::Routes => found.routes.clone_from(&self.routes),
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }

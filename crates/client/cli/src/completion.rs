@@ -102,6 +102,7 @@ const CONTAINERS: Names = ("/containers/json?all=1", "/Names");
 const HOSTS: Names = ("/routes", "/Host");
 const ROUTES: Names = ("/routes", "/URL");
 const ADDRESSES: Names = ("/addresses", "/Spec/Address");
+const RECEIVERS: Names = ("/receivers", "/Name");
 
 /// Returns the source of names for an argument, based on its value name in the help.
 fn names_of(group: &str, value: &str) -> Option<Names> {
@@ -118,6 +119,7 @@ fn names_of(group: &str, value: &str) -> Option<Names> {
         ("service", "URL|NAME") => Some(ROUTES),
         ("address", "ADDRESS") => Some(ADDRESSES),
         ("address", "JOB") => Some(SERVICES),
+        ("notify", "RECEIVER") => Some(RECEIVERS),
         _ => None,
     }
 }

@@ -16,8 +16,8 @@ use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parse
 use client::{Client, Environment, Error, Host, Result};
 use commands::parse::{self, read_as_docker};
 use commands::{
-    address, build, container, context, image, login, network, node, route, secret_or_config,
-    service, swarm, system, user, volume,
+    address, build, container, context, image, login, network, node, notify, route,
+    secret_or_config, service, swarm, system, user, volume,
 };
 use console::session::Session;
 use console::{Console, FAILURE, program};
@@ -45,6 +45,7 @@ Swarm:
   stack       Manage swarm stacks
   route       List HTTP routes, and manage their certificates
   address     Manage floating addresses
+  notify      Send notifications about problems
   secret      Manage swarm secrets
   config      Manage swarm configs
   user        Manage users and their roles
@@ -148,6 +149,13 @@ pub enum TopCommand {
         /// The subcommand
         #[command(subcommand)]
         command: address::AddressCommand,
+    },
+    /// Send notifications about problems
+    #[command(after_help = notify::HELP)]
+    Notify {
+        /// The subcommand
+        #[command(subcommand)]
+        command: notify::NotifyCommand,
     },
     /// Manage swarm secrets
     Secret {
@@ -466,6 +474,7 @@ async fn execute(
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::Route { command } => route::run(session, command).await,
         TopCommand::Address { command } => address::run(session, command).await,
+        TopCommand::Notify { command } => notify::run(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Ui(args) => ui::run(session, args).await,
         TopCommand::Machine(args) => machine::run(session, choice, args).await,

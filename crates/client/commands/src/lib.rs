@@ -10,6 +10,7 @@ pub mod image;
 pub mod login;
 pub mod network;
 pub mod node;
+pub mod notify;
 pub mod parse;
 pub mod plan;
 pub mod prune;

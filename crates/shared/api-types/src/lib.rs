@@ -24,6 +24,7 @@ pub mod image;
 pub mod life;
 pub mod mount;
 pub mod network;
+pub mod notify;
 pub mod routing;
 pub mod schedule;
 pub mod secret_or_config;

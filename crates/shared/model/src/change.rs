@@ -326,6 +326,8 @@ pub enum Change {
     Move(crate::moves::MoveChange),
     /// Changes the target, a policy or a run of the backups of volumes.
     VolumeBackups(crate::volume_backup::VolumeBackupChange),
+    /// Changes the receivers of notifications.
+    Receivers(Box<crate::notify::ReceiverChange>),
     /// A change of the standbys of volumes, or a step of a failover.
     Standbys(crate::standby::StandbyChange),
     /// Replaces the list of a node's copies of volumes. What was decided about a copy stays.

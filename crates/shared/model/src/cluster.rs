@@ -29,6 +29,8 @@ pub struct Cluster {
     pub backups: crate::backup::Backups,
     /// The target of the backups of volumes, and the images that it has.
     pub volume_backups: crate::volume_backup::VolumeBackups,
+    /// Where notifications go, and what has been sent.
+    pub receivers: Vec<std::sync::Arc<crate::notify::Receiver>>,
     /// The floating addresses, and what issues the certificates of routes.
     pub routing: crate::routing::RoutingState,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.

@@ -195,6 +195,8 @@ pub enum Write {
     },
     /// Cancels the move of the volume with this name. Answers [`Written::Done`].
     CancelMove(String),
+    /// Changes the receivers of notifications. Answers [`Written::Done`].
+    Receivers(Box<crate::notify::ReceiverChange>),
     /// Begins to promote a standby of a claimed volume, with the rest of its group. Answers [`Written::Done`].
     FailOver {
         /// Its name.
@@ -250,6 +252,8 @@ pub enum Query {
     Claims,
     /// The images that services name, or only the pinned one with this ID. Fails while older managers remain.
     Images(Option<String>),
+    /// Sends a test to the receiver with this name, and fails unless it is accepted. Answers nothing.
+    TestReceiver(String),
     /// A dry run of a write; answers [`Found::plan`]. Only [`Write::CreateService`],
     /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be
     /// planned.

@@ -2,6 +2,7 @@
 
 use crate::backup::BackupChange;
 use crate::control::Write;
+use crate::notify::ReceiverChange;
 use crate::routing::RoutingWrite;
 use crate::stack::StackAction;
 use crate::user::UserAction;
@@ -113,6 +114,17 @@ impl Write {
                     _ => return WriteDescription { action: None, target: Name(""), feature: Some(VolumeBackups) },
                 };
                 ("volume", verb, Name(volume), Some(VolumeBackups))
+            }
+            Write::Receivers(change) => {
+                let (verb, name) = match &**change {
+                    ReceiverChange::Add(new) if new.name.is_empty() => ("create", new.format.name()),
+                    ReceiverChange::Add(new) => ("create", new.name.as_str()),
+                    ReceiverChange::Remove(name) => ("remove", name.as_str()),
+                    ReceiverChange::Record { .. } => {
+                        return WriteDescription { action: None, target: Name(""), feature: Some(Feature::Notifications) };
+                    }
+                };
+                ("receiver", verb, Name(name), Some(Feature::Notifications))
             }
             Write::Routing(write) => match &**write {
                 RoutingWrite::AddAddress(spec) => ("address", "add", Address(spec.address.addr()), Some(Addresses)),

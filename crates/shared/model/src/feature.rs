@@ -116,6 +116,7 @@ features! {
     VolumeBackups:    "backups of volumes",                   V0_4, Managers | OwnNode;
     Standbys:         "standby copies of volumes",            V0_4, Managers | OwnNode;
     Stacks:           "the history of stacks",                V0_4, Managers;
+    Notifications:    "notifications",                        V0_4, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -30,6 +30,7 @@ pub mod logs;
 pub mod moves;
 pub mod network;
 pub mod node;
+pub mod notify;
 pub mod plan;
 pub mod replicas;
 pub mod route;

@@ -413,6 +413,7 @@ fn subnets_come_from_the_pools_of_the_cluster() {
         users: Default::default(),
         backups: Default::default(),
         volume_backups: Default::default(),
+        receivers: Vec::new(),
         routing: Default::default(),
         worker_token: secret(),
         manager_token: secret(),

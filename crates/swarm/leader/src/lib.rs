@@ -30,6 +30,7 @@ mod liveness;
 mod loops;
 mod members;
 pub mod moves;
+pub mod notify;
 pub mod pacing;
 mod plan;
 mod rebalance;

@@ -37,6 +37,7 @@ mod machine;
 mod mailboxes;
 mod manager;
 mod membership;
+mod notify;
 mod roles;
 mod server;
 mod standalone_containers;

@@ -72,6 +72,7 @@ struct Running {
     server: NodeServer,
     driver: JoinHandle<()>,
     roles: JoinHandle<()>,
+    notify: JoinHandle<()>,
     images: JoinHandle<()>,
     moves: JoinHandle<()>,
     backups: JoinHandle<()>,
@@ -185,6 +186,7 @@ impl Manager {
             let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
             let images = isolation::plain::spawn(Arc::clone(&here.images).run());
             let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
+            let notify = isolation::plain::spawn(crate::notify::run(here.clone()));
             let backups = isolation::plain::spawn(backups.run(here.clone(), node.clone()));
             let standbys = isolation::plain::spawn(crate::standbys::run(here.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
@@ -193,6 +195,7 @@ impl Manager {
                 server,
                 driver,
                 roles,
+                notify,
                 images,
                 moves,
                 backups,
@@ -496,6 +499,7 @@ impl Manager {
             server,
             driver,
             roles,
+            notify,
             moves,
             backups,
             standbys,
@@ -506,6 +510,7 @@ impl Manager {
             return;
         };
         roles.abort();
+        notify.abort();
         images.abort();
         moves.abort();
         backups.abort();

@@ -6,6 +6,7 @@ mod cluster;
 mod moves;
 mod network;
 mod node;
+mod notify;
 mod routing;
 mod secret_or_config;
 mod service;
@@ -225,6 +226,7 @@ impl Run<'_> {
             Change::Routing(change) => self.change_routing(change),
             Change::Standbys(change) => self.change_standbys(change),
             Change::Move(change) => self.change_move(change),
+            Change::Receivers(change) => self.change_receivers(change),
             Change::VolumeBackups(change) => self.change_volume_backups(change),
             Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),
             // These are not objects; see `Store::remember`.

@@ -277,6 +277,7 @@ pub(crate) fn cluster() -> Change {
         users: Default::default(),
         backups: Default::default(),
         volume_backups: Default::default(),
+        receivers: Vec::new(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

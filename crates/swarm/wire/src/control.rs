@@ -82,6 +82,7 @@ oneof! {
         RemoveToken.name = RemoveToken,
         ReleaseClaim.0 = ReleaseClaim,
         CancelMove.0 = CancelMove,
+        Receivers.0 = Receivers: Boxed,
         VolumeBackups.0 = VolumeBackups,
         Routing.0 = Routing: Boxed,
     }

@@ -98,6 +98,12 @@ impl Debug for objects::PrivateKey {
     }
 }
 
+impl Debug for objects::ReceiverAccess {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.write_str("ReceiverAccess(…)")
+    }
+}
+
 impl Debug for objects::S3Access {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("S3Access").finish_non_exhaustive()

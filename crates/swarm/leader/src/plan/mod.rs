@@ -163,6 +163,7 @@ impl Subject {
             | Write::RestartTasks(_)
             | Write::Record { .. }
             | Write::Backup(_)
+            | Write::Receivers(_)
             | Write::VolumeBackups(_)
             | Write::Routing(_)
             | Write::ClaimVolume { .. }

@@ -7,6 +7,7 @@ mod failover;
 mod moves;
 mod networks;
 mod nodes;
+mod notify;
 mod routes;
 mod routing;
 mod secrets_and_configs;
@@ -357,6 +358,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             force,
         } => claims::release_unused(context.view, volume, &node, force),
         Write::RemoveToken { name } => tokens::remove(context, &name),
+        Write::Receivers(change) => notify::write(context, change),
         Write::ReleaseClaim(volume) => claims::release(context.view, volume),
         Write::MoveVolume {
             volume,

@@ -16,6 +16,7 @@ mod large;
 mod limits;
 mod liveness;
 mod moves;
+mod notify;
 mod pacing;
 mod plan;
 mod ports;
@@ -255,6 +256,7 @@ fn cluster() -> Cluster {
         users: Default::default(),
         backups: Default::default(),
         volume_backups: Default::default(),
+        receivers: Vec::new(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

@@ -210,6 +210,7 @@ mod tests {
                 users: Default::default(),
                 backups: Default::default(),
                 volume_backups: Default::default(),
+                receivers: Vec::new(),
                 routing: Default::default(),
                 worker_token: JoinSecret("worker".into()),
                 manager_token: JoinSecret("manager".into()),

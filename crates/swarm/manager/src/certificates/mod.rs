@@ -4,7 +4,7 @@ mod acme;
 mod status;
 #[cfg(test)]
 mod tests;
-mod transport;
+pub(crate) mod transport;
 
 pub(crate) use status::Statuses;
 
@@ -16,12 +16,9 @@ use futures_util::{FutureExt, StreamExt};
 use leader::certificates::{
     self as decide, AccountNews, Attempt, Failure, FailureKind, Issuance, Step, Subject,
 };
-use model::actor::Actor;
-use model::change::RequestId;
-use model::control::{ControlError, Write, WriteRequest};
+use model::control::{ControlError, Write};
 use model::routing::{RoutingSettings, RoutingWrite};
 use model::site_certificate::{AcmeAccount, CertificateChange, PrivateKey};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -30,8 +27,6 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 const ROUTERS_WAIT: Duration = Duration::from_secs(30);
 /// The pause after a step that could not record its result, which would otherwise be repeated at once.
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
-/// The pause before a leader asks again whether its state is complete.
-const BARRIER_PAUSE: Duration = Duration::from_secs(1);
 /// The longest sleep until a wake-up time. Timers miss steps of the wall clock, by which certificates expire.
 const MAX_SLEEP: Duration = Duration::from_secs(3600);
 
@@ -39,27 +34,10 @@ type StepError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Runs until the manager stops. A loss of leadership cancels all steps.
 pub(crate) async fn maintain(here: LocalControl) {
-    let mut leadership = here.raft.leadership();
-    loop {
-        let leading = leadership.wait_for(|it| it.is_leader).await;
-        let Ok(term) = leading.map(|it| it.term) else {
-            return;
-        };
-        tokio::select! {
-            () = lead(&here) => return,
-            _ = leadership.wait_for(|it| !it.is_leader || it.term != term) => {}
-        }
-        if leadership.has_changed().is_err() {
-            return;
-        }
-    }
+    here.while_leading(|| lead(&here).boxed()).await;
 }
 
 async fn lead(here: &LocalControl) {
-    // Otherwise an order of the last leader might not be applied yet.
-    while here.raft.read_barrier().await.is_err() {
-        sleep(BARRIER_PAUSE).await;
-    }
     let mut events = here.machine.events();
     let mut issuance = Issuance::new(&here.machine.view());
     let mut running = FuturesUnordered::new();
@@ -189,13 +167,8 @@ async fn write(here: &LocalControl, change: Option<CertificateChange>) -> Result
     let Some(change) = change else {
         return Ok(());
     };
-    let request = WriteRequest {
-        id: RequestId(u128::from_ne_bytes(pki::random::bytes())),
-        actor: Arc::new(Actor::root()),
-        write: Write::Routing(Box::new(RoutingWrite::Certificate(change))),
-        retry_after: None,
-    };
-    here.driver.write(request).await.map(drop)
+    here.write_own(Write::Routing(Box::new(RoutingWrite::Certificate(change))))
+        .await
 }
 
 /// The leader's [`leader::CheckKey`].

@@ -52,9 +52,7 @@ impl Transport {
             .redirect(redirect::Policy::none())
             .timeout(REQUEST_TIMEOUT)
             .tls_certs_merge(roots);
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        if host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback()) {
-            // A proxy would connect to its own loopback address.
+        if is_loopback(uri.host().unwrap_or_default()) {
             builder = builder.no_proxy();
         }
         let client = builder.build().map_err(|error| {
@@ -126,8 +124,14 @@ impl HttpClient for Transport {
     }
 }
 
+/// Whether a URL's host must bypass a proxy, which would connect to its own loopback address.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    let host = host.trim_matches(['[', ']']);
+    host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+}
+
 /// Reads seconds or a date.
-pub(super) fn parse_retry_after(text: &str) -> Option<Duration> {
+pub(crate) fn parse_retry_after(text: &str) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds));
     }

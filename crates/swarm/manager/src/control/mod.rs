@@ -1,6 +1,7 @@
 //! The control interface of a manager. The leader handles requests locally; followers forward them to the leader.
 
 pub(crate) mod forward;
+mod leading;
 mod older;
 mod query;
 pub(crate) mod routes;
@@ -114,6 +115,10 @@ impl LocalControl {
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
             return self.plan(actor.grant.clone(), &write).await;
+        }
+        if let Query::TestReceiver(name) = query {
+            Box::pin(crate::notify::test(self, name)).await?;
+            return Ok(Found::default());
         }
         if let Query::Replicas(ids) = query {
             return Ok(self.count(ids).await);

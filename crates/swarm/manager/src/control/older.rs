@@ -49,6 +49,9 @@ pub(super) async fn answer(
 ) -> Result<Option<Found>, Failed> {
     match query {
         Query::Plan(_, write) => admit(here, leader, write).await.map(|()| None),
+        Query::TestReceiver(_) if !Feature::Notifications.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::Notifications.name())))
+        }
         Query::Audit if !Feature::Audit.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Audit.name())))
         }

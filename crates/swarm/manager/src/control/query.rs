@@ -73,7 +73,11 @@ pub(crate) fn answer(
             found.nodes = nodes.map(|node| found_node(node, managers)).collect();
         }
         Query::Routes => found.routes = super::routes::list(view, now),
-        Query::Plan(..) | Query::Diagnosis | Query::Images(_) | Query::Replicas(_) => {
+        Query::Plan(..)
+        | Query::TestReceiver(_)
+        | Query::Diagnosis
+        | Query::Images(_)
+        | Query::Replicas(_) => {
             let text = "only the leader can answer this query";
             return Err(ControlError::FailedPrecondition(text.into()));
         }

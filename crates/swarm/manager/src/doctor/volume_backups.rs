@@ -184,6 +184,7 @@ pub(super) mod tests {
             users: Default::default(),
             backups: Default::default(),
             volume_backups: Default::default(),
+            receivers: Vec::new(),
             routing: Default::default(),
             worker_token: JoinSecret("w".into()),
             manager_token: JoinSecret("m".into()),

@@ -204,6 +204,7 @@ impl InitialCredentials {
             users: Default::default(),
             backups: Default::default(),
             volume_backups: Default::default(),
+            receivers: Vec::new(),
             routing: Default::default(),
             worker_token: secret(),
             manager_token: secret(),

@@ -110,6 +110,7 @@ impl World {
             users: Default::default(),
             backups: Default::default(),
             volume_backups: Default::default(),
+            receivers: Vec::new(),
             routing: Default::default(),
             worker_token: cluster::JoinSecret(String::new()),
             manager_token: cluster::JoinSecret(String::new()),

@@ -215,6 +215,7 @@ impl Fixture {
             trust: Default::default(),
             backups: Default::default(),
             volume_backups: Default::default(),
+            receivers: Vec::new(),
             routing: Default::default(),
             worker_token: JoinSecret(String::new()),
             manager_token: JoinSecret(String::new()),

@@ -19,6 +19,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
             Query::Replicas(ids) => Kind::Tasks((&TaskSelector::Services(ids.clone())).into()),
             Query::Audit => Kind::Audit(pb::All {}),
+            Query::TestReceiver(name) => Kind::TestReceiver(name.clone()),
             Query::SecretsAndConfigs(kind, selector) => {
                 Kind::SecretsAndConfigs(pb::SecretOrConfigQuery {
                     kind: kind.to_wire(),
@@ -60,6 +61,7 @@ impl TryFrom<pb::QueryRequest> for Query {
                 selector => Query::Tasks(selector),
             },
             Kind::Audit(pb::All {}) => Query::Audit,
+            Kind::TestReceiver(name) => Query::TestReceiver(name),
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
                 Wire::from_wire(query.kind)?,
                 need("the selector of secrets or configs", query.selector)?.try_into()?,

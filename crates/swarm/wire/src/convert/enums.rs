@@ -31,6 +31,10 @@ enumerations! {
         Done = Done, Failed = Failed,
     }
     "the pass of a move": model::moves::Pass, pb::MovePass { First = First, Last = Last }
+    "the format of a receiver": model::notify::Format, pb::ReceiverFormat {
+        Json = Json, Slack = Slack, Ntfy = Ntfy, Ping = Ping,
+    }
+    "the stage of a notice": model::notify::Stage, pb::NoticeStage { Waiting = Waiting, Due = Due, Told = Told }
     "the phase of a backup": model::volume_backup::Phase, pb::BackupPhase {
         Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning,
     }

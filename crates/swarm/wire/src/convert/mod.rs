@@ -11,6 +11,7 @@ mod enums;
 mod features;
 pub(crate) mod network;
 mod node;
+mod notify;
 pub(crate) mod route;
 pub(crate) mod rules;
 mod schedule;

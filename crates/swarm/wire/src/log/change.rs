@@ -89,6 +89,7 @@ oneof! {
         RemoveClaim.volume = RemoveClaim,
         Move.0 = VolumeMove: Boxed,
         VolumeBackups.0 = VolumeBackups: Boxed,
+        Receivers.0 = Receivers: Boxed,
         Standbys.0 = Standbys: Boxed,
         Routing.0 = Routing: Boxed,
     }

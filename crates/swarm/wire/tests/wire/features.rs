@@ -46,6 +46,7 @@ fn evidence(feature: Feature) -> &'static str {
         Routes => "ServiceSpec.routes ",
         Addresses => "objects.FloatingAddress.",
         Unready => "TaskStatus.unready ",
+        Notifications => "Change.receivers ",
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
     }
@@ -154,6 +155,10 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (Feature::Backups, Write::Backup(BackupChange::RunNow)),
         (Feature::Canaries, promote),
         (Feature::Users, user),
+        (
+            Feature::Notifications,
+            Write::Receivers(model::notify::ReceiverChange::Remove("a".into()).into()),
+        ),
         (Feature::Copies, claim(true)),
         (
             Feature::VolumeBackups,

@@ -67,6 +67,7 @@ fn change() -> BoxedStrategy<Change> {
         move_change().prop_map(Change::Move),
         standbys::change().prop_map(Change::Standbys),
         volume_backups::change().prop_map(Change::VolumeBackups),
+        notify::change().prop_map(Change::Receivers),
         (id(), of(time())).prop_map(|(id, at)| Change::SetStopDelayed { id, at }),
         (id(), id()).prop_map(|(id, predecessor)| Change::SetPredecessor { id, predecessor }),
         (id(), hosts()).prop_map(|(id, hosts)| Change::SetNetworkHosts { id, hosts }),
@@ -325,6 +326,7 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
             force
         }),
         volume_backups::change().prop_map(Write::VolumeBackups),
+        notify::change().prop_map(Write::Receivers),
         routes::write().prop_map(|it| Write::Routing(it.into())),
         service_spec().prop_map(|s| Write::CreateService(Arc::new(s))),
         (id(), any::<u64>(), service_spec()).prop_map(|(id, version, spec)| {
@@ -393,6 +395,7 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
         prop_oneof![
             Just(Query::Claims),
             Just(Query::Routes),
+            text().prop_map(Query::TestReceiver),
             Just(Query::HeldBack),
             text().prop_map(Query::Stack),
             vec(id(), 0..3).prop_map(Query::Replicas),

@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 19] = [
+const CARRIERS: [(&str, &str); 20] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -20,6 +20,7 @@ const CARRIERS: [(&str, &str); 19] = [
     ("objects", "SecretOrConfigSpec.data"),
     ("objects", "S3Access.secret_key"),
     ("objects", "BackupTarget.key"),
+    ("objects", "ReceiverAccess.key"),
     ("objects", "RootCa.key_pem"),
     ("objects", "PrivateKey.key_pem"),
     ("raft", "Entry.data"),
@@ -109,6 +110,10 @@ fn objects_and_their_containers_hide_secrets() {
         ..Default::default()
     });
     keeps(&auth());
+    keeps(&objects::ReceiverAccess {
+        url: text(),
+        key: text().into(),
+    });
     keeps(&objects::ClusterSpec {
         autolock: Some(objects::UnlockKey { secret: text() }),
         ..Default::default()

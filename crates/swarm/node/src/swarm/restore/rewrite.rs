@@ -189,6 +189,7 @@ fn rewrite_cluster(
         mut trust,
         backups,
         mut volume_backups,
+        mut receivers,
         mut routing,
         // A token may have been rotated since the backup because it had leaked.
         worker_token: _,
@@ -199,6 +200,8 @@ fn rewrite_cluster(
         // Nothing that opens the original opens the clone, and the clone does not reveal the original's unlock key.
         (users, trust, spec.unlock_key, spec.api_port) = Default::default();
         routing.suspended = true;
+        // Its pings would hide the loss of the original.
+        receivers.clear();
         for address in &mut routing.addresses {
             (address.holder, address.moved_at) = (None, target.now);
             address.reason = "this swarm is a clone".into();
@@ -235,6 +238,7 @@ fn rewrite_cluster(
             recovery: Some(recovery),
         },
         volume_backups,
+        receivers,
         routing,
         worker_token: secret(),
         manager_token: secret(),
@@ -318,6 +322,9 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<
     if cluster.volume_backups.target.iter().any(|it| it.paused) {
         notes.push("A clone neither backs up nor prunes volumes until `starling volume backup target set` gives it a target of its own.".into());
     }
+    if cluster.receivers.len() < saved.receivers.len() {
+        notes.push("A clone sends no notifications or pings until `starling notify add` gives it receivers of its own.".into());
+    }
     if cluster.trust.rotation.is_some() {
         notes.push("A rotation of the CA is under way, and waits for the former managers until they are removed.".into());
     }
@@ -369,6 +376,7 @@ pub(super) mod tests {
                 list: Vec::new(),
             },
             trust: Default::default(),
+            receivers: vec![Arc::default()],
             backups: Backups {
                 schedule: Some(Schedule::default()),
                 ..Backups::default()
@@ -450,6 +458,12 @@ pub(super) mod tests {
         assert!(cluster.users.ca.is_some() && cluster.spec.unlock_key.is_some());
         assert!(restored(false, 1_800_000_001).index() > recovery.epoch + 10_000);
         assert!(restored(false, 0).index() > MIN_INDEX_GAP);
+    }
+
+    #[test]
+    fn a_clone_does_not_notify_the_receivers_of_the_original() {
+        assert_eq!(restored(false, 1).receivers().len(), 1);
+        assert!(restored(true, 1).receivers().is_empty());
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub mod backups;
 mod container;
 mod moves;
 mod networks;
+pub mod notify;
 pub mod routes;
 mod schedules;
 mod settings;
@@ -720,6 +721,7 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
                 routing: Default::default(),
                 backups,
                 volume_backups: Default::default(),
+                receivers: Vec::new(),
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,

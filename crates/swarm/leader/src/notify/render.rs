@@ -1,0 +1,137 @@
+//! The headers and the body of a message in each format. No header has a user's text.
+
+use super::{MAX_TEXT_BYTES, shortened};
+use model::notify::{Format, Message, Notice};
+use notation::text::printable;
+use notation::time::format_nanos;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// The bytes of the problems in a chat message. With the rest, they fit Discord's 2,000 characters; Slack, Mattermost
+/// and ntfy (4,096 bytes) take more.
+const MAX_LINES_BYTES: usize = 1700;
+/// A zero-width space, which ends a mention or a link without being seen.
+const BREAK: char = '\u{200b}';
+
+/// A POST request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rendered {
+    /// Its headers, without the signature.
+    pub headers: Vec<(&'static str, String)>,
+    /// Its body.
+    pub body: String,
+}
+
+/// Renders a message of the swarm with the ID `swarm`. A ping has nothing to render.
+pub fn render(format: Format, swarm: &str, message: &Message) -> Option<Rendered> {
+    let mut headers = vec![("content-type", "application/json".to_owned())];
+    let body = match format {
+        Format::Ping => return None,
+        Format::Json => json!({
+            "type": if is_test(message) { "test" } else { "problems" },
+            "timestamp": format_nanos(message.at.0),
+            "data": {
+                "swarm": swarm,
+                "begun": objects(&message.begun),
+                "ended": objects(&message.ended),
+                "open": message.open,
+            },
+        })
+        .to_string(),
+        // Mattermost and Discord ignore `mrkdwn: false`, but all three leave a code block unformatted.
+        Format::Slack => {
+            let lines = lines(message, |text| in_code_block(&inert(text)));
+            let text = format!("{}\n```\n{lines}\n```", title(swarm, message));
+            json!({"text": text, "unfurl_links": false, "unfurl_media": false}).to_string()
+        }
+        Format::Ntfy => {
+            let (priority, tag) = match message.begun.is_empty() {
+                true => ("default", "white_check_mark"),
+                false => ("high", "warning"),
+            };
+            headers = vec![
+                ("content-type", "text/plain; charset=utf-8".into()),
+                ("x-title", title(swarm, message)),
+                ("x-priority", priority.into()),
+                ("x-tags", tag.into()),
+            ];
+            lines(message, inert)
+        }
+    };
+    Some(Rendered { headers, body })
+}
+
+fn is_test(message: &Message) -> bool {
+    message.begun.is_empty() && message.ended.is_empty()
+}
+
+fn objects(notices: &[Notice]) -> Vec<Value> {
+    let object = |it: &Notice| {
+        let since = format_nanos(it.since.0);
+        json!({"id": it.id, "kind": it.kind, "severity": it.severity, "text": it.text, "since": since})
+    };
+    notices.iter().map(object).collect()
+}
+
+fn title(swarm: &str, message: &Message) -> String {
+    let (begun, ended, open) = (message.begun.len(), message.ended.len(), message.open);
+    match is_test(message) {
+        true => format!("Test from Starling swarm {swarm:.12}"),
+        false => format!(
+            "Problems of Starling swarm {swarm:.12}: {begun} new, {ended} ended, {open} open"
+        ),
+    }
+}
+
+/// One line for each problem that fits.
+fn lines(message: &Message, escape: fn(&str) -> String) -> String {
+    if is_test(message) {
+        return "This receiver works.".into();
+    }
+    // The kinds take turns, so that many problems of one do not displace the others.
+    let mut counts = BTreeMap::new();
+    let mut begun = Vec::from_iter(message.begun.iter().map(|it| {
+        let turn = counts.entry(&it.kind).or_insert(0_usize);
+        *turn += 1;
+        (*turn, it)
+    }));
+    begun.sort_by_key(|(turn, _)| *turn);
+    let begun = begun.into_iter().map(|(_, it)| (it.severity.as_str(), it));
+    let (mut lines, mut bytes) = (Vec::new(), 0);
+    for (word, notice) in begun.chain(message.ended.iter().map(|it| ("ended", it))) {
+        let text = shortened(escape(&notice.text), 2 * MAX_TEXT_BYTES);
+        let line = format!("{}: {text}", word.to_uppercase());
+        bytes += line.len() + 1;
+        if bytes > MAX_LINES_BYTES {
+            lines.push("There are more: run 'starling swarm doctor'.".into());
+            break;
+        }
+        lines.push(line);
+    }
+    lines.join("\n")
+}
+
+/// Makes one line in which no client finds a mention, a URL or a domain, and which keeps its direction.
+fn inert(text: &str) -> String {
+    let (mut line, mut previous) = (String::new(), ' ');
+    for letter in printable(text).chars() {
+        if previous == '@'
+            || (previous == ':' && letter == '/')
+            || (previous == '.' && letter.is_alphabetic())
+        {
+            line.push(BREAK);
+        }
+        line.push(match letter {
+            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => '?',
+            _ => letter,
+        });
+        previous = letter;
+    }
+    line
+}
+
+/// Slack reads `<…>` even in a code block. Mattermost would show entities there, so similar characters replace them.
+fn in_code_block(text: &str) -> String {
+    let text = text.replace('<', "‹").replace('>', "›");
+    text.replace('&', "&amp;").replace('`', "'")
+}
