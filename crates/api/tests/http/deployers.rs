@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// A server for a deployer of `shop`. The stacks `shop` and `bank` each have one object of each kind, named
 /// `STACK_x`, and a task `STACK` with the container `STACK`.
-async fn start() -> (Server, Fake, EventHub) {
+pub(crate) async fn start() -> (Server, Fake, EventHub) {
     let directory = || tempfile::tempdir().expect("a directory");
     let own = directory();
     let (mut api, fake) = fake::api(own.path());

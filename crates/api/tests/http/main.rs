@@ -19,6 +19,7 @@ mod registries;
 mod requests;
 mod routes;
 mod services;
+mod stacks;
 mod standbys;
 mod updates;
 mod users;

@@ -28,7 +28,7 @@ fn shop() -> Grant {
 }
 
 /// Sends a write as a deployer of `shop`.
-fn ask(harness: &mut Harness, write: Write) -> Result<Written, ControlError> {
+pub(super) fn ask(harness: &mut Harness, write: Write) -> Result<Written, ControlError> {
     harness.last_request += 1;
     let token = RequestToken(harness.last_request);
     let request = WriteRequest {

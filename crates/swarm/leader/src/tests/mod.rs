@@ -30,6 +30,7 @@ mod routes;
 mod routing;
 mod schedule;
 mod slow;
+mod stacks;
 mod standbys;
 mod successors;
 mod users;
@@ -190,7 +191,7 @@ impl Agent {
                 continue;
             }
             let next = match task.desired {
-                DesiredState::Ready | DesiredState::Running
+                DesiredState::Ready | DesiredState::Running | DesiredState::Complete
                     if self.missing_image == Some(task.spec.container.image.as_str()) =>
                 {
                     TaskState::Rejected

@@ -337,6 +337,7 @@ pub(super) mod tests {
     use model::backup::Schedule;
     use model::node::ManagerStatus;
     use model::schedule::{JobRun, RunState, ScheduleStatus};
+    use model::stack::{StackCause, StackChange, StackStep};
     use model::{Change, ClusterSpec, Mode, NodeSpec, Proposal, ServiceSpec};
     use pki::random::OsIds;
     use store::Store;
@@ -407,6 +408,15 @@ pub(super) mod tests {
                 Change::CreateNode(Box::new(node("w1", Role::Worker))),
                 service("web", Mode::Global),
                 service("migrate", Mode::GlobalJob),
+                Change::Stack(Box::new(StackChange {
+                    name: "shop".into(),
+                    after: 0,
+                    step: StackStep::Record {
+                        cause: StackCause::Deploy,
+                        restores: 0,
+                        timeout: Some(Duration::ZERO),
+                    },
+                })),
                 Change::CreateService {
                     id: "nightly".into(),
                     spec: Arc::new(ServiceSpec {
@@ -464,6 +474,15 @@ pub(super) mod tests {
     fn a_clone_does_not_notify_the_receivers_of_the_original() {
         assert_eq!(restored(false, 1).receivers().len(), 1);
         assert!(restored(true, 1).receivers().is_empty());
+    }
+
+    #[test]
+    fn a_stack_keeps_its_history_but_no_deadline() {
+        for clone in [false, true] {
+            let store = restored(clone, 1);
+            let stack = store.stack("shop").unwrap();
+            assert_eq!((stack.number(), stack.open()), (1, None));
+        }
     }
 
     #[test]

@@ -1,0 +1,364 @@
+//! The history of stacks, and rollbacks.
+
+mod atomic;
+mod rights;
+
+use super::*;
+use model::actor::STACK_LABEL;
+use model::dependency::{Condition, Dependency};
+use model::schedule::JobSchedule;
+use model::stack::{DeployedService, Stack, StackAction, StackDeploy, StackWrite};
+use model::task::{RestartCondition, RestartPolicy};
+
+const LONG: Duration = Duration::from_secs(40);
+
+/// A cluster in which the image `bad` does not start.
+fn start() -> Harness {
+    let mut h = Harness::new(&["a"]);
+    h.write(vec![Change::RaiseFormat {
+        format: model::Feature::Stacks.format(),
+    }]);
+    h.agents.get_mut("a").unwrap().missing_image = Some("bad");
+    h
+}
+
+fn app(name: &str, image: &str) -> ServiceSpec {
+    let mut spec = changed(&replicated(&format!("shop_{name}"), 1), |it| {
+        it.container.image = image.into()
+    });
+    spec.labels.insert(STACK_LABEL.into(), "shop".into());
+    spec
+}
+
+fn job(name: &str, image: &str) -> ServiceSpec {
+    let once = RestartPolicy {
+        condition: RestartCondition::None,
+        ..RestartPolicy::default()
+    };
+    let mut spec = changed(&app(name, image), |it| it.restart = Some(once));
+    spec.mode = Mode::ReplicatedJob {
+        max_concurrent: None,
+        total_completions: None,
+    };
+    spec
+}
+
+fn nightly(image: &str) -> ServiceSpec {
+    let schedule = Some(JobSchedule {
+        cron: "@daily".into(),
+        ..JobSchedule::default()
+    });
+    ServiceSpec {
+        schedule,
+        ..job("nightly", image)
+    }
+}
+
+fn publishing(mut spec: ServiceSpec) -> ServiceSpec {
+    use model::network::{Port, Protocol, PublishMode};
+    let port = Port {
+        name: String::new(),
+        protocol: Protocol::Tcp,
+        target: 80,
+        published: 8100,
+        mode: PublishMode::Ingress,
+        address: None,
+    };
+    spec.endpoint.get_or_insert_default().ports.push(port);
+    spec
+}
+
+fn shop(h: &Harness) -> &Stack {
+    h.store.stack("shop").expect("a history")
+}
+
+fn id(h: &Harness, name: &str) -> ServiceId {
+    h.store
+        .service_by_name(&format!("shop_{name}"))
+        .unwrap()
+        .id
+        .clone()
+}
+
+fn request(h: &Harness, action: StackAction) -> Write {
+    let after = h.store.stack("shop").map_or(0, |it| it.number());
+    Write::Stack(StackWrite {
+        name: "shop".into(),
+        after,
+        action,
+    })
+}
+
+fn deployment(
+    h: &Harness,
+    specs: &[ServiceSpec],
+    remove: &[&str],
+    timeout: Option<Duration>,
+) -> Write {
+    let services = specs.iter().map(|spec| DeployedService {
+        version: h
+            .store
+            .service_by_name(&spec.name)
+            .map_or(0, |it| it.meta.version),
+        spec: Arc::new(spec.clone()),
+    });
+    let remove = remove.iter().map(|it| format!("shop_{it}")).collect();
+    request(
+        h,
+        StackAction::Deploy(StackDeploy {
+            remove,
+            services: services.collect(),
+            timeout,
+        }),
+    )
+}
+
+fn deploy(h: &mut Harness, specs: &[ServiceSpec], remove: &[&str]) {
+    assert_eq!(
+        h.execute(deployment(h, specs, remove, None)),
+        Ok(Written::Done)
+    );
+    h.advance(LONG);
+}
+
+fn roll_back(h: &mut Harness, to: u64) {
+    h.execute(request(h, StackAction::Rollback(to))).unwrap();
+    h.advance(LONG);
+}
+
+#[track_caller]
+fn refused(h: &mut Harness, write: Write, text: &str) {
+    let before = images(h);
+    let error = h.execute(write).unwrap_err().to_string();
+    assert!(error.contains(text), "{error}");
+    assert_eq!(images(h), before);
+}
+
+fn images(h: &Harness) -> String {
+    let each = h
+        .store
+        .services_in("shop")
+        .map(|it| format!("{}={}", &it.spec.name[5..], it.spec.task.container.image));
+    Vec::from_iter(BTreeSet::from_iter(each)).join(" ")
+}
+
+fn history(h: &Harness) -> String {
+    let each = shop(h)
+        .revisions
+        .iter()
+        .map(|it| format!("{} {}", it.cause.name(), it.outcome.name()));
+    Vec::from_iter(each).join(", ")
+}
+
+fn removal(id: &SecretOrConfigId) -> Write {
+    Write::RemoveSecretOrConfig {
+        id: id.clone(),
+        kind: SecretOrConfigKind::Secret,
+    }
+}
+
+#[test]
+fn a_rollback_returns_all_services_together_and_runs_no_job() {
+    let mut h = start();
+    deploy(
+        &mut h,
+        &[
+            app("web", "v1"),
+            app("old", "v1"),
+            app("db", "v1"),
+            nightly("v1"),
+            job("migrate", "v1"),
+            job("seed", "v1"),
+        ],
+        &[],
+    );
+    deploy(
+        &mut h,
+        &[
+            app("web", "v2"),
+            app("new", "v2"),
+            nightly("v2"),
+            job("migrate", "v2"),
+        ],
+        &["old", "seed"],
+    );
+    let db = id(&h, "db");
+    h.update(&db, changed(&app("db", "v1"), |it| it.force_update = 1))
+        .unwrap();
+    h.advance(LONG);
+    let (running, write) = (h.running(&db), request(&h, StackAction::Rollback(1)));
+    let plan = crate::plan(h.store.clone(), h.now, &Limits::default(), write.clone()).unwrap();
+    assert_eq!(
+        (
+            plan.start.len(),
+            plan.stop.len(),
+            plan.replace.len(),
+            plan.fails
+        ),
+        (1, 1, 1, false),
+        "{plan:?}"
+    );
+    h.send(write);
+    assert_eq!(h.queue.len(), 1);
+    h.commit();
+    assert_eq!(
+        images(&h),
+        "db=v1 migrate=v2 nightly=v1 old=v1 seed=v1 web=v1"
+    );
+    h.advance(LONG);
+    assert_eq!(
+        history(&h),
+        "deploy succeeded, deploy succeeded, found succeeded, rollback succeeded"
+    );
+    let runs =
+        ["migrate", "seed", "nightly"].map(|it| h.store.tasks_of_service(&id(&h, it)).count());
+    assert_eq!((runs, h.running(&db)), ([2, 0, 0], running));
+    let last = shop(&h).last().unwrap();
+    assert_eq!(
+        (
+            last.user.as_str(),
+            last.restores,
+            last.service("shop_web").unwrap().revision
+        ),
+        ("root", 1, 3)
+    );
+    assert_eq!(
+        h.store.audit_records().pop().unwrap().action,
+        "stack.rollback"
+    );
+}
+
+#[test]
+fn a_failed_deploy_leaves_mixed_revisions_and_is_no_target() {
+    let mut h = start();
+    deploy(&mut h, &[app("web", "v1"), nightly("v1")], &[]);
+    let mut web = app("web", "bad");
+    web.update.get_or_insert_default().failure_action = model::service::FailureAction::Rollback;
+    deploy(&mut h, &[web, nightly("v2")], &[]);
+    assert_eq!(images(&h), "nightly=v2 web=v1");
+    assert_eq!(h.store.left_behind(shop(&h)), [h.service(&id(&h, "web"))]);
+    deploy(&mut h, &[app("web", "v3"), nightly("v3")], &[]);
+    assert_eq!(
+        history(&h),
+        "deploy succeeded, deploy failed, deploy succeeded"
+    );
+    assert!(h.store.left_behind(shop(&h)).is_empty());
+    assert_eq!(shop(&h).rollback_target().unwrap().number, 1);
+}
+
+#[test]
+fn a_port_passes_between_services_in_both_directions() {
+    let mut h = start();
+    deploy(&mut h, &[publishing(app("a", "v1")), app("b", "v1")], &[]);
+    deploy(&mut h, &[app("a", "v1"), publishing(app("b", "v1"))], &[]);
+    let ports = |h: &Harness| ["a", "b"].map(|it| h.service(&id(h, it)).endpoint.ports.len());
+    assert_eq!(ports(&h), [0, 1]);
+    roll_back(&mut h, 1);
+    assert_eq!(ports(&h), [1, 0]);
+}
+
+#[test]
+fn a_refused_service_leaves_the_whole_stack_as_it_is() {
+    let mut h = start();
+    let key = h.secret("key", 1);
+    let first = [app("a", "v1"), with_secret(&app("b", "v1"), &key, "key")];
+    deploy(&mut h, &first, &[]);
+    deploy(&mut h, &[app("a", "v2"), app("b", "v2")], &[]);
+    h.execute(removal(&key)).unwrap();
+    for (write, text) in [
+        (
+            request(&h, StackAction::Rollback(1)),
+            "service shop_b cannot return to revision 1: secret not found: key",
+        ),
+        (request(&h, StackAction::Rollback(9)), "has no revision 9"),
+        (request(&h, StackAction::Forget), "still has services"),
+        (request(&h, StackAction::Promote), "no canaries"),
+        (
+            deployment(&h, &first, &[], None),
+            "service shop_b: secret not found",
+        ),
+        (
+            deployment(&h, &[replicated("other", 1)], &[], None),
+            "needs the label",
+        ),
+        (
+            deployment(&h, &[app("c", "v1"), app("c", "v2")], &[], None),
+            "twice",
+        ),
+        (
+            deployment(&h, &[], &[], Some(Duration::ZERO)),
+            "between 1s and 24h",
+        ),
+    ] {
+        refused(&mut h, write, text);
+    }
+    deploy(&mut h, &[], &[]);
+    assert_eq!(shop(&h).number(), 2);
+}
+
+#[test]
+fn of_two_concurrent_deploys_one_is_applied() {
+    let mut h = start();
+    let tokens = ["a", "b"].map(|name| h.send(deployment(&h, &[app(name, "v1")], &[], None)));
+    h.settle();
+    assert_eq!(tokens.map(|it| h.replies[&it].is_ok()), [true, false]);
+    assert_eq!(images(&h), "a=v1");
+}
+
+#[test]
+fn ten_revisions_of_a_hundred_services_are_small_and_a_huge_one_is_refused() {
+    let mut h = start();
+    let release = |image: &str, bytes: usize| {
+        Vec::from_iter((0..100).map(|n| ServiceSpec {
+            mode: Mode::Replicated { replicas: Some(0) },
+            ..changed(&app(&n.to_string(), image), |it| {
+                it.container.env.push(format!("A={}", "a".repeat(bytes)))
+            })
+        }))
+    };
+    for n in 1..=12 {
+        h.execute(deployment(&h, &release(&format!("v{n}"), 1000), &[], None))
+            .unwrap();
+    }
+    assert!(shop(&h).revisions.iter().map(|it| it.number).eq(3..=12));
+    assert!(h.store.size() < 8 << 20, "{}", h.store.size());
+    assert_eq!(Store::restore(h.store.snapshot()).size(), h.store.size());
+    roll_back(&mut h, 3);
+    assert_eq!(images(&h).matches("=v3").count(), 100);
+    let huge = deployment(&h, &release("v1", 40_000), &[], None);
+    refused(&mut h, huge, "too large");
+}
+
+#[test]
+fn the_image_of_a_pruned_service_is_kept_until_the_last_service_goes() {
+    use crate::images::{Directory, Holdings};
+    let mut h = start();
+    h.write(vec![Change::CreateNode(Box::new(node("b")))]);
+    h.connect(&"b".into());
+    let image = "sha256:1".to_owned();
+    deploy(
+        &mut h,
+        &[changed(&app("old", "v1"), super::images::pin(&image))],
+        &[],
+    );
+    deploy(&mut h, &[app("web", "v1")], &["old"]);
+    let mut directory = Directory::default();
+    for (node, held) in [
+        ("a", [(image.clone(), image.clone())].into()),
+        ("b", BTreeMap::new()),
+    ] {
+        directory.report(
+            &node.into(),
+            Holdings {
+                port: 1,
+                held,
+                ..Holdings::default()
+            },
+        );
+    }
+    let orders = directory.orders(&h.store);
+    assert!(orders.pinned.contains(&image) && orders.of(&"b".into()).any(|it| it.0 == image));
+    h.execute(Write::RemoveService(id(&h, "web"))).unwrap();
+    assert_eq!(h.store.stack("shop"), None);
+    assert!(directory.orders(&h.store).pinned.is_empty());
+}

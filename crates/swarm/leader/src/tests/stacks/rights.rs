@@ -1,0 +1,85 @@
+//! A write of a whole stack gives a deployer nothing that the writes of single services would not.
+
+use super::*;
+use crate::tests::deployers::ask;
+
+#[track_caller]
+fn denied(h: &mut Harness, write: Write) {
+    let answer = ask(h, write);
+    assert!(
+        matches!(answer, Err(ControlError::PermissionDenied(_))),
+        "{answer:?}"
+    );
+}
+
+fn privileged(name: &str) -> ServiceSpec {
+    changed(&app(name, "v1"), |it| it.container.privileged = true)
+}
+
+#[test]
+fn a_deployer_deploys_and_rolls_back_only_its_stack() {
+    let mut h = start();
+    let mut foreign = app("foreign", "v1");
+    foreign.labels.insert(STACK_LABEL.into(), "bank".into());
+    let foreign = h.create(foreign);
+    for (name, removed) in [("a", "foreign"), ("b", "a")] {
+        let write = deployment(&h, &[app(name, "v1")], &[removed], None);
+        ask(&mut h, write).unwrap();
+    }
+    let write = request(&h, StackAction::Rollback(1));
+    ask(&mut h, write).unwrap();
+    assert_eq!(
+        (images(&h).as_str(), shop(&h).last().unwrap().user.as_str()),
+        ("a=v1", "ci")
+    );
+    let prune = StackDeploy {
+        remove: vec!["shop_foreign".into()],
+        ..StackDeploy::default()
+    };
+    for action in [
+        StackAction::Deploy(prune),
+        StackAction::Rollback(1),
+        StackAction::Promote,
+        StackAction::Forget,
+    ] {
+        denied(
+            &mut h,
+            Write::Stack(StackWrite {
+                name: "bank".into(),
+                after: 0,
+                action,
+            }),
+        );
+    }
+    assert!(h.store.service(&foreign).is_some());
+}
+
+#[test]
+fn no_plan_has_or_returns_to_a_refused_spec() {
+    let mut h = start();
+    deploy(&mut h, &[privileged("admin"), app("web", "v1")], &[]);
+    for write in [
+        deployment(&h, &[privileged("new")], &[], None),
+        deployment(&h, &[privileged("web")], &[], None),
+        deployment(&h, &[app("admin", "bad")], &[], Some(LONG)),
+        deployment(&h, &[app("web", "bad")], &["admin"], Some(LONG)),
+    ] {
+        denied(&mut h, write);
+    }
+}
+
+#[test]
+fn no_rollback_brings_back_or_changes_a_refused_spec() {
+    for (first, second, pruned) in [
+        (privileged("a"), app("a", "v2"), &[][..]),
+        (privileged("a"), app("b", "v2"), &["a"][..]),
+        (app("a", "v2"), privileged("a"), &[][..]),
+    ] {
+        let mut h = start();
+        deploy(&mut h, &[first], &[]);
+        deploy(&mut h, &[second], pruned);
+        let write = request(&h, StackAction::Rollback(1));
+        denied(&mut h, write);
+        roll_back(&mut h, 1);
+    }
+}
