@@ -183,6 +183,26 @@ fn second_stack(ci: &Deployer<'_>) -> Result<()> {
     eventually("the deployer promotes its canary", DEADLINE, || {
         ci.ok("starling -c ci service promote -d blog_web")
     })?;
+    let canary = json!({"update_config": {"x-canary": 1, "monitor": "100ms"}});
+    let next = ci.deploy(
+        json!({"ports": ["8081:80"], "environment": ["A=1"], "volumes": [], "deploy": canary}),
+    )?;
+    let next = next
+        .replace(".yml shop", ".yml blog")
+        .replace("--detach=true", "--atomic");
+    let printed = ci.ok(&format!("starling -c ci {next}"))?;
+    ensure!(printed.contains("stack promote blog"), "{printed}");
+    let printed = ci.ok("starling -c ci stack promote blog")?;
+    ensure!(printed.contains("has succeeded"), "{printed}");
+    ci.sees("starling -c ci stack logs blog", "| started")?;
+    ci.ok("starling -c ci stack rollback -d --to 1 blog")?;
+    ci.sees(
+        "starling -c ci stack history blog --format {{.Cause}}:{{.User}}",
+        "rollback:ci",
+    )?;
+    for verb in ["history", "rollback", "promote", "logs"] {
+        ci.refused(&format!("starling -c ci stack {verb} bank"), "bank")?;
+    }
     ci.ok("starling -c ci stack rm blog").map(drop)
 }
 

@@ -44,6 +44,7 @@ mod scale;
 mod schedules;
 mod services_further;
 mod services_in_full;
+mod stack_history;
 mod stacks;
 mod standbys;
 mod transfers;

@@ -484,7 +484,9 @@ fn rotation(shell: &Shell) -> Result<()> {
     ensure_contains(shell.in_web("cat /run/secrets/password")?, &["three"])?;
     let names = host.cli_words("secret ls --format {{.Name}}", &[])?;
     ensure!(
-        names.lines().eq(["shop_password.v2", "shop_password.v3"]),
+        names
+            .lines()
+            .eq(["shop_password", "shop_password.v2", "shop_password.v3"]),
         "{names}"
     );
     host.cli_words("service rollback -d shop_web", &[])?;

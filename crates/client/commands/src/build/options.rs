@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// One build. Strings use the syntax of the `build` flags, and paths are relative to the working directory.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct Options {
     /// The prefix of this build's steps when several builds share the display.
     pub name: String,
@@ -64,7 +64,7 @@ pub struct Options {
 }
 
 /// The source of the Dockerfile.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub enum Dockerfile {
     /// `Dockerfile` in the context.
     #[default]
@@ -76,7 +76,7 @@ pub enum Dockerfile {
 }
 
 /// The source of a secret's value.
-#[derive(Clone)]
+#[derive(Clone, PartialEq)]
 pub enum Secret {
     /// A file that contains the value.
     File(PathBuf),

@@ -4,11 +4,14 @@ use crate::resolver::Resolver;
 use crate::tasks::slot;
 use api_types::service::Service;
 use api_types::task::Task;
+use bytes::Bytes;
 use clap::Args;
-use client::{Download, Error, FrameDecoder, Result, Stream};
+use client::{BoxedFuture, Download, Error, FrameDecoder, Result, Stream};
 use console::session::{Session, object};
 use console::table::short_id;
 use console::while_read;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use http::Method;
 use std::collections::BTreeMap;
 
@@ -21,6 +24,13 @@ pub struct LogsArgs {
     /// A service or a task
     #[arg(value_name = "SERVICE|TASK")]
     pub target: String,
+    #[command(flatten)]
+    flags: LogFlags,
+}
+
+/// The flags that `service logs` and `stack logs` share.
+#[derive(Debug, Clone, Default, Args)]
+pub struct LogFlags {
     /// Follow log output
     #[arg(short, long)]
     pub follow: bool,
@@ -70,8 +80,75 @@ struct Target {
     width: usize,
 }
 
+impl Target {
+    fn of_service(name: &str, service: &Service) -> Result<Target> {
+        let replicated = service.spec.mode.replicated.as_ref();
+        let replicas = replicated.and_then(|mode| mode.replicas).unwrap_or(1);
+        let container = service.spec.task_template.container_spec.as_ref();
+        Ok(Target {
+            path: object("/services", name, "/logs")?,
+            tty: container.is_some_and(|container| container.tty),
+            width: replicas.to_string().len(),
+        })
+    }
+}
+
 pub(super) async fn logs(session: &mut Session, args: &LogsArgs) -> Result<()> {
     let target = find(session, &args.target).await?;
+    let mut log = open(session, &target, &args.flags).await?;
+    let reader_gone = session.console.reader_gone();
+    tokio::pin!(reader_gone);
+    loop {
+        let chunk = while_read(&mut reader_gone, log.stream.next()).await;
+        if !log.print(session, chunk, &args.flags).await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Prints the logs of several services as they arrive. One that cannot be read does not end the others.
+pub fn logs_of_all<'a>(
+    session: &'a mut Session,
+    services: &'a [Service],
+    args: &'a LogFlags,
+) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let read =
+            |name: &'a str, mut log: Log| async move { (log.stream.next().await, name, log) };
+        let (mut reads, mut result) = (FuturesUnordered::new(), Ok(()));
+        let mut report = |session: &Session, name: &str, err: Error| {
+            session.console.line_err(format!("{name}: {err}"));
+            result = Err(Error::Silent);
+        };
+        let longest = services.iter().map(|it| it.spec.name.len()).max();
+        for service in services {
+            let (name, mut target) = (
+                service.spec.name.as_str(),
+                Target::of_service(&service.id, service)?,
+            );
+            target.width += longest.unwrap_or(0) - name.len();
+            match open(session, &target, args).await {
+                Ok(log) => reads.push(read(name, log)),
+                Err(err) => report(session, name, err),
+            }
+        }
+        let reader_gone = session.console.reader_gone();
+        tokio::pin!(reader_gone);
+        while let Some((chunk, name, mut log)) =
+            while_read(&mut reader_gone, async { Ok(reads.next().await) }).await?
+        {
+            match log.print(session, chunk, args).await {
+                Ok(true) => reads.push(read(name, log)),
+                Ok(false) => {}
+                Err(err @ Error::Output(_)) => return Err(err),
+                Err(err) => report(session, name, err),
+            }
+        }
+        result
+    })
+}
+
+async fn open(session: &Session, target: &Target, args: &LogFlags) -> Result<Log> {
     if target.tty && !args.raw {
         return Err(Error::usage("tty service logs only supported with --raw"));
     }
@@ -97,11 +174,16 @@ pub(super) async fn logs(session: &mut Session, args: &LogsArgs) -> Result<()> {
         .client
         .stream(Method::GET, &target.path, &query)
         .await?;
-    if target.tty {
-        copy(session, stream).await
-    } else {
-        frames(session, stream, args, target.width).await
-    }
+    Ok(Log {
+        stream,
+        tty: target.tty,
+        decoder: FrameDecoder::default(),
+        names: TaskNames {
+            resolver: Resolver::new(args.no_resolve),
+            width: target.width,
+            known: BTreeMap::new(),
+        },
+    })
 }
 
 async fn find(session: &Session, name: &str) -> Result<Target> {
@@ -110,25 +192,7 @@ async fn find(session: &Session, name: &str) -> Result<Target> {
         .get(&object("/services", name, "")?, &[])
         .await;
     match service {
-        Ok(service) => {
-            let replicas = service
-                .spec
-                .mode
-                .replicated
-                .as_ref()
-                .and_then(|mode| mode.replicas)
-                .unwrap_or(1);
-            let tty = service
-                .spec
-                .task_template
-                .container_spec
-                .is_some_and(|container| container.tty);
-            Ok(Target {
-                path: object("/services", name, "/logs")?,
-                tty,
-                width: replicas.to_string().len(),
-            })
-        }
+        Ok(service) => Target::of_service(name, &service),
         Err(err) if err.is_not_found() => {
             let task: Result<Task> = session.client.get(&object("/tasks", name, "")?, &[]).await;
             let task = task.map_err(|err| {
@@ -152,31 +216,33 @@ async fn find(session: &Session, name: &str) -> Result<Target> {
     }
 }
 
-async fn copy(session: &mut Session, mut stream: Download) -> Result<()> {
-    let reader_gone = session.console.reader_gone();
-    tokio::pin!(reader_gone);
-    while let Some(bytes) = while_read(&mut reader_gone, stream.next()).await? {
-        session.console.write(&bytes)?;
-    }
-    Ok(())
+/// An open log of a service or a task.
+struct Log {
+    stream: Download,
+    tty: bool,
+    decoder: FrameDecoder,
+    names: TaskNames,
 }
 
-async fn frames(
-    session: &mut Session,
-    mut stream: Download,
-    args: &LogsArgs,
-    width: usize,
-) -> Result<()> {
-    let mut decoder = FrameDecoder::default();
-    let mut names = TaskNames {
-        resolver: Resolver::new(args.no_resolve),
-        width,
-        known: BTreeMap::new(),
-    };
-    let reader_gone = session.console.reader_gone();
-    tokio::pin!(reader_gone);
-    while let Some(bytes) = while_read(&mut reader_gone, stream.next()).await? {
-        for frame in decoder.push(&bytes)? {
+impl Log {
+    /// Prints what was read from the stream, and returns whether more may follow.
+    async fn print(
+        &mut self,
+        session: &mut Session,
+        chunk: Result<Option<Bytes>>,
+        args: &LogFlags,
+    ) -> Result<bool> {
+        let bytes = match chunk? {
+            Some(bytes) if self.tty => return session.console.write(&bytes).map(|()| true),
+            Some(bytes) => bytes,
+            None if self.decoder.has_partial_frame() => {
+                return Err(Error::Transport(
+                    "the log stream ended in the middle of a line".to_owned(),
+                ));
+            }
+            None => return Ok(false),
+        };
+        for frame in self.decoder.push(&bytes)? {
             if frame.stream == Stream::System {
                 return Err(Error::Failed(format!(
                     "error from daemon in stream: {}",
@@ -186,21 +252,21 @@ async fn frames(
             let text = if args.raw {
                 frame.bytes
             } else {
-                line(session, &mut names, &frame.bytes, args).await?
+                line(session, &mut self.names, &frame.bytes, args).await?
             };
             match frame.stream {
                 Stream::Err => session.console.write_err(&text)?,
                 _ => session.console.write(&text)?,
             }
         }
+        Ok(true)
     }
-    if decoder.has_partial_frame() {
-        Err(Error::Transport(
-            "the log stream ended in the middle of a line".to_owned(),
-        ))
-    } else {
-        Ok(())
-    }
+}
+
+/// Splits a line with details into the ID of its task and its text.
+pub(super) fn task_and_text(bytes: &[u8]) -> Option<(String, &[u8])> {
+    let mut line = parse(bytes, false)?;
+    Some((line.details.remove("com.docker.swarm.task.id")?, line.text))
 }
 
 /// A log line, split into its timestamp, details and text.
@@ -266,7 +332,7 @@ async fn line(
     session: &Session,
     names: &mut TaskNames,
     bytes: &[u8],
-    args: &LogsArgs,
+    args: &LogFlags,
 ) -> Result<Vec<u8>> {
     let mut line = parse(bytes, args.timestamps).ok_or_else(|| {
         Error::Transport(format!(
@@ -316,7 +382,7 @@ impl TaskNames {
         node: &str,
         service: &str,
         task: &str,
-        args: &LogsArgs,
+        args: &LogFlags,
     ) -> Result<String> {
         if let Some(known) = self.known.get(task) {
             return Ok(known.clone());

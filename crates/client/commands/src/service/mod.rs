@@ -23,7 +23,7 @@ mod update;
 mod tests;
 
 pub use create::CreateArgs;
-pub use logs::LogsArgs;
+pub use logs::{LogFlags, LogsArgs, logs_of_all};
 pub use promote::PromoteArgs;
 pub use reach::ReachCommand;
 pub use revisions::{HistoryArgs, RollbackArgs};

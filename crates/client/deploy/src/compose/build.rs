@@ -10,7 +10,7 @@ use commands::build::{Dockerfile, Options, Progress, Secret};
 use compose::containers::labels;
 use compose::{Build, FileUse, Project, Remarks, Service};
 use console::session::Session;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 #[derive(Debug, Clone, Args)]
@@ -71,6 +71,9 @@ pub(super) struct BuildFlags {
     /// Whether the image is built to run on this host, so that only one of several platforms is needed.
     #[arg(skip)]
     is_to_run: bool,
+    /// Whether services with equal builds share one. `compose` reports a build for each, as Docker's does.
+    #[arg(skip)]
+    merges: bool,
 }
 
 pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildArgs) -> Result<()> {
@@ -111,7 +114,38 @@ pub(crate) async fn build_for_stack(
         return Ok(());
     }
     let ctx = ProjectContext::of_stack(session, project.clone());
-    BuildFlags::to_run(quiet).build(&ctx, None, names).await
+    let flags = BuildFlags {
+        merges: true,
+        ..BuildFlags::to_run(quiet)
+    };
+    flags.build(&ctx, None, names).await
+}
+
+/// Replaces builds that differ only in their tags with one that has all the tags.
+fn merged(builds: &[Options]) -> Vec<Options> {
+    let unnamed = |build: &Options| Options {
+        name: String::new(),
+        tags: Vec::new(),
+        ..build.clone()
+    };
+    let mut merged = Vec::<Options>::new();
+    for build in builds {
+        // Another build finds this one by its name.
+        let mut contexts = builds.iter().flat_map(|it| it.contexts.values());
+        let is_context =
+            contexts.any(|it| it.strip_prefix("service:") == Some(build.name.as_str()));
+        match merged
+            .iter_mut()
+            .find(|it| !is_context && unnamed(it) == unnamed(build))
+        {
+            Some(same) => {
+                same.tags.retain(|it| !build.tags.contains(it));
+                same.tags.extend_from_slice(&build.tags);
+            }
+            None => merged.push(build.clone()),
+        }
+    }
+    merged
 }
 
 impl BuildFlags {
@@ -164,7 +198,12 @@ impl BuildFlags {
             Style::Json => Progress::Rawjson,
             Style::Quiet => Progress::Quiet,
         };
-        let (names, builds): (Vec<String>, Vec<Options>) = builds.into_iter().unzip();
+        let (mut names, mut builds): (Vec<String>, Vec<Options>) = builds.into_iter().unzip();
+        if self.merges {
+            builds = merged(&builds);
+            let mut images = BTreeSet::new();
+            names.retain(|it| images.insert(project.image_of(it)));
+        }
         for name in names.iter().filter(|_| !self.check) {
             let id = format!("Image {}", project.image_of(name));
             ctx.progress.for_tools(&super::json::event(&id, "Building"));

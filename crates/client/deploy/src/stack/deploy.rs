@@ -2,17 +2,13 @@
 
 use api_types::network::CreateResponse;
 use api_types::routing::{UNHEALTHY_LABEL, route_name};
-use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
-use api_types::swarm_images::RESOLVE_IMAGE;
-use compose::stack::{self, IMAGE, Stack};
-use serde::de::DeserializeOwned;
+use api_types::service::{Service, ServiceSpec};
+use compose::stack::{self, Stack};
 
 use super::survey::{Survey, survey};
-use super::trial::{self, Outcomes};
-use super::{DeployArgs, about, label, remove};
+use super::{DeployArgs, about, history, label, outcome, trial, write};
 use crate::project::{self, Disk, invalid};
 use client::{Error, Result};
-use commands::service::progress;
 use console::session::{Session, object};
 
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
@@ -37,10 +33,12 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     if let Some(label) = stack.services.iter().find_map(routing_label) {
         commands::route::require(session, &format!("the label {label}")).await?;
     }
+    let mut after = last_revision(session, args).await?;
     if args.build {
         // A build on a worker would be wasted.
         super::parts::<Service>(session, "/services", &stack.name).await?;
         crate::compose::build_for_stack(session, &project, built.clone(), args.quiet).await?;
+        after = last_revision(session, args).await?;
     }
     let built: Vec<String> = built.iter().map(|it| project.image_of(it)).collect();
     let mut survey = survey(session, args, &stack, &built).await?;
@@ -64,16 +62,58 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         ));
     }
     create_shared(session, &mut survey).await?;
-    write_services(session, args, &stack, &survey, &outcomes).await?;
+    let revision = write::services(session, args, &stack, &survey, &outcomes, after).await?;
     ensure_none_is_held_back(session, &stack, &survey).await?;
-    if args.detach == Some(false) {
-        let services = stack
-            .services
-            .iter()
-            .map(|it| (it.name.as_str(), outcomes.contains_key(&it.name)));
-        progress::wait_for_all(session, services.collect(), args.quiet).await?;
+    // A deploy that changes nothing has nothing to return.
+    let atomic = revision.filter(|_| args.atomic && revision != after);
+    match (atomic, args.detach.unwrap_or(!args.atomic)) {
+        (Some(number), false) => outcome::wait(session, &stack.name, number, args.quiet).await?,
+        (Some(number), true) => outcome::detach(session, &stack.name, number).await?,
+        (None, false) => {
+            let services = stack
+                .services
+                .iter()
+                .map(|it| (it.name.as_str(), outcomes.contains_key(&it.name)));
+            outcome::wait_for_services(
+                session,
+                &stack.name,
+                services.collect(),
+                revision,
+                args.quiet,
+            )
+            .await?;
+        }
+        (None, true) => {}
     }
     survey.secrets_and_configs.sweep(session, &stack.name).await
+}
+
+/// Returns the number of the last revision, or `None` if the swarm keeps none. Fails if it would refuse the deploy.
+async fn last_revision(session: &Session, args: &DeployArgs) -> Result<Option<u64>> {
+    let stack = &args.stack;
+    let history = match args.atomic {
+        true => Some(
+            history::read(session, stack, history::RECENT)
+                .await
+                .map_err(history::needed_by("--atomic"))?,
+        ),
+        false => history::find(session, stack, history::RECENT).await?,
+    };
+    let Some(last) = history.map(|mut it| it.revisions.pop().unwrap_or_default()) else {
+        return Ok(None);
+    };
+    let advice = match last.outcome.as_str() {
+        outcome::RUNNING => Some("wait for it".to_owned()),
+        outcome::AWAITING => Some(format!("run 'stack promote {stack}'")),
+        _ => None,
+    };
+    match advice.filter(|_| last.atomic && !args.dry_run) {
+        Some(advice) => Err(Error::Failed(format!(
+            "the atomic deploy of revision {} is still {}: {advice}, or end it with 'stack rollback {stack}'",
+            last.number, last.outcome
+        ))),
+        None => Ok(Some(last.number)),
+    }
 }
 
 /// A label of the service that a daemon without routes would store and ignore.
@@ -134,81 +174,4 @@ async fn create_shared(session: &mut Session, survey: &mut Survey) -> Result<()>
             .insert((write.kind, write.first.clone()), version);
     }
     Ok(())
-}
-
-async fn write_services(
-    session: &mut Session,
-    args: &DeployArgs,
-    stack: &Stack,
-    survey: &Survey,
-    outcomes: &Outcomes,
-) -> Result<()> {
-    // Plan again, now that all IDs are known.
-    let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
-    for orphan in plan
-        .orphans
-        .iter()
-        .filter(|_| args.prune)
-        .filter_map(|name| survey.found.service(name))
-    {
-        remove::one(session, "service", &orphan.spec.name, &orphan.id).await?;
-    }
-    for step in &plan.steps {
-        let name = &step.spec.name;
-        if !outcomes.contains_key(name) {
-            session
-                .console
-                .line(format!("Service {name} is up to date"))?;
-            continue;
-        }
-        let current = survey.found.service(name);
-        session.console.line(match current {
-            Some(current) => format!("Updating service {name} (id: {})", current.id),
-            None => format!("Creating service {name}"),
-        })?;
-        let answer: ServiceUpdateResponse = send(session, args, current, &step.spec, &[]).await?;
-        for warning in answer.warnings.unwrap_or_default() {
-            session.console.line_err(warning);
-        }
-    }
-    Ok(())
-}
-
-/// Creates or updates a service, sending only the credentials for its own image.
-pub(super) async fn send<T: DeserializeOwned>(
-    session: &Session,
-    args: &DeployArgs,
-    current: Option<&Service>,
-    spec: &ServiceSpec,
-    query: &[(&str, &str)],
-) -> Result<T> {
-    if let Some(image) = spec.labels.get(IMAGE).filter(|_| args.with_registry_auth) {
-        session.use_registry_auth(image, true)?;
-    }
-    let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
-    let query: &[(&str, &str)] = &[query, resolves.as_slice()].concat();
-    let answer = match current {
-        None => {
-            session
-                .client
-                .post_json("/services/create", query, Some(spec))
-                .await
-        }
-        Some(current) => {
-            let (path, version) = (
-                object("/services", &current.id, "/update")?,
-                current.version.index.to_string(),
-            );
-            session
-                .client
-                .post_json(
-                    &path,
-                    &[query, &[("version", &version)]].concat(),
-                    Some(spec),
-                )
-                .await
-        }
-    };
-    session.client.forget_registry_auth();
-    answer.map_err(about("service", &spec.name))
 }

@@ -1,4 +1,4 @@
-//! `stack ls`, `ps` and `services`.
+//! `stack ls`, `ps`, `logs` and `services`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use compose::stack::NAMESPACE;
 
 use super::{filtered, label, parts};
 use client::{Error, Result};
-use commands::service::{self, ListArgs};
+use commands::service::{self, ListArgs, LogFlags};
 use commands::tasks::{self, PsFlags};
 use console::listing::{Format, Layout, natural_order, row};
 use console::session::Session;
@@ -59,6 +59,31 @@ pub(super) async fn tasks(session: &mut Session, stack: &str, flags: &PsFlags) -
         flags.format.format.get_or_insert("{{.ID}}".to_owned());
     }
     tasks::write(session, found, &flags).await
+}
+
+pub(super) async fn logs(
+    session: &mut Session,
+    stack: &str,
+    names: &[String],
+    flags: &LogFlags,
+) -> Result<()> {
+    let mut services: Vec<Service> = parts(session, "/services", stack).await?;
+    if services.is_empty() {
+        return Err(Error::Failed(format!("nothing found in stack: {stack}")));
+    }
+    let is_named = |it: &Service, name: &str| {
+        it.spec.name == name || it.spec.name == format!("{stack}_{name}")
+    };
+    if let Some(name) = names
+        .iter()
+        .find(|name| !services.iter().any(|it| is_named(it, name)))
+    {
+        return Err(Error::Failed(format!(
+            "stack {stack} has no service {name}: see 'stack services {stack}'"
+        )));
+    }
+    services.retain(|it| names.is_empty() || names.iter().any(|name| is_named(it, name)));
+    service::logs_of_all(session, &services, flags).await
 }
 
 pub(super) async fn services(session: &mut Session, stack: &str, flags: &ListArgs) -> Result<()> {

@@ -1,13 +1,18 @@
 //! `stack`: runs the services of a Compose file in the swarm.
 
 mod deploy;
+mod history;
 mod images;
 mod list;
+mod outcome;
 mod rebuilt;
 mod remove;
 mod secrets_and_configs;
 mod survey;
+mod switch;
 mod trial;
+mod versions;
+mod write;
 
 use api_types::Filters;
 use clap::{Args, Subcommand, ValueEnum};
@@ -17,7 +22,7 @@ use serde::de::DeserializeOwned;
 
 use crate::project::{self, Source, invalid};
 use client::{BoxedFuture, Error, Result};
-use commands::service::ListArgs;
+use commands::service::{ListArgs, LogFlags};
 use commands::tasks::PsFlags;
 use console::session::Session;
 
@@ -50,6 +55,23 @@ pub enum StackCommand {
         #[command(flatten)]
         flags: ListArgs,
     },
+    /// Show the logs of a stack's services
+    Logs {
+        /// Stack name
+        stack: String,
+        /// Only these services, with or without the stack's prefix
+        #[arg(value_name = "SERVICE")]
+        services: Vec<String>,
+        /// The lines and their format
+        #[command(flatten)]
+        flags: LogFlags,
+    },
+    /// List the revisions of a stack, and what each has changed
+    History(history::HistoryArgs),
+    /// Return all services of a stack to an earlier revision
+    Rollback(switch::RollbackArgs),
+    /// Promote the canaries of all services of a stack
+    Promote(switch::SwitchArgs),
     /// Remove one or more stacks, but keep their volumes
     #[command(visible_aliases = ["remove", "down"])]
     Rm {
@@ -88,16 +110,22 @@ pub struct FileFlags {
 /// Flags of `stack deploy`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build shop"
+    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build --atomic shop"
 )]
 pub struct DeployArgs {
     /// Stack name
     stack: String,
     #[command(flatten)]
     files: FileFlags,
-    /// Exit immediately (default); with --detach=false, wait for the services to converge
+    /// Exit immediately (default without --atomic); with --detach=false, wait for the services to converge
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
     detach: Option<bool>,
+    /// Return the whole stack to its previous state if a service fails, even if this client has gone
+    #[arg(long)]
+    atomic: bool,
+    /// With --atomic, return the stack if the deploy takes longer than this (1s to 24h, default 10m)
+    #[arg(long, value_name = "DURATION", requires = "atomic", value_parser = timeout)]
+    timeout: Option<i64>,
     /// Build the images on the manager first; the nodes need no registry
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
@@ -123,6 +151,17 @@ enum Resolve {
     Always,
     Changed,
     Never,
+}
+
+/// The timeouts that the daemon accepts, in nanoseconds. Its refusal would come after networks and secrets were created.
+const TIMEOUTS: std::ops::RangeInclusive<i64> = 1_000_000_000..=24 * 3600 * 1_000_000_000;
+
+fn timeout(text: &str) -> std::result::Result<i64, String> {
+    let nanos = notation::units::parse_duration(text)?;
+    match TIMEOUTS.contains(&nanos) {
+        true => Ok(nanos),
+        false => Err("must be between 1s and 24h".to_owned()),
+    }
 }
 
 impl DeployArgs {
@@ -156,6 +195,14 @@ pub fn run<'a>(session: &'a mut Session, command: &'a StackCommand) -> BoxedFutu
             StackCommand::Ls { format } => list::stacks(session, format.clone()).await,
             StackCommand::Ps { stack, flags } => list::tasks(session, stack, flags).await,
             StackCommand::Services { stack, flags } => list::services(session, stack, flags).await,
+            StackCommand::Logs {
+                stack,
+                services,
+                flags,
+            } => list::logs(session, stack, services, flags).await,
+            StackCommand::History(args) => history::show(session, args).await,
+            StackCommand::Rollback(args) => switch::rollback(session, args).await,
+            StackCommand::Promote(args) => switch::promote(session, args).await,
             StackCommand::Rm { stacks, detach } => {
                 remove::remove(session, stacks, *detach == Some(false)).await
             }

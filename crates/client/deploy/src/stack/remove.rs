@@ -6,7 +6,7 @@ use api_types::service::Service;
 use api_types::task::Task;
 use compose::stack::Kind;
 
-use super::{about, label, parts, secrets_and_configs};
+use super::{about, history, label, parts, secrets_and_configs};
 use api_types::task::ended;
 use client::{Error, Result};
 use console::session::{Session, object};
@@ -45,6 +45,9 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
     }
     if has_failed {
         return Err(Error::Silent);
+    }
+    for stack in stacks {
+        history::forget(session, stack).await?;
     }
     for stack in stacks.iter().filter(|_| waits) {
         let gone = poll(session, async |session: &mut Session| {

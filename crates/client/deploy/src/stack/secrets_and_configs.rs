@@ -10,7 +10,7 @@ use api_types::task::Task;
 use api_types::{Filters, IdResponse};
 use compose::stack::{Found, Kind, Stack, WantedSecretOrConfig};
 
-use super::{about, filtered, parts};
+use super::{about, filtered, history, parts};
 use api_types::task::ended;
 use console::session::{Session, object};
 
@@ -189,7 +189,8 @@ impl SecretsAndConfigs {
         Ok(version)
     }
 
-    /// Removes the superseded versions that no service uses or would roll back to, and that no task of the stack uses.
+    /// Removes the superseded versions that no service uses or would roll back to, and that no task or revision of the
+    /// stack uses.
     pub(super) async fn sweep(&self, session: &mut Session, stack: &str) -> Result<()> {
         if self.superseded.is_empty() {
             return Ok(());
@@ -207,7 +208,11 @@ impl SecretsAndConfigs {
             .clone()
             .flat_map(|it| compose::routes::secrets(&it.labels));
         let routed = BTreeSet::from_iter(routed);
-        let mut needed = BTreeSet::new();
+        let kept = history::find(session, stack, &[])
+            .await?
+            .unwrap_or_default()
+            .kept;
+        let mut needed = BTreeSet::from_iter(&kept);
         for container in specs
             .map(|it| &it.task_template)
             .chain(living)

@@ -8,8 +8,8 @@ use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use compose::Warning;
 use compose::stack::{Action, DeployPlan, Step};
 
-use super::deploy::send;
 use super::survey::Survey;
+use super::write::{Notes, send};
 use super::{DeployArgs, about};
 use commands::plan;
 use console::session::Session;
@@ -136,6 +136,7 @@ pub(super) async fn show(
     for name in plan.orphans.iter().filter(|_| args.prune) {
         text += &format!("remove service {name}\n");
     }
+    let mut notes = Notes::default();
     for Step { action, spec, .. } in &plan.steps {
         let (name, outcome) = (&spec.name, outcomes.get(&spec.name));
         text += &match action {
@@ -145,11 +146,11 @@ pub(super) async fn show(
             _ => format!("keep service {name}\n"),
         };
         if let Some(outcome) = outcome {
-            let lines = outcome
-                .diff
-                .iter()
-                .map(plan::changed)
-                .chain(outcome.notes.clone());
+            let lines = outcome.diff.iter().map(plan::changed).chain(notes.unseen(
+                spec,
+                outcome.notes.clone(),
+                outcome.image_note.as_ref(),
+            ));
             text.extend(lines.map(|line| format!("  {line}\n")));
             text += &plan::tasks(session, outcome).await?;
         }

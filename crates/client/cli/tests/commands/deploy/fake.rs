@@ -21,6 +21,8 @@ pub(super) struct Fake {
     objects: Vec<Object>,
     created: usize,
     failure: Option<(&'static str, u16)>,
+    /// The history of every stack. Without one, the daemon has no `/stacks`, like that of 0.3.0.
+    pub(super) history: Option<Value>,
     /// The writes that were carried out, as `VERB NAME`.
     pub(super) changes: Vec<String>,
 }
@@ -83,6 +85,15 @@ impl Fake {
         let is_target = |it: &Object| it.kind == kind && (it.id == target || it.name == target);
         let found = self.objects.iter().position(is_target);
         let found = found.ok_or((404_u16, "no such object"));
+        if let Some(history) = self.history.clone().filter(|_| kind == "stacks") {
+            let line = format!("{} {path}", request.method);
+            self.check(&line)?;
+            if request.method == "GET" {
+                return Ok(history);
+            }
+            self.changes.push(line);
+            return Ok(json!({"Revision": 1}));
+        }
         if request.method == "GET" {
             self.check(&format!("GET {path}"))?;
             return Ok(match (kind, target) {

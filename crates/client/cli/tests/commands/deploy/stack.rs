@@ -1,5 +1,7 @@
 //! What `stack deploy` and `stack rm` change, and in which order.
 
+use serde_json::json;
+
 use super::{NOTHING, Shop};
 
 const FILE: &str = "
@@ -195,4 +197,63 @@ fn rm_continues_after_an_error_and_fails_unless_the_object_was_gone() {
             ]
         );
     }
+}
+
+const RECORD: &str = "POST /stacks/shop/deploy";
+
+#[test]
+fn atomic_is_refused_before_any_change_where_a_plain_deploy_needs_no_history() {
+    for status in [403, 404, 501] {
+        let shop = prepared();
+        shop.fake().fail("GET /stacks", status);
+        assert_eq!(shop.deploy("--atomic shop", 1, ""), NOTHING);
+        shop.fake().fail("GET /stacks", status);
+        assert_eq!(shop.deploy("shop", 0, "").len(), 5);
+    }
+    let shop = prepared();
+    assert_eq!(
+        shop.deploy("--atomic --timeout 25h shop", 125, "1s and 24h"),
+        NOTHING
+    );
+    for verb in ["history", "rollback", "promote"] {
+        shop.run(&format!("stack {verb} shop"), 1, "Starling 0.4");
+    }
+    let open = json!({"Number": 1, "Atomic": true, "Outcome": "running"});
+    shop.fake().history = Some(json!({"Revisions": [open]}));
+    assert_eq!(shop.deploy("shop", 1, "is still running"), NOTHING);
+}
+
+#[test]
+fn only_a_plain_deploy_that_is_too_large_is_written_without_a_revision() {
+    let shop = deployed();
+    shop.fake().history = Some(json!({}));
+    shop.define(&FILE.replace("app:1", "app:2"));
+    assert_eq!(shop.deploy("shop", 0, "Recorded revision 1"), [RECORD]);
+    for (args, request, status) in [
+        ("shop", "GET /stacks", 500),
+        ("shop", RECORD, 409),
+        ("--atomic shop", RECORD, 501),
+    ] {
+        shop.fake().fail(request, status);
+        assert_eq!(shop.deploy(args, 1, "injected failure"), NOTHING);
+    }
+    shop.fake().fail(RECORD, 501);
+    assert_eq!(shop.deploy("shop", 0, "not recorded"), ["update shop_app"]);
+}
+
+#[test]
+fn an_old_secret_stays_as_long_as_a_revision_has_it() {
+    let shop = deployed();
+    shop.write("shop/key.txt", "two");
+    shop.deploy("shop", 0, "");
+    shop.write("shop/key.txt", "three");
+    // The first version is the fourth object of the fake, which applies only writes of single services.
+    shop.fake().history = Some(json!({"Kept": ["000000000004"]}));
+    shop.fake().fail(RECORD, 501);
+    assert_eq!(
+        shop.deploy("shop", 0, ""),
+        ["create shop_key.v3", "update shop_db"]
+    );
+    shop.fake().history = Some(json!({}));
+    assert_eq!(shop.deploy("shop", 0, ""), [RECORD, "remove shop_key"]);
 }

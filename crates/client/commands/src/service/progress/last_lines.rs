@@ -11,7 +11,7 @@ use http::Method;
 use std::time::Duration;
 
 /// The number of lines: the end of a stack trace, without hiding the error.
-const LINES: usize = 10;
+pub(super) const LINES: usize = 10;
 /// The bytes that are read, and the characters that are shown of a line. A line of a log has no limit.
 const MAX_BYTES: usize = 256 << 10;
 const MAX_LINE: usize = 300;
@@ -28,7 +28,12 @@ pub(super) async fn add_to(error: Error, session: &Session, service: &str) -> Er
 
 /// Text to append to a message. It is empty if no task has exited, or if the daemon does not tell.
 pub(super) async fn of(session: &Session, service: &str) -> String {
-    let found = tokio::time::timeout(PATIENCE, find(session, service)).await;
+    last_lines_of_task(session, service, "").await
+}
+
+/// Text to append to a message, with the output of this task or else of the service's last one that failed.
+pub async fn last_lines_of_task(session: &Session, service: &str, task: &str) -> String {
+    let found = tokio::time::timeout(PATIENCE, find(session, service, task)).await;
     let Ok(Ok(Some((name, task)))) = found else {
         return String::new();
     };
@@ -41,7 +46,7 @@ pub(super) async fn of(session: &Session, service: &str) -> String {
     }
 }
 
-async fn find(session: &Session, name: &str) -> Result<Option<(String, Task)>> {
+async fn find(session: &Session, name: &str, id: &str) -> Result<Option<(String, Task)>> {
     let service: Service = session
         .client
         .get(&object("/services", name, "")?, &[])
@@ -53,7 +58,8 @@ async fn find(session: &Session, name: &str) -> Result<Option<(String, Task)>> {
         .client
         .get("/tasks", &[("filters", &filters)])
         .await?;
-    let task = last_failed(&service, tasks);
+    let named = tasks.iter().find(|it| it.id == id).cloned();
+    let task = named.or_else(|| last_failed(&service, tasks));
     Ok(task.map(|task| (given_up::name(&service, &task), task)))
 }
 
@@ -92,7 +98,7 @@ async fn read(session: &Session, task: &Task) -> Result<Vec<u8>> {
 }
 
 /// Each line indented on a new line, without the characters that control a terminal.
-fn quoted(output: &[u8]) -> String {
+pub(super) fn quoted(output: &[u8]) -> String {
     let mut text = String::new();
     for line in String::from_utf8_lossy(output).lines().take(LINES) {
         text.push_str("\n  | ");

@@ -5,9 +5,12 @@ mod given_up;
 mod last_lines;
 mod modes;
 mod nowhere;
+mod recorder;
 mod several;
 
-pub use several::{has_completed, has_given_up, wait_for_all};
+pub use last_lines::last_lines_of_task;
+pub use recorder::Recorder;
+pub use several::{Overview, has_completed, has_given_up, wait_for_all};
 
 use super::running::stopped;
 use super::schedule;

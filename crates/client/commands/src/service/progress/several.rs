@@ -79,16 +79,7 @@ pub fn wait_for_all<'a>(
     quiet: bool,
 ) -> BoxedFuture<'a, ()> {
     Box::pin(async move {
-        let member = |(name, is_written)| Member {
-            watch: Watch::new(Wait::new(name, true)),
-            is_written,
-            was_rolled_back: None,
-            ended: None,
-            failures: Vec::new(),
-            no_node_since: None,
-            paused_since: None,
-        };
-        let mut open: Vec<Member> = services.into_iter().map(member).collect();
+        let mut open: Vec<Member> = services.into_iter().map(Member::new).collect();
         let mut progress_lines = ProgressLines::default();
         let mut is_retried = false;
         let end = poll(session, async |session: &mut Session| {
@@ -150,7 +141,69 @@ fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
     since.is_some_and(|it| it.elapsed() >= patience)
 }
 
+/// The progress lines of services whose outcome the leader decides.
+pub struct Overview {
+    open: Vec<Member>,
+    lines: ProgressLines,
+}
+
+impl Overview {
+    /// Takes the names of services that were just created or updated.
+    pub fn new(services: &[&str]) -> Self {
+        Overview {
+            open: services
+                .iter()
+                .map(|name| Member::new((name, true)))
+                .collect(),
+            lines: ProgressLines::default(),
+        }
+    }
+
+    /// Reads the services, and updates their lines.
+    pub fn show<'a>(&'a mut self, session: &'a mut Session) -> BoxedFuture<'a, ()> {
+        Box::pin(async move {
+            let mut done = Vec::new();
+            for member in &mut self.open {
+                let name = member.watch.wait.name.clone();
+                let text = match member.state(session).await {
+                    Ok(State::InProgress(text) | State::Held(text) | State::Stuck(text)) => text,
+                    Ok(State::Done(text)) => {
+                        done.push(name.clone());
+                        text.to_owned()
+                    }
+                    // The leader reports failures, and may have removed the service because of one.
+                    Err(_) => continue,
+                };
+                self.lines.set(&mut session.console, &name, &text)?;
+            }
+            self.open.retain(|it| !done.contains(&it.watch.wait.name));
+            Ok(())
+        })
+    }
+
+    /// Ends the remaining lines, once the leader has found that all services succeeded.
+    pub fn finish(&mut self, session: &mut Session) -> Result<()> {
+        for Member { watch, .. } in self.open.drain(..) {
+            self.lines
+                .set(&mut session.console, &watch.wait.name, "done")?;
+        }
+        Ok(())
+    }
+}
+
 impl Member {
+    fn new((name, is_written): (&str, bool)) -> Self {
+        Member {
+            watch: Watch::new(Wait::new(name, true)),
+            is_written,
+            was_rolled_back: None,
+            ended: None,
+            failures: Vec::new(),
+            no_node_since: None,
+            paused_since: None,
+        }
+    }
+
     async fn state(&mut self, session: &mut Session) -> Result<State> {
         let mut snapshot = snapshot(session, &self.watch.wait.name).await?;
         if snapshot.service.spec.schedule().is_some() {

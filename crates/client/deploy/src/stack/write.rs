@@ -1,0 +1,206 @@
+//! Writes the services of a deploy: together as a revision, or one by one if the swarm cannot record it.
+
+use std::collections::BTreeSet;
+
+use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
+use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite};
+use api_types::swarm_images::{ImageNote, RESOLVE_IMAGE};
+use compose::stack::{self, IMAGE, Stack, Step};
+use notation::reason::ImageReason;
+use serde::de::DeserializeOwned;
+
+use super::survey::Survey;
+use super::trial::Outcomes;
+use super::{DeployArgs, about, history, remove};
+use crate::project::invalid;
+use client::{Error, Result};
+use console::session::{Session, object};
+
+/// The largest body that the daemon reads, in bytes. It may close the connection on a larger one.
+const MAX_BODY: usize = 4 << 20;
+
+/// The images whose note has been printed.
+#[derive(Default)]
+pub(super) struct Notes(BTreeSet<Option<String>>);
+
+impl Notes {
+    /// Returns a service's notes, without the one on an image that an earlier service has too.
+    pub(super) fn unseen(
+        &mut self,
+        spec: &ServiceSpec,
+        mut notes: Vec<String>,
+        sent: Option<&ImageNote>,
+    ) -> Vec<String> {
+        notes.retain(|it| {
+            ImageNote::reason_of(it, sent) != Some(ImageReason::Pinned)
+                || self.0.insert(spec.labels.get(IMAGE).cloned())
+        });
+        notes
+    }
+}
+
+/// `after` is the last revision, if the swarm keeps revisions. Returns the revision that the stack is at now.
+pub(super) async fn services(
+    session: &mut Session,
+    args: &DeployArgs,
+    stack: &Stack,
+    survey: &Survey,
+    outcomes: &Outcomes,
+    after: Option<u64>,
+) -> Result<Option<u64>> {
+    // Plan again, now that all IDs are known.
+    let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
+    let orphans = if args.prune { plan.orphans } else { Vec::new() };
+    let mut recorded = None;
+    if let Some(after) = after {
+        let changed = plan
+            .steps
+            .iter()
+            .filter(|it| outcomes.contains_key(&it.spec.name));
+        let request = StackDeployRequest {
+            after,
+            services: changed
+                .map(|it| entry(session, args, survey, &it.spec))
+                .collect::<Result<_>>()?,
+            remove: orphans.clone(),
+            atomic: args.atomic,
+            timeout: args.timeout.unwrap_or(0),
+        };
+        recorded = record(session, args, &request).await?;
+    }
+    for orphan in orphans.iter().filter_map(|it| survey.found.service(it)) {
+        let name = &orphan.spec.name;
+        match recorded {
+            Some(_) => session.console.line(format!("Removing service {name}"))?,
+            None => remove::one(session, "service", name, &orphan.id).await?,
+        }
+    }
+    let mut notes = Notes::default();
+    for Step { spec, .. } in &plan.steps {
+        let name = &spec.name;
+        if !outcomes.contains_key(name) {
+            session
+                .console
+                .line(format!("Service {name} is up to date"))?;
+            continue;
+        }
+        let current = survey.found.service(name);
+        session.console.line(match current {
+            Some(current) => format!("Updating service {name} (id: {})", current.id),
+            None => format!("Creating service {name}"),
+        })?;
+        let (warnings, note) = match &recorded {
+            Some(answer) => {
+                let written = answer.services.iter().find(|it| it.name == *name);
+                let written = written.cloned().unwrap_or_default();
+                (written.warnings, written.image_note)
+            }
+            None => {
+                let answer: ServiceUpdateResponse = send(session, args, current, spec, &[]).await?;
+                (answer.warnings.unwrap_or_default(), answer.image_note)
+            }
+        };
+        for warning in notes.unseen(spec, warnings, note.as_ref()) {
+            session.console.line_err(warning);
+        }
+    }
+    let revision = recorded.map(|it| it.revision);
+    if let Some(number) = revision.filter(|_| !args.quiet && revision != after) {
+        session.console.line_err(format!(
+            "Recorded revision {number} of stack {}",
+            stack.name
+        ));
+    }
+    Ok(revision)
+}
+
+fn entry(
+    session: &Session,
+    args: &DeployArgs,
+    survey: &Survey,
+    spec: &ServiceSpec,
+) -> Result<StackServiceWrite> {
+    let current = survey.found.service(&spec.name);
+    Ok(StackServiceWrite {
+        spec: spec.clone(),
+        version: current.map_or(0, |it| it.version.index),
+        registry_auth: match spec.labels.get(IMAGE) {
+            Some(image) if args.with_registry_auth => session.registry_auth(image)?,
+            _ => String::new(),
+        },
+    })
+}
+
+/// Returns `None` if nothing was written, and the services must be sent one by one.
+async fn record(
+    session: &Session,
+    args: &DeployArgs,
+    request: &StackDeployRequest,
+) -> Result<Option<StackDeployResponse>> {
+    let why = if serde_json::to_vec(request).is_ok_and(|it| it.len() > MAX_BODY) {
+        "the stack is too large for a revision".to_owned()
+    } else {
+        let path = history::path(&args.stack, "/deploy")?;
+        let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
+        match session
+            .client
+            .post_json(&path, resolves.as_slice(), Some(request))
+            .await
+        {
+            Err(Error::Api {
+                status: 501,
+                message,
+                ..
+            }) => message,
+            answer => return answer.map(Some).map_err(about("stack", &args.stack)),
+        }
+    };
+    if args.atomic {
+        return Err(Error::Failed(format!(
+            "no service was changed, and this deploy works only without --atomic: {why}"
+        )));
+    }
+    session.console.line_err(format!(
+        "WARNING: this deploy is not recorded in the history: {why}"
+    ));
+    Ok(None)
+}
+
+/// Creates or updates a service, sending only the credentials for its own image.
+pub(super) async fn send<T: DeserializeOwned>(
+    session: &Session,
+    args: &DeployArgs,
+    current: Option<&Service>,
+    spec: &ServiceSpec,
+    query: &[(&str, &str)],
+) -> Result<T> {
+    if let Some(image) = spec.labels.get(IMAGE).filter(|_| args.with_registry_auth) {
+        session.use_registry_auth(image, true)?;
+    }
+    let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
+    let query: &[(&str, &str)] = &[query, resolves.as_slice()].concat();
+    let answer = match current {
+        None => {
+            session
+                .client
+                .post_json("/services/create", query, Some(spec))
+                .await
+        }
+        Some(current) => {
+            let (path, version) = (
+                object("/services", &current.id, "/update")?,
+                current.version.index.to_string(),
+            );
+            session
+                .client
+                .post_json(
+                    &path,
+                    &[query, &[("version", &version)]].concat(),
+                    Some(spec),
+                )
+                .await
+        }
+    };
+    session.client.forget_registry_auth();
+    answer.map_err(about("service", &spec.name))
+}
