@@ -1,5 +1,7 @@
 //! `starling machine` against a real sshd on bare hosts. The operator works on the host w1.
 
+mod first_application;
+
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::{Background, Cluster, Daemon, Host, Story, eventually, rootfs_tar};
 use std::fs;

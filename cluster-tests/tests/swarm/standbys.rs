@@ -9,9 +9,11 @@ mod writer;
 
 use std::time::Duration;
 
+pub(crate) use hosts::program_directories;
+
 /// Longer than a lease and a failover, so that what has not happened by then will not.
 const BEYOND_A_LEASE: Duration = Duration::from_secs(25);
-const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+pub(crate) const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The code blocks of a guide in one language.
 fn examples(guide: &str, language: &str) -> anyhow::Result<Vec<String>> {

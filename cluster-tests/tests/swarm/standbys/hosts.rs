@@ -211,7 +211,7 @@ impl Swarm {
 }
 
 /// The directories that a container needs to run this machine's programs.
-pub(super) fn program_directories() -> impl Iterator<Item = &'static str> {
+pub(crate) fn program_directories() -> impl Iterator<Item = &'static str> {
     ["/usr", "/lib", "/lib64"]
         .into_iter()
         .filter(|it| Path::new(it).exists())

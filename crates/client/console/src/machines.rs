@@ -10,4 +10,6 @@ pub trait Contexts {
     fn save(&self, name: &str, host: &Host) -> Result<()>;
     /// Removes the context, if it was made for a machine.
     fn remove(&self, name: &str) -> Result<()>;
+    /// Makes it the current context. Returns false if a flag or a variable overrides that.
+    fn choose(&self, name: &str) -> Result<bool>;
 }

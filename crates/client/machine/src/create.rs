@@ -16,7 +16,7 @@ pub(crate) const HELP: &str = "\
 The command can be repeated: it continues after an interruption, and applies changed --engine flags.
 
 Examples:
-  starling machine create --generic-ip-address 192.0.2.1 --swarm-init m1
+  starling machine create --generic-ip-address 192.0.2.1 --swarm-init --use m1
   starling machine create --generic-ip-address 192.0.2.2 \\
     --swarm-join m1 --role manager m2
   starling machine create --driver qemu --qemu-publish 8080 --swarm-init vm1
@@ -38,6 +38,9 @@ pub(crate) struct CreateArgs {
     /// Do not name the host after the machine
     #[arg(long)]
     keep_hostname: bool,
+    /// Make the machine's context the current one, as 'context use' does
+    #[arg(long = "use")]
+    is_used: bool,
     #[command(flatten)]
     patience: Patience,
     #[command(flatten)]
@@ -101,6 +104,10 @@ pub(crate) async fn run(
     let has_context = name != DEFAULT_CONTEXT;
     if has_context {
         contexts.check(name)?;
+    } else if args.is_used {
+        return Err(Error::usage(
+            "a machine named default has no context: choose another name, or remove --use",
+        ));
     }
     let _lock = store.lock(name)?;
     let earlier = store.find(name)?;
@@ -155,6 +162,14 @@ pub(crate) async fn run(
     })?;
     if facts.is_some() {
         progress.console.line("Starling is up and running!")?;
+    }
+    if args.is_used {
+        if !contexts.choose(name)? {
+            progress.console.line_err("Warning: a variable such as DOCKER_HOST or STARLING_HOST overrides this context: unset it, or use --context");
+        }
+        return progress
+            .console
+            .line(format!("Current context is now {name:?}"));
     }
     let env = program::rename(&format!("starling machine env {name}"));
     progress.console.line(format!(

@@ -433,6 +433,9 @@ mod tests {
         fn remove(&self, _: &str) -> Result<()> {
             Ok(())
         }
+        fn choose(&self, _: &str) -> Result<bool> {
+            Ok(true)
+        }
     }
 
     #[tokio::test]

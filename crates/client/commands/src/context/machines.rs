@@ -45,4 +45,14 @@ impl console::machines::Contexts for Choice<'_> {
         }
         .remove(name, true)
     }
+
+    fn choose(&self, name: &str) -> Result<bool> {
+        let store = Store::new(self.config)?;
+        Contexts {
+            choice: self,
+            store,
+        }
+        .switch_to(name)?;
+        Ok(self.context() == name)
+    }
 }

@@ -1,0 +1,310 @@
+//! Runs the commands and files of `docs/start/first-application.md`. The operator's host also stands in for Docker Hub,
+//! Let's Encrypt and S3.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::registries::registry;
+use cluster_tests::hosts::web::{Browser, spare_address};
+use cluster_tests::hosts::webhook::Webhook;
+use cluster_tests::hosts::{Cluster, Story, eventually};
+use cluster_tests::moves::is_installed;
+use serde_json::{Value, json};
+use test_support::{DEADLINE, not_checked};
+
+use super::{Operator, SSHD, on, prepare};
+use crate::backup::schedule::{ACCESS_KEY, SECRET_KEY, server};
+use crate::backup::{Files, has};
+use crate::pebble::Pebble;
+use crate::standbys::{REPOSITORY, program_directories};
+
+const SETUP: &str = "Start and protect the site";
+/// The guide's promise.
+const MOST_COMMANDS: usize = 10;
+/// The pause before each look at the site or the claim, which starts several processes.
+const PAUSE: Duration = Duration::from_millis(500);
+/// Allows for the time that the report of a standby's age takes.
+const REPORT: Duration = Duration::from_secs(3);
+
+fn page() -> Result<String> {
+    Ok(fs::read_to_string(format!(
+        "{REPOSITORY}/docs/start/first-application.md"
+    ))?)
+}
+
+/// The lines of a text's code blocks in one language.
+fn lines(text: &str, language: &str) -> Vec<String> {
+    let text = text.replace("\\\n", "");
+    let blocks = text.split("```").skip(1).step_by(2);
+    let blocks = blocks.filter_map(|it| it.strip_prefix(language));
+    blocks
+        .flat_map(|it| it.trim().lines())
+        .map(str::to_owned)
+        .collect()
+}
+
+fn commands(heading: &str) -> Result<Vec<String>> {
+    let page = page()?;
+    let section = page.split("\n## ").find(|it| it.starts_with(heading));
+    Ok(lines(
+        section.with_context(|| format!("no section {heading}"))?,
+        "sh",
+    ))
+}
+
+#[test]
+fn the_guide_begins_with_at_most_ten_single_commands() -> Result<()> {
+    let setup = commands(SETUP)?;
+    ensure!(
+        lines(&page()?, "sh").starts_with(&setup),
+        "others come first"
+    );
+    ensure!((1..=MOST_COMMANDS).contains(&setup.len()), "{setup:#?}");
+    ensure!(
+        !setup.concat().contains([';', '&', '|', '(', '`']),
+        "a line has several commands: {setup:#?}"
+    );
+    Ok(())
+}
+
+#[test]
+fn the_site_survives_bad_releases_and_its_first_manager() -> Result<()> {
+    let weed = std::env::var("STARLING_WEED").unwrap_or_default();
+    let programs = [SSHD, "/usr/bin/docker-registry", weed.as_str()];
+    if !(programs.iter().all(|it| Path::new(it).exists())
+        && Pebble::is_installed()
+        && is_installed())
+    {
+        not_checked(
+            "first-application",
+            "it needs STARLING_WEED, and Debian's openssh-server, docker-registry, pebble and postgresql",
+        );
+        return Ok(());
+    }
+    let story = Story::begin("the first application");
+    let files = Files::new()?;
+    let cluster = Cluster::builder()
+        .managers(3)
+        .workers(1)
+        .program(["sleep", "infinity"])
+        .start()?;
+    let (outside, address) = (cluster.host("w1"), spare_address(&cluster));
+    let hub = format!("{}:5000", outside.address());
+    let mut servers = prepare(&cluster)?;
+    servers.push(outside.run(
+        "weed",
+        &server(&weed, &files, &outside.address().to_string())?,
+    )?);
+    servers.push(registry(outside, &hub, json!({}))?);
+    let pebble = Pebble::start(&cluster, outside, address)?;
+    let reader = Reader {
+        operator: Operator(&cluster),
+        browser: Browser {
+            cluster: &cluster,
+            address: address.into(),
+            roots: pebble.root.clone(),
+        },
+        slack: Webhook::start(&cluster)?,
+        pebble,
+        files,
+        hub,
+        weed,
+    };
+    reader.write_files()?;
+    story.step("ten commands", || reader.set_up())?;
+    story.step("the site is up and protected", || reader.check())?;
+    story.step("a release is undone", || reader.undo())?;
+    story.step("a crash returns by itself", || reader.release_crash())?;
+    story.step("the first manager is lost", || reader.lose_host())?;
+    story.end("served");
+    drop((reader, servers));
+    cluster.take_down()
+}
+
+/// Someone who follows the guide, and the services that they have.
+struct Reader<'a> {
+    operator: Operator<'a>,
+    browser: Browser<'a>,
+    slack: Webhook,
+    pebble: Pebble,
+    files: Files,
+    hub: String,
+    weed: String,
+}
+
+impl Reader<'_> {
+    fn write_files(&self) -> Result<()> {
+        let cluster = self.operator.0;
+        let copy = format!(
+            "cp -r '{REPOSITORY}/docs/start/shop' site; tr -d '\\r' <key >$HOME/.ssh/id_ed25519; chmod 600 $HOME/.ssh/id_ed25519"
+        );
+        self.operator.says(&copy, &[])?;
+        let s3 = lines(&page()?, "ini").join("\n");
+        // Bind mounts save pulling 70 MB on each host.
+        let binds = Vec::from_iter(program_directories().map(|it| format!("{it}:{it}:ro")));
+        let binds = json!({"services": {"web": {"volumes": binds}, "db": {"volumes": binds}}});
+        for (name, text) in [
+            (
+                "s3.txt",
+                s3.replace("ACCESS", ACCESS_KEY)
+                    .replace("SECRET", SECRET_KEY),
+            ),
+            ("db-password.txt", "open sesame".into()),
+            ("passphrase.txt", "correct horse battery staple".into()),
+            ("binds.yaml", binds.to_string()),
+        ] {
+            fs::write(cluster.dir().join("site").join(name), text + "\n")?;
+        }
+        for host in cluster.managers() {
+            on(host, "echo 127.0.0.1 registry-1.docker.io >>/etc/hosts")?;
+        }
+        Ok(())
+    }
+
+    /// Puts the stand-ins into a command. These are all the differences from the guide.
+    fn adapted(&self, line: &str) -> String {
+        let (cluster, hub) = (self.operator.0, &self.hub);
+        let s3 = format!(
+            "https://{}:8333 --s3-ca {}",
+            cluster.host("w1").address(),
+            self.files.path("cert")
+        );
+        let slack = format!("--format slack --after 2s {}", self.slack.url());
+        let mut line = line
+            .replace("192.0.2.10", &self.browser.address.to_string())
+            .replace("--acme-email admin@example.com", &self.pebble.flags())
+            .replace("https://s3.example.com", &s3)
+            .replace("https://hooks.slack.com/services/YOURS", &slack)
+            .replace("age1...", "$(age-keygen -y key.txt)")
+            .replace("stack deploy", "stack deploy -c compose.yaml -c binds.yaml");
+        for (host, number) in cluster.managers().zip(1..) {
+            let (address, cgroup) = (host.address(), host.cgroup());
+            let flags = format!(
+                "{address} --engine-opt cgroup-parent={cgroup} --engine-registry-mirror http://{hub} --engine-insecure-registry {hub}"
+            );
+            line = line.replace(&format!("192.0.2.{number}"), &flags);
+        }
+        line
+    }
+
+    /// Runs a command of the guide once, and returns its output.
+    fn types(&self, line: &str, code: i32) -> Result<String> {
+        let (begin, script) = (Instant::now(), format!("cd site; {}", self.adapted(line)));
+        let said = self.operator.ends(code, &script, &[])?;
+        println!("$ {line}    # {:.1?}\n{said}", begin.elapsed());
+        Ok(said)
+    }
+
+    fn types_all(&self, lines: &[String]) -> Result<String> {
+        lines.iter().map(|line| self.types(line, 0)).collect()
+    }
+
+    fn set_up(&self) -> Result<()> {
+        let lines = commands(SETUP)?;
+        let (machines, rest) = lines.split_at(self.operator.0.managers().count());
+        self.types_all(machines)?;
+        self.fill_stand_ins()?;
+        self.types_all(rest).map(drop)
+    }
+
+    /// Creates the official images and the bucket. Pushing needs a daemon, which keeps no image.
+    fn fill_stand_ins(&self) -> Result<()> {
+        let (cluster, hub) = (self.operator.0, &self.hub);
+        let push = format!(
+            "cd /run; export STARLING_HOST=/run/starling.sock; '{REPOSITORY}/scripts/lib/postgres-image' starling bare
+            for name in postgres:17 busybox:musl; do starling tag postgres:17 {hub}/library/$name; starling push {hub}/library/$name; done
+            starling image prune -af"
+        );
+        on(cluster.host("m1"), &push)?;
+        let create = format!(
+            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {} shell -master={}:9333",
+            self.weed,
+            cluster.host("w1").address()
+        );
+        self.operator.soon(&create, &["backups", "size:"]).map(drop)
+    }
+
+    /// Waits for this greeting, and returns the number of visits in the database.
+    fn visit(&self, greeting: &str) -> Result<u64> {
+        eventually("the site answers from its database", DEADLINE, || {
+            std::thread::sleep(PAUSE);
+            let page = self.browser.get("https://shop.example.com/", &[])?;
+            let number = page.body.strip_prefix(&format!("{greeting}, visitor "));
+            anyhow::Ok(
+                number
+                    .with_context(|| format!("{page:?}"))?
+                    .trim()
+                    .parse::<u64>()?,
+            )
+        })
+    }
+
+    fn await_standby(&self, since: Instant) -> Result<()> {
+        let ask = "curl -fsS --noproxy '*' --unix-socket /run/starling.sock http://localhost/volumes?claims=1";
+        eventually("the standby has a newer copy", DEADLINE, || {
+            std::thread::sleep(PAUSE);
+            let most = since.elapsed();
+            let list: Value = on(self.operator.0.host("m2"), ask)?.parse()?;
+            let age = list["Starling"]["Claims"][0]["Standbys"]["Members"][0]["Age"].as_u64();
+            ensure!(
+                age.is_some_and(|it| Duration::from_nanos(it) + REPORT < most),
+                "{list}"
+            );
+            Ok(())
+        })
+    }
+
+    fn check(&self) -> Result<()> {
+        self.visit("Welcome")?;
+        self.operator.soon(
+            "sleep 1; starling volume backup ls shop_data | sed 1d | grep .",
+            &[],
+        )?;
+        self.operator
+            .says("starling swarm backup schedule show", &[".age"])?;
+        for line in commands("Check it")? {
+            // The doctor may see packet loss on a busy machine.
+            eventually(&line, DEADLINE, || self.types(&line, 0))?;
+        }
+        self.slack.wait_for("test").map(drop)
+    }
+
+    fn undo(&self) -> Result<()> {
+        let lines = commands("Undo a release")?;
+        let (rollback, release) = lines.split_last().context("no commands")?;
+        self.types_all(release)?;
+        let visits = self.visit("Goodbye")?;
+        self.types(rollback, 0)?;
+        ensure!(self.visit("Welcome")? > visits, "rows are lost");
+        Ok(())
+    }
+
+    fn release_crash(&self) -> Result<()> {
+        let lines = commands("Release a crash")?;
+        let (deploy, edits) = lines.split_last().context("no commands")?;
+        self.types_all(edits)?;
+        has(&self.types(deploy, 1)?, "can't open '/missing.conf'")?;
+        self.visit("Welcome")?;
+        self.slack.wait_for("stack shop").map(drop)
+    }
+
+    fn lose_host(&self) -> Result<()> {
+        // The worst case: the context's manager, which has built all images, also has the database.
+        let gather = "starling ps | grep shop_db || starling volume move shop_data m1";
+        self.operator.soon(gather, &[])?;
+        let visits = self.visit("Welcome")?;
+        self.await_standby(Instant::now())?;
+        self.operator.0.host("m1").crash()?;
+        let cut = Instant::now();
+        ensure!(self.visit("Welcome")? > visits, "copied rows are lost");
+        println!("the site was back after {:.1?}", cut.elapsed());
+        has(&self.types_all(&commands("Lose a host")?)?, "Down")?;
+        self.visit("Hello")?;
+        for message in self.slack.received() {
+            println!("{}", message.body);
+        }
+        self.slack.wait_for("m1 is down").map(drop)
+    }
+}
