@@ -53,7 +53,7 @@ async fn lead(here: &LocalControl) {
         }
         loop {
             tokio::select! {
-                Some(id) = loops.next() => _ = served.remove(&id),
+                Some(id) = loops.next() => { served.remove(&id); }
                 Some(()) = futures_util::future::OptionFuture::from(following.as_mut()) => return,
                 batch = events.recv() => match batch {
                     Ok(batch) if !batch.events.iter().any(|it| matches!(it, Event::Cluster(_))) => {}
