@@ -63,6 +63,7 @@ export class GeneratedCluster {
     };
     const lists: Record<string, object[] | undefined> = { nodes: this.nodes, services: this.services, tasks: this.tasks };
     if (pathname === "/session") return { Context: "generated", User: "ci", Role: "deployer" };
+    if (pathname.endsWith("/swarm/problems")) return { Problems: [] };
     // The ticket is the path itself, which tells the benchmark what a socket is for.
     if (pathname === "/ticket") return { Ticket: (JSON.parse(body) as { Path: string }).Path };
     return lists[pathname.replace("/api/v1.52/", "")]?.filter(passes);

@@ -1,6 +1,7 @@
 // The cluster that `starling-hosts browse` provides: the managers m1 to m3, and the worker w1, whose daemon is dead.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
@@ -46,6 +47,15 @@ export const starling = (words: string, more: string[] = [], flags = at("m1")) =
       throw error;
     }
   });
+
+/** Creates a user, and a context of the same name. */
+export async function addUser(name: string, flags: string) {
+  const file = `/run/${name}.tar`;
+  await starling(`user create ${name} ${flags} --output ${file}`);
+  // The response to the attempt that created the user may have been lost.
+  if (!existsSync(file)) await starling(`user renew ${name} --output ${file}`);
+  await starling(`context import ${name} ${file}`, [], []);
+}
 
 /** Starts `starling ui` on any port. */
 export function serve(flags: string[]) {

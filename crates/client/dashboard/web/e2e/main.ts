@@ -1,11 +1,11 @@
 // The dashboard in Chromium, against a real cluster.
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import process from "node:process";
 import type { Page } from "playwright-core";
 import { TOKEN_KEY } from "../src/api/http.ts";
 import { ATTEMPT, HOSTILE, act, browser, button, counts, go, inspect, open, region, shows, step } from "./browser.ts";
-import { IMAGE, MANAGERS, at, daemon, eventually, serve, starling } from "./cluster.ts";
+import { IMAGE, MANAGERS, addUser, at, daemon, eventually, serve, starling } from "./cluster.ts";
+import { releases } from "./stacks.ts";
 
 const NEW_IMAGE = "starling-test:2";
 const PROGRAM = `trap 'exit 0' TERM; echo "$SLOT says ${HOSTILE}"; sleep 1000000 & wait`;
@@ -30,10 +30,9 @@ async function populate() {
   await create("--name picky --constraint node.labels.gpu==yes", shell);
   await create("--name broken --restart-condition none", [IMAGE, HOSTILE]);
   await create("--name once --mode replicated-job", [IMAGE, "true"]);
-  await starling("user create ann --role viewer --output /run/ann.tar");
-  // The response to the attempt that created her may have been lost.
-  if (!existsSync("/run/ann.tar")) await starling("user renew ann --output /run/ann.tar");
-  await starling("context import ann /run/ann.tar", [], []);
+  await addUser("ann", "--role viewer");
+  // Nothing listens there.
+  await starling("notify add --name team --after 1s http://127.0.0.1:9/hook");
 }
 
 async function firstPage(page: Page) {
@@ -44,6 +43,15 @@ async function firstPage(page: Page) {
   await shows(region(page, "Quorum"), "3 of 3");
   await shows(region(page, "Last backup"), "Never");
   await inspect(page, "overview");
+}
+
+async function olderDaemon(page: Page) {
+  await page.route("**/swarm/problems", (route) => route.fulfill({ status: 404, json: { message: "page not found" } }));
+  await page.reload();
+  await shows(region(page, "Problems"), "The list of problems is not available");
+  assert.doesNotMatch(await page.getByRole("main").innerText(), /Nothing is wrong/);
+  await inspect(page, "older daemon");
+  await page.unroute("**/swarm/problems");
 }
 
 async function doctor(page: Page) {
@@ -67,7 +75,7 @@ async function everyPage(page: Page) {
     ["nodes", "Nodes", "Leader"],
     ["nodes/m1", "m1", `note=${HOSTILE}`],
     ["networks", "Networks", "back"],
-    ["volumes", "Volumes", "data"],
+    ["volumes", "Volumes", /data.*Unprotected/],
     ["secrets", "Secrets", "password"],
     ["events?type=service&q=broken", "Events", "broken"],
     ["services/broken", "broken", HOSTILE],
@@ -181,6 +189,7 @@ async function drain(page: Page) {
   });
   await go(page, "");
   await shows(region(page, "Problems"), "is drained (waits for volume data");
+  await shows(region(page, "Notifications"), /team.*Began to fail/);
   await inspect(page, "overview after a drain");
 }
 
@@ -209,6 +218,7 @@ async function viewer() {
   await doctor(page);
   for (const [path, text] of [
     ["services/web/history", "Revision 2"],
+    ["stacks/shop/history", "Revision 3"],
     ["services/web/logs", "says"],
     ["services/web/terminal", "Your role does not allow this"],
     ["nodes/m1", "note="],
@@ -262,6 +272,7 @@ await step("a cluster with problems", populate);
 const server = serve(at("m1"));
 const page = await open(await server.address());
 await step("the first page says what is wrong, and why", () => firstPage(page));
+await step("a daemon without the list of problems", () => olderDaemon(page));
 await step("every page opens, and hostile text stays text", () => everyPage(page));
 await step("the keyboard, and an address with a search", () => keyboard(page));
 await step("live logs and graphs", () => logsAndGraphs(page));
@@ -274,6 +285,7 @@ await step("actions with their dry runs, seen live in a second browser", async (
 await step("a drain, and a slot that waits for its volume", () => drain(page));
 await step("a route, and the renewal of its certificate", () => routes(page));
 await page.close();
+await step("a deployer's releases", releases);
 await step("a viewer", viewer);
 await step("a lost leader", lostLeader);
 await browser.close();

@@ -19,9 +19,9 @@ import { Jobs, Services } from "./pages/services.tsx";
 import { StackPage, Stacks } from "./pages/stacks.tsx";
 import { cluster, followCluster, outage } from "./state/cluster.ts";
 import { useAbortable } from "./state/hooks.ts";
+import { FollowProblems } from "./state/problems.ts";
 import { route } from "./state/route.ts";
 import { signInError, signIns } from "./state/session.ts";
-import { useFollowVolumes } from "./state/volumes.ts";
 
 function pageOf([section = "", name, tab]: string[], cluster: Cluster): ComponentChildren {
   switch (section) {
@@ -100,7 +100,6 @@ function Shell() {
   const subject = JSON.stringify(path.slice(0, 2));
   const shown = useRef(subject);
   useAbortable(followCluster, [signIns.use()]);
-  useFollowVolumes();
   // A later effect could take the focus from a field of the new page, or close its dialog.
   useLayoutEffect(() => {
     if (shown.current === subject) return;
@@ -133,6 +132,7 @@ function Shell() {
           <Loading />
         )}
       </main>
+      <FollowProblems />
       <Finder />
       <Actions />
     </div>

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ApiTask, Service } from "../src/api/types.ts";
-import { problemsOf } from "../src/model/problems.ts";
 import { at, clusterOf, node, service, task } from "./objects.ts";
 
 const NODES = [node("w1"), node("w2", "down")];
@@ -57,21 +56,6 @@ test("a job counts only its current run", () => {
   assert.equal(health(job, earlier, task("job", 1, "w1", "running/complete", undefined, run(2))), "Running 0/1");
   assert.equal(health(job, earlier, task("job", 1, "w1", "complete/complete", undefined, run(2))), "Succeeded 1/1");
   assert.equal(health(job, earlier, task("job", 1, "w1", "failed/shutdown", "exit 3", run(2))), "Failed 0/1 job.1 failed: exit 3");
-});
-
-test("the problems are ordered by severity, causes first", () => {
-  const manager = (name: string, isUp: boolean) =>
-    node(name, isUp ? "ready" : "down", { Reachability: isUp ? "reachable" : "unreachable" });
-  const paused = { UpdateStatus: { State: "paused", Message: "a task failed" } };
-  const cluster = clusterOf(
-    [manager("m1", true), manager("m2", true), manager("m3", false)],
-    [service("api", 1, paused), service("db", 1), service("fine", 1), service("off", 0, {}, { Starling: { Stopped: {} } })],
-    [task("api", 1, "m1"), task("db", 1, "m3", undefined, "m3 is down (waits for volume data on host m3)"), task("fine", 1, "m1")],
-  );
-  assert.deepEqual(
-    problemsOf(cluster).map(({ tone, title }) => `${tone}: ${title}`),
-    ["bad: 2 of 3 managers are reachable", "bad: Host m3 is down", "bad: db.1 waits for a volume", "warn: The update of api is paused"],
-  );
 });
 
 test("an unready task is shown as such, and does not count as ready", () => {

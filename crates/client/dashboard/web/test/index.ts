@@ -1,7 +1,9 @@
 import "./backups.test.ts";
 import "./health.test.ts";
 import "./mirror.test.ts";
+import "./problems.test.ts";
 import "./specs.test.ts";
+import "./stacks.test.ts";
 import "./standbys.test.ts";
 import "./streams.test.ts";
 import "./text.test.ts";

@@ -1,4 +1,4 @@
-// The actions on services and nodes. A role that may not use one does not see its button.
+// The actions on services, stacks and nodes. A role that may not use one does not see its button.
 import type { Parent } from "../components/basics.tsx";
 import type { Host, ShownService } from "../model/cluster.ts";
 import { shortImage } from "../model/format.ts";
@@ -9,6 +9,7 @@ import { outage } from "../state/cluster.ts";
 import { useRight } from "../state/session.ts";
 import { changeImage, promote, rollBack, setAvailability, update } from "./changes.ts";
 import { type Action, openAction } from "./dialog.tsx";
+import { promoteStack, rollBackStack } from "./stacks.ts";
 
 function Button({ right, action, primary, children }: Parent & { right: Right; action: Action; primary?: boolean }) {
   const isCutOff = Boolean(outage.use());
@@ -116,6 +117,32 @@ export function ServiceActions({ service }: { service: ShownService }) {
       </Button>
       <UpdateActions service={service} />
     </>
+  );
+}
+
+export function RollBackStack({ name, to, children }: Parent & { name: string; to: number }) {
+  const action = {
+    title: `Roll back ${name} to revision ${to}`,
+    description: "Returns all services of the stack together, and records that as a new revision.",
+    preview: () => rollBackStack(name, to),
+  };
+  return (
+    <Button right="deploy" action={action}>
+      {children}
+    </Button>
+  );
+}
+
+export function PromoteStack({ name }: { name: string }) {
+  const action = {
+    title: `Promote ${name}`,
+    description: "Continues all updates of the stack beyond their canaries.",
+    preview: () => promoteStack(name),
+  };
+  return (
+    <Button right="deploy" action={action} primary>
+      Promote all
+    </Button>
   );
 }
 

@@ -1,15 +1,18 @@
 // Each action as a dry run, and a function that sends the same request for the same version.
 import { ApiError, asApiError, get, post } from "../api/http.ts";
+import type { StackService } from "../api/stacks.ts";
 import type { Distribution, DryRun, Node, NodeSpec, Service, ServiceSpec } from "../api/types.ts";
 import { setImage, withTag } from "../model/specs.ts";
 
 export interface Preview {
   dryRun: DryRun;
+  /** The changes of a stack's services. */
+  services?: StackService[];
   /** Returns the daemon's warnings. */
   apply: () => Promise<string[]>;
 }
 
-const changed = () => new ApiError(409, "Someone has changed it since the dry run, so nothing was applied. Review the new dry run.");
+export const changed = () => new ApiError(409, "Someone has changed it since the dry run, so nothing was applied. Review the new dry run.");
 
 async function preview(path: string, query: Record<string, string>, body: unknown, version: number): Promise<Preview> {
   const send = <T>(more = {}) =>

@@ -89,7 +89,7 @@ function ActionDialog({ action }: { action: Action }) {
           {action.fields && <fieldset inert={busy === "applying"}>{action.fields}</fieldset>}
           {error && <Notice tone="bad">{error}</Notice>}
           {busy === "previewing" && <Loading what="Running the dry run" />}
-          {preview && <DryRunView dryRun={preview.dryRun} />}
+          {preview && <DryRunView preview={preview} />}
         </div>
         <footer>
           <button type="button" class="button" onClick={close}>

@@ -1,14 +1,16 @@
-import type { DryRun, PlannedTask } from "../api/types.ts";
+import type { PlannedTask } from "../api/types.ts";
 import { Badge, Notice } from "../components/basics.tsx";
 import { Diff } from "../components/diff.tsx";
+import { StackChanges } from "../components/stack-changes.tsx";
 import { capital, count } from "../model/format.ts";
 import type { Tone } from "../model/tasks.ts";
 import { cluster } from "../state/cluster.ts";
+import type { Preview } from "./changes.ts";
 
 /** Further tasks are only counted. */
 const MOST_ROWS = 100;
 
-export function DryRunView({ dryRun }: { dryRun: DryRun }) {
+export function DryRunView({ preview: { dryRun, services } }: { preview: Preview }) {
   const hosts = new Map(cluster.use()?.hosts.map((host) => [host.id, host.name]));
   const host = (id?: string) => (id ? (hosts.get(id) ?? id) : "no node");
   const row = (label: string, tone: Tone, task: PlannedTask, where: string) => ({
@@ -42,6 +44,7 @@ export function DryRunView({ dryRun }: { dryRun: DryRun }) {
       {dryRun.Notes.map((note) => (
         <Notice tone="idle">{capital(note)}</Notice>
       ))}
+      {services && <StackChanges services={services} />}
       {dryRun.Diff.length > 0 && <Diff differences={dryRun.Diff} />}
       {rows.length > 0 && (
         <table aria-label="Planned tasks">

@@ -114,7 +114,6 @@ export interface Secret extends Stored {
 }
 
 export interface VolumeBackups {
-  Every?: number;
   Requested?: string;
   Run?: { ID: string };
   LastGood?: { Run: string; Time: string };
@@ -126,18 +125,13 @@ export interface VolumeBackups {
 export interface StandbyMember {
   NodeID: string;
   Host: string;
-  Reachable: boolean;
   /** Nanoseconds; absent without a complete copy. */
   Age?: number;
-  Overdue: boolean;
-  Error?: string;
 }
 
 export interface VolumeStandbys {
   Members: StandbyMember[];
-  Shortage?: string;
-  Obstacle?: string;
-  Failover?: { To: string; Phase: string; Error?: string };
+  Failover?: { To: string; Phase: string };
 }
 
 export interface Claim {
@@ -150,14 +144,13 @@ export interface Claim {
   Move?: { To: string; Phase: string; Error?: string };
   Backups?: VolumeBackups;
   Standbys?: VolumeStandbys;
+  Unprotected?: boolean;
 }
 
 export interface VolumeList {
   Volumes: { Name: string; Driver: string; Labels: Labels | null }[] | null;
   Warnings: string[] | null;
   Starling?: { Claims: Claim[] };
-  /** Present only if a target for backups is set. */
-  StarlingBackups?: Record<string, VolumeBackups>;
 }
 
 export interface ClusterEvent {
@@ -201,12 +194,32 @@ export interface DryRun {
   Fails?: boolean;
 }
 
+export interface Problem {
+  ID: string;
+  Kind: string;
+  Severity: string;
+  Problem: string;
+  Remedy: string;
+  Stack?: string;
+  Service?: string;
+  Volume?: string;
+  NodeID?: string;
+  Since?: string;
+}
+
+export interface ProblemList {
+  /** The most severe first. */
+  Problems: Problem[];
+  Omitted?: number;
+}
+
 export interface Diagnosis {
   Hosts: string[];
   Checked: string[];
   NotChecked: string[];
-  Findings: { Severity: string; Problem: string; Remedy: string }[];
-  Notes?: { Problem: string; Remedy: string }[];
+  /** Those with a kind are from the list of problems. */
+  Findings: { Kind?: string; Severity: string; Problem: string; Remedy: string }[];
+  Notes?: { Kind?: string; Problem: string; Remedy: string }[];
 }
 
 export interface Backups {
@@ -256,4 +269,13 @@ export interface FloatingAddress {
   Since?: string;
   Reason?: string;
   Suspended?: boolean;
+}
+
+export interface Receiver {
+  Name: string;
+  Format: string;
+  Host: string;
+  LastSent?: string;
+  FailingSince?: string;
+  Error?: string;
 }

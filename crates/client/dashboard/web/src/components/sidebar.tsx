@@ -1,11 +1,11 @@
-import { useEffect, useLayoutEffect, useMemo, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { capital } from "../model/format.ts";
 import { isJob } from "../model/health.ts";
-import { problemsOf } from "../model/problems.ts";
+import { counted, toneOf } from "../model/problems.ts";
 import { cluster, outage } from "../state/cluster.ts";
+import { problems } from "../state/problems.ts";
 import { route } from "../state/route.ts";
 import { session } from "../state/session.ts";
-import { volumes } from "../state/volumes.ts";
 import { Badge } from "./basics.tsx";
 import { isFinding } from "./finder.tsx";
 import { Icon } from "./icon.tsx";
@@ -40,8 +40,7 @@ export function Sidebar() {
   const [{ path }, known, problem, user] = [route.use(), cluster.use(), outage.use(), session.use()];
   const [isOpen, setOpen] = useState(false);
   useEffect(() => setOpen(false), [path]);
-  const claimed = volumes.use();
-  const problems = useMemo(() => (known ? problemsOf(known, claimed) : []), [known, claimed]);
+  const open = counted(problems.use().value);
   const isOfJob = path[0] === "services" && known?.services.some(({ name, service }) => name === path[1] && isJob(service));
   const current = isOfJob ? "jobs" : (path[0] ?? "overview");
   return (
@@ -70,9 +69,9 @@ export function Sidebar() {
               <a href={addressOf(section)} aria-current={section === current ? "page" : undefined} onClick={() => setOpen(false)}>
                 <Icon name={section} />
                 {titleOf(section)}
-                {section === "overview" && problems[0] && (
-                  <span class={`count ${problems[0].tone}`} aria-hidden="true">
-                    {problems.length}
+                {section === "overview" && open[0] && (
+                  <span class={`count ${toneOf(open[0])}`} aria-hidden="true">
+                    {open.length}
                   </span>
                 )}
               </a>

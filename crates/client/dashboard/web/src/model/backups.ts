@@ -3,7 +3,7 @@ import type { VolumeBackups } from "../api/types.ts";
 import type { Status } from "./tasks.ts";
 
 /** No service is broken by a missing backup, so none of these is severe. */
-export function backupTrouble({ Failure, LastGood, Overdue }: VolumeBackups = {}): Status | undefined {
+function backupTrouble({ Failure, LastGood, Overdue }: VolumeBackups = {}): Status | undefined {
   if (Overdue) return { label: Failure ? "Overdue, failed" : "Overdue", tone: "warn" };
   return Failure && { label: Failure.Run === LastGood?.Run ? "Pruning failed" : "Failed", tone: "warn" };
 }

@@ -1,9 +1,10 @@
 import type { ClusterEvent } from "../api/types.ts";
 import { shortImage } from "./format.ts";
 import { href } from "./route.ts";
+import { outcomeOf } from "./stacks.ts";
 import type { Tone } from "./tasks.ts";
 
-export const EVENT_TYPES = ["service", "task", "node", "network", "secret", "config", "volume"];
+export const EVENT_TYPES = ["stack", "service", "task", "node", "network", "secret", "config", "volume"];
 
 export interface ShownEvent {
   /** Equal for an event that is received twice. */
@@ -54,9 +55,11 @@ export function describe(event: ClusterEvent): ShownEvent {
     const values = [attributes[`${field}.old`], value].flatMap((it) => (it ? (field === "image" ? shortImage(it) : it) : []));
     return `${field} ${values.join(" → ")}`;
   });
-  const what = action === "update" && changes.length > 0 ? changes.join(", ") : (VERBS[action] ?? action);
+  const outcome = type === "stack" && action !== "remove" ? outcomeOf(attributes.outcome ?? "") : undefined;
+  if (outcome) changes.push(`revision ${attributes.revision ?? ""}: ${outcome.label.toLowerCase()}`);
+  const what = (outcome || action === "update") && changes.length > 0 ? changes.join(", ") : (VERBS[action] ?? action);
   const service = type === "service" ? attributes.name : attributes["service.name"];
-  const link = type === "node" ? href(["nodes", actor.ID]) : service ? href(["services", service]) : undefined;
+  const link = type === "node" || type === "stack" ? href([`${type}s`, actor.ID]) : service ? href(["services", service]) : undefined;
   return {
     key: [event.Starling?.Index ?? event.timeNano, type, actor.ID, what].join(" "),
     time: event.timeNano / 1e6,
@@ -64,7 +67,7 @@ export function describe(event: ClusterEvent): ShownEvent {
     name: (attributes.name || actor.ID).replace(`.${actor.ID}`, ""),
     summary: attributes.error && action !== "remove" ? `${what}: ${attributes.error}` : what,
     user: attributes.user ?? "",
-    tone: toneOf([attributes["state.new"], attributes["updatestate.new"]]),
+    tone: outcome?.tone ?? toneOf([attributes["state.new"], attributes["updatestate.new"]]),
     link: action === "remove" ? undefined : link,
   };
 }

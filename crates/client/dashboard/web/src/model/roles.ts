@@ -7,7 +7,7 @@ const ROLES = {
   deploy: ["deployer", "admin"],
   /** Run the doctor and see the backups and the floating addresses. */
   examine: ["viewer", "admin"],
-  /** Change nodes, and renew certificates. */
+  /** Change nodes, renew certificates, and see the receivers of notifications. */
   administer: ["admin"],
 };
 

@@ -7,7 +7,7 @@ import { Await } from "../components/states.tsx";
 import type { Cluster } from "../model/cluster.ts";
 import { capital, count } from "../model/format.ts";
 import { nodeStatus } from "../model/nodes.ts";
-import { isTrouble } from "../model/problems.ts";
+import { isTrouble, toneOf } from "../model/problems.ts";
 import type { Tone } from "../model/tasks.ts";
 import { cell } from "../state/cell.ts";
 import { outage } from "../state/cluster.ts";
@@ -27,10 +27,22 @@ const examination = cell<{ value?: Diagnosis; error?: ApiError; isLoading: boole
 
 export const useFindings = () => examination.use().value?.Findings.length ?? 0;
 
+/** The list of problems is on the same page, and more recent. */
+const withoutListed = (all: Diagnosis) => ({
+  ...all,
+  Findings: all.Findings.filter((it) => !it.Kind),
+  Notes: all.Notes?.filter((it) => !it.Kind),
+});
+
 async function examine(lost: string) {
   examination.set({ ...examination.get(), isLoading: true });
   const result = await get<Diagnosis>("/swarm/doctor", { timeout: PATIENCE }).catch(asApiError);
-  examination.set({ ...(result instanceof Error ? { error: result } : { value: result }), isLoading: false, at: Date.now(), lost });
+  examination.set({
+    ...(result instanceof Error ? { error: result } : { value: withoutListed(result) }),
+    isLoading: false,
+    at: Date.now(),
+    lost,
+  });
 }
 
 const Finding = ({ tone, title, remedy }: { tone: Tone; title: string; remedy?: string }) => (
@@ -68,14 +80,9 @@ export function Doctor({ cluster }: { cluster: Cluster }) {
         {({ Findings, Notes, Hosts, Checked, NotChecked }) => (
           <>
             <ul class="findings">
-              {Findings.length === 0 && <Finding tone="good" title="The doctor found nothing" />}
+              {Findings.length === 0 && <Finding tone="good" title="The doctor's own checks found nothing" />}
               {Findings.map(({ Severity, Problem, Remedy }) => (
-                <Finding
-                  tone={Severity === "error" ? "bad" : "warn"}
-                  title={Problem}
-
-                  remedy={capital(Remedy)}
-                />
+                <Finding tone={toneOf({ Severity })} title={Problem} remedy={capital(Remedy)} />
               ))}
               {Notes?.map(({ Problem, Remedy }) => (
                 <Finding tone="idle" title={`Note: ${Problem}`} remedy={capital(Remedy)} />

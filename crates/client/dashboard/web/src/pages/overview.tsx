@@ -1,27 +1,24 @@
 // The first page: what is wrong, and why.
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
-import { UpdateActions } from "../actions/buttons.tsx";
 import type { Backups } from "../api/types.ts";
 import { Card, type Parent, Time } from "../components/basics.tsx";
-import { Icon } from "../components/icon.tsx";
 import { Page } from "../components/page.tsx";
 import { Await, Empty } from "../components/states.tsx";
 import { type Cluster, isServing } from "../model/cluster.ts";
 import { count } from "../model/format.ts";
-import { isJob, isUpdating } from "../model/health.ts";
+import { isJob } from "../model/health.ts";
 import { hostname, nodeStatus, quorumOf } from "../model/nodes.ts";
-import { type Problem, isTrouble, problemsOf } from "../model/problems.ts";
+import { counted, isTrouble } from "../model/problems.ts";
 import type { Tone } from "../model/tasks.ts";
 import { outage } from "../state/cluster.ts";
 import { useEvents, useGet, useMinutes } from "../state/hooks.ts";
+import { problems } from "../state/problems.ts";
 import { useRight } from "../state/session.ts";
-import { volumes } from "../state/volumes.ts";
-import { Doctor, useFindings } from "./doctor.tsx";
+import { Doctor } from "./doctor.tsx";
+import { Problems } from "./problems.tsx";
+import { Receivers } from "./receivers.tsx";
 import { Updates } from "./updates.tsx";
 
-/** Problems that are shown before "Show all". */
-const FIRST_PROBLEMS = 12;
 const RECENT_EVENTS = 7;
 
 function Tile({ title, link, tone, value, children }: Parent & { title: string; link?: string; tone: Tone; value: ComponentChildren }) {
@@ -109,60 +106,10 @@ function BackupTile() {
   );
 }
 
-function Problems({ problems }: { problems: Problem[] }) {
-  const [showsAll, setShowsAll] = useState(false);
-  const [isUnknown, findings] = [outage.use(), useFindings()];
-  const more = !showsAll && problems.length > FIRST_PROBLEMS;
-  return (
-    <Card
-      title="Problems"
-      aside={
-        more && (
-          <button class="button" onClick={() => setShowsAll(true)}>
-            Show all {problems.length}
-          </button>
-        )
-      }
-    >
-      {problems.length === 0 && isUnknown && (
-        <Empty icon="warn" title="The state of the cluster is not known">
-          Nothing was wrong when it last responded.
-        </Empty>
-      )}
-      {problems.length === 0 && !isUnknown && (
-        <div class="good">
-          <Empty icon="good" title={findings > 0 ? "Nothing is wrong with hosts and tasks" : "Nothing is wrong"}>
-            All hosts are up, every task runs or is starting, and no update is paused.
-            {findings > 0 && ` The doctor has ${count(findings, "finding")}, below.`}
-          </Empty>
-        </div>
-      )}
-      <ul class="findings">
-        {problems.slice(0, showsAll ? undefined : FIRST_PROBLEMS).map(({ key, tone, title, reason, link, service }) => (
-          <li key={key} class={tone}>
-            <Icon name={tone} />
-            <div>
-              <a class="name" href={link}>
-                {title}
-              </a>
-              <p>{reason}</p>
-            </div>
-            {service && isUpdating(service.service) && (
-              <div class="controls">
-                <UpdateActions service={service} />
-              </div>
-            )}
-          </li>
-        ))}
-      </ul>
-    </Card>
-  );
-}
-
 function Activity() {
   return (
     <Card title="Recent activity" aside={<a href="#/events">All events</a>}>
-      <Await loaded={useEvents(["service", "node"])}>
+      <Await loaded={useEvents(["stack", "service", "node"])}>
         {(events) =>
           events.length === 0 ? (
             <Empty icon="events" title="No recent events" />
@@ -191,14 +138,10 @@ function Activity() {
 }
 
 export function Overview({ cluster }: { cluster: Cluster }) {
-  // During an outage, the last known number of reachable managers is probably what has changed.
-  const isCutOff = Boolean(outage.use());
-  const problems = problemsOf(cluster, volumes.use()).filter(({ key }) => !isCutOff || key !== "quorum");
-  const mayExamine = useRight("examine");
+  const open = counted(problems.use().value).length;
+  const [mayExamine, isAdmin] = [useRight("examine"), useRight("administer")];
   const summary =
-    problems.length > 0
-      ? `${count(problems.length, "problem")} ${problems.length > 1 ? "need" : "needs"} attention.`
-      : "What is wrong in the cluster, and why.";
+    open > 0 ? `${count(open, "problem")} ${open > 1 ? "need" : "needs"} attention.` : "What is wrong in the cluster, and why.";
   return (
     <Page title="Overview" summary={summary}>
       <div class="tiles">
@@ -207,12 +150,13 @@ export function Overview({ cluster }: { cluster: Cluster }) {
       </div>
       <div class="columns">
         <div>
-          <Problems problems={problems} />
+          <Problems cluster={cluster} />
           {mayExamine && <Doctor cluster={cluster} />}
         </div>
         <div>
           <Updates services={cluster.services} />
           <Activity />
+          {isAdmin && <Receivers />}
         </div>
       </div>
     </Page>

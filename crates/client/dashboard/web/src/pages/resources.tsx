@@ -7,12 +7,17 @@ import { Table } from "../components/table.tsx";
 import { backupStates } from "../model/backups.ts";
 import { type Cluster, type ShownService, groupBy, stackOf } from "../model/cluster.ts";
 import { byName, capital } from "../model/format.ts";
+import { counted, toneOf } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { pairs } from "../model/search.ts";
-import { copiedAgo, isUnprotected, standbyTroubles } from "../model/standbys.ts";
+import { copiedAgo } from "../model/standbys.ts";
 import type { Status } from "../model/tasks.ts";
-import { useGet, useList, useMinutes } from "../state/hooks.ts";
+import { useGet, useList, useTicks } from "../state/hooks.ts";
 import { generations } from "../state/cluster.ts";
+import { problems } from "../state/problems.ts";
+
+/** Milliseconds between two reads of the volumes, whose standbys show their age in seconds. */
+const VOLUMES_INTERVAL = 10_000;
 
 /** Returns a function from an object's key to the names of the services that have it among their `keys`. */
 function users({ services }: Cluster, keys: (service: ShownService["service"]) => (string | undefined)[]) {
@@ -84,19 +89,13 @@ function claimStatus(claim: Claim | undefined): Status {
 }
 
 const LastBackup = ({ claim: { Backups } }: { claim: Claim }) => (
-  <>
-    <span class="tags">
-      {Backups?.LastGood ? <Time at={Backups.LastGood.Time} /> : <span class="muted">none</span>}
-      {backupStates(Backups).map((status) => (
-        <Badge status={status} />
-      ))}
-    </span>
-    {Backups?.Failure && <div class="reason">{Backups.Failure.Error}</div>}
-  </>
+  <span class="tags" title={Backups?.Failure?.Error}>
+    {Backups?.LastGood ? <Time at={Backups.LastGood.Time} /> : <span class="muted">none</span>}
+    {backupStates(Backups).map((status) => (
+      <Badge status={status} />
+    ))}
+  </span>
 );
-
-const standbyStates = (claim: Claim): Status[] =>
-  isUnprotected(claim) ? [{ label: "Unprotected", tone: "idle" }, ...standbyTroubles(claim)] : standbyTroubles(claim);
 
 const Standbys = ({ claim }: { claim: Claim }) => (
   <>
@@ -105,15 +104,7 @@ const Standbys = ({ claim }: { claim: Claim }) => (
         <a href={href(["nodes", it.NodeID])}>{it.Host}</a>, {copiedAgo(it)}
       </div>
     ))}
-    <span class="tags">
-      {!claim.Standbys?.Members.length && <span class="muted">none</span>}
-      {standbyStates(claim).map((status) => (
-        <Badge status={status} />
-      ))}
-    </span>
-    {standbyTroubles(claim).map(({ reason }) => (
-      <div class="reason">{reason}</div>
-    ))}
+    {!claim.Standbys?.Members.length && <span class="muted">none</span>}
   </>
 );
 
@@ -132,11 +123,17 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
   const usersOf = ({ name, claim }: { name: string; claim?: Claim }) => [
     ...new Set([...mounting(name), ...(claim ? [claim.Service] : [])]),
   ];
+  const troubles = groupBy(counted(problems.use().value), (it) => it.Volume ?? "");
+  const statesOf = (claim?: Claim): Status[] => [
+    claimStatus(claim),
+    ...(claim?.Unprotected ? [{ label: "Unprotected", tone: "idle" } as const] : []),
+    ...((claim && troubles.get(claim.Volume)) ?? []).slice(0, 1).map((it) => ({ label: "Needs attention", tone: toneOf(it) })),
+  ];
   // Claims have no events. They change when tasks are placed, which follows a change of a service or a node.
   const { volume, service, node } = generations.use();
   const placed = cluster.hosts.reduce((sum, host) => sum + host.tasks.length, 0);
   return (
-    <Await loaded={useGet<VolumeList>("/volumes?claims=1", [volume, service, node, placed, useMinutes()].join())}>
+    <Await loaded={useGet<VolumeList>("/volumes?claims=1", [volume, service, node, placed, useTicks(VOLUMES_INTERVAL)].join())}>
       {(list) => (
         <>
           {list.Warnings?.map((warning) => (
@@ -149,9 +146,8 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
             text={(it) => [
               it.name,
               it.claim?.Host,
-              claimStatus(it.claim).label,
+              statesOf(it.claim).map(({ label }) => label),
               backupStates(it.claim?.Backups).map(({ label }) => label),
-              it.claim && standbyStates(it.claim).map(({ label }) => label),
               usersOf(it),
             ]}
             empty={
@@ -166,11 +162,22 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
                 cell: ({ name, claim }) => (
                   <>
                     <span class="name">{name}</span>
+                    {claim && troubles.get(name)?.map((it) => <div class="reason">{capital(it.Problem)}</div>)}
                     {claim?.Move?.Error && <div class="reason">{claim.Move.Error}</div>}
                   </>
                 ),
               },
-              { title: "State", sort: ({ claim }) => claimStatus(claim).label, cell: ({ claim }) => <Badge status={claimStatus(claim)} /> },
+              {
+                title: "State",
+                sort: ({ claim }) => claimStatus(claim).label,
+                cell: ({ claim }) => (
+                  <span class="tags">
+                    {statesOf(claim).map((status) => (
+                      <Badge status={status} />
+                    ))}
+                  </span>
+                ),
+              },
               {
                 title: "Host",
                 sort: ({ claim }) => claim?.Host ?? "",

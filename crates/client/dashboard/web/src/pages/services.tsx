@@ -39,7 +39,7 @@ const first = (tasks: string): Column<ShownService>[] => [
   { title: tasks, sort: ({ health }) => health.desired, cell: ({ health }) => <Replicas health={health} /> },
 ];
 
-export const ServiceTable = ({ services }: { services: ShownService[] }) => (
+export const ServiceTable = ({ services, more = [] }: { services: ShownService[]; more?: Column<ShownService>[] }) => (
   <Table
     of="services"
     rows={services}
@@ -52,6 +52,7 @@ export const ServiceTable = ({ services }: { services: ShownService[] }) => (
     }
     columns={[
       ...first("Tasks"),
+      ...more,
       { title: "Image", class: "wide", sort: ({ image }) => image, cell: ({ image }) => <ImageName image={image} /> },
       { title: "Ports", class: "wide mono", cell: ({ service }) => portsOf(service).join(", ") || <Dash /> },
       {

@@ -1,4 +1,5 @@
-import { Badge, Replicas, ServiceLinks, Time } from "../components/basics.tsx";
+import { PromoteStack, RollBackStack } from "../actions/buttons.tsx";
+import { Badge, Facts, Replicas, ServiceLinks, Time } from "../components/basics.tsx";
 import { Logs } from "../components/logs.tsx";
 import { Missing, Page, Tabs } from "../components/page.tsx";
 import { Empty, Needs } from "../components/states.tsx";
@@ -8,7 +9,9 @@ import { count } from "../model/format.ts";
 import { type Health, isJob } from "../model/health.ts";
 import { SEVERITY } from "../model/problems.ts";
 import { href } from "../model/route.ts";
+import { causeOf, lastFailed, outcomeOf, versionOf } from "../model/stacks.ts";
 import { ServiceTable } from "./services.tsx";
+import { Failure, History, useHistory } from "./stack-history.tsx";
 
 /** The state of the stack's worst service, and the tasks of all that are not jobs. */
 function healthOf(services: ShownService[]): Health {
@@ -68,22 +71,56 @@ export function Stacks({ cluster }: { cluster: Cluster }) {
 
 export function StackPage({ cluster, name, tab }: { cluster: Cluster; name: string; tab?: string }) {
   const services = cluster.services.filter(({ stack }) => stack === name);
-  if (services.length === 0) return <Missing kind="stack" name={name} />;
-  const health = healthOf(services);
+  const history = useHistory(name, services);
+  const { Revisions: revisions = [], RollbackTo: to = 0 } = history.value ?? {};
+  const [last, failed] = [revisions.at(-1), lastFailed(revisions)];
+  // A first deploy that was returned leaves only its history.
+  if (services.length === 0 && !last) return <Missing kind="stack" name={name} />;
+  const health = services.length > 0 ? healthOf(services) : undefined;
+  const actions = history.value && (
+    <>
+      {to > 0 && (
+        <RollBackStack name={name} to={to}>
+          Roll back
+        </RollBackStack>
+      )}
+      {services.some(({ service }) => service.Starling?.Canary === "healthy") && <PromoteStack name={name} />}
+    </>
+  );
   return (
     <Page
       title={name}
       parent="stacks"
       status={health}
-      summary={`${count(services.length, "service")} with ${health.ready} of ${count(health.desired, "task")}`}
+      summary={health && `${count(services.length, "service")} with ${health.ready} of ${count(health.desired, "task")}`}
+      actions={actions}
     >
-      <Tabs base={["stacks", name]} tabs={["services", "logs"]} current={tab ?? "services"} />
-      {tab === "logs" ? (
+      {failed && tab !== "history" && <Failure revision={failed} services={services} />}
+      {last && (
+        <Facts
+          facts={{
+            Revision: last.Number,
+            Outcome: <Badge status={outcomeOf(last.Outcome)} />,
+            Cause: causeOf(last),
+            Begun: <Time at={last.CreatedAt} />,
+            "Returns unless ready": last.Deadline && <Time at={last.Deadline} />,
+          }}
+        />
+      )}
+      <Tabs base={["stacks", name]} tabs={health ? ["services", "logs", "history"] : ["services", "history"]} current={tab ?? "services"} />
+      {tab === "history" ? (
+        <Needs right="inspect">
+          <History name={name} history={history} services={services} />
+        </Needs>
+      ) : tab === "logs" && health ? (
         <Needs right="inspect">
           <Logs services={services} />
         </Needs>
       ) : (
-        <ServiceTable services={services} />
+        <ServiceTable
+          services={services}
+          more={last && [{ title: "Revision", cell: (it) => <Badge status={versionOf(last, it.name)} /> }]}
+        />
       )}
     </Page>
   );

@@ -1,0 +1,29 @@
+// The actions on all services of a stack, each as a dry run and a function that applies exactly that.
+import { get, post } from "../api/http.ts";
+import { type PlannedPromotion, type PlannedRollback, type StackHistory, stackPath } from "../api/stacks.ts";
+import { type Preview, changed } from "./changes.ts";
+
+async function plan<T extends PlannedRollback | PlannedPromotion>(name: string, verb: string, query = {}) {
+  const last = async () => (await get<StackHistory>(`${stackPath(name)}/history?last=1`)).Revisions.at(-1)?.Number ?? 0;
+  const after = await last();
+  const path = `${stackPath(name)}/${verb}?${new URLSearchParams({ ...query, after: `${after}` }).toString()}`;
+  const dryRun = () => post<T>(`${path}&dryRun=1`, undefined, true);
+  const planned = await dryRun();
+  async function apply() {
+    // A change of one service records no revision, so the daemon would not notice it.
+    if ((await last()) !== after || JSON.stringify((await dryRun()).Services) !== JSON.stringify(planned.Services)) throw changed();
+    await post(path);
+    return [];
+  }
+  return { ...planned, apply };
+}
+
+export async function rollBackStack(name: string, to: number): Promise<Preview> {
+  const { Plan, Notes, Services, apply } = await plan<PlannedRollback>(name, "rollback", { to });
+  return { dryRun: { ...Plan, Notes: [...Notes, ...Plan.Notes] }, services: Services, apply };
+}
+
+export async function promoteStack(name: string): Promise<Preview> {
+  const { Plan, Services, apply } = await plan<PlannedPromotion>(name, "promote");
+  return { dryRun: { ...Plan, Notes: [`This promotes ${Services.join(", ")}.`, ...Plan.Notes] }, apply };
+}

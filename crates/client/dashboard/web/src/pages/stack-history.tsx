@@ -1,0 +1,74 @@
+import { RollBackStack } from "../actions/buttons.tsx";
+import { isUnsupported } from "../api/http.ts";
+import { type StackHistory, type StackRevision, stackPath } from "../api/stacks.ts";
+import { Badge, Notice, Time } from "../components/basics.tsx";
+import { StackChanges } from "../components/stack-changes.tsx";
+import { Await, Empty } from "../components/states.tsx";
+import type { ShownService } from "../model/cluster.ts";
+import { href } from "../model/route.ts";
+import { causeOf, outcomeOf } from "../model/stacks.ts";
+import { generations } from "../state/cluster.ts";
+import { type Loaded, useGet } from "../state/hooks.ts";
+import { useRight } from "../state/session.ts";
+
+export function useHistory(name: string, services: ShownService[]): Loaded<StackHistory> {
+  // The revision that a service runs changes without an event of the stack.
+  const version = [generations.use().stack, services.map(({ service }) => [service.Version.Index, service.UpdateStatus?.State])].join();
+  return useGet(useRight("inspect") ? `${stackPath(name)}/history` : undefined, version, true);
+}
+
+export function Failure({ revision: { Number, Outcome, Failure }, services }: { revision: StackRevision; services: ShownService[] }) {
+  if (!Failure) return null;
+  const { Service, Message, TaskID } = Failure;
+  const service = services.find(({ name }) => name === Service);
+  // The task may have been removed since, with its logs.
+  const task = service?.tasks.find(({ id }) => id === TaskID)?.id;
+  return (
+    <Notice tone="warn" title={`Revision ${Number} failed${Outcome === "returned" ? " and was returned" : ""}.`}>
+      {Service}: {Message.replace(/\.?$/, ".")} {service && <a href={href(["services", Service, "logs"], { task })}>Show the logs</a>}
+    </Notice>
+  );
+}
+
+export function History({ name, history, services }: { name: string; history: Loaded<StackHistory>; services: ShownService[] }) {
+  if (isUnsupported(history.error))
+    return (
+      <Empty icon="idle" title="The history of stacks is not available">
+        It needs Starling 0.4.0 or later on all managers.
+      </Empty>
+    );
+  return (
+    <Await loaded={history}>
+      {({ Revisions }) =>
+        Revisions.length === 0 ? (
+          <Empty icon="stacks" title="No revisions yet">
+            Each <code>starling stack deploy</code> records one. Docker's client does not.
+          </Empty>
+        ) : (
+          <ol class="card revisions" aria-label="Revisions">
+            {Revisions.toReversed().map((revision, age) => (
+              <li key={revision.Number} aria-label={`Revision ${revision.Number}`}>
+                <header>
+                  <h2>Revision {revision.Number}</h2>
+                  <Badge status={outcomeOf(revision.Outcome)} />
+                  <span class="muted">
+                    {causeOf(revision)}, <Time at={revision.CreatedAt} />
+                  </span>
+                  <span class="end">
+                    {age > 0 && revision.Services.some(({ Action }) => Action !== "remove") && (
+                      <RollBackStack name={name} to={revision.Number}>
+                        Roll back to {revision.Number}
+                      </RollBackStack>
+                    )}
+                  </span>
+                </header>
+                <Failure revision={revision} services={services} />
+                <StackChanges services={revision.Services} />
+              </li>
+            ))}
+          </ol>
+        )
+      }
+    </Await>
+  );
+}
