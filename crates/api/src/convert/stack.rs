@@ -5,6 +5,7 @@ use crate::pins;
 use api_types::stack as json;
 use api_types::starling::Difference;
 use model::stack::{RollbackStep, Stack, StackCause, StackRevision};
+use model::task::RestartCondition;
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,6 +54,14 @@ pub(crate) fn notes(steps: &[RollbackStep<'_>]) -> Vec<String> {
             }
             RollbackStep::Create(spec) | RollbackStep::Update(_, spec) if spec.is_one_off() => {
                 notes.push(format!("job {name} gets its earlier spec without a run: 'service restart {name}' runs it"));
+            }
+            RollbackStep::Create(spec) | RollbackStep::Update(_, spec)
+                if !spec.mode.is_job()
+                    && spec.task.restart_policy().condition == RestartCondition::None =>
+            {
+                notes.push(format!(
+                    "service {name} is not a job, so its earlier version starts again"
+                ));
             }
             _ => {}
         }

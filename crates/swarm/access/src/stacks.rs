@@ -43,7 +43,7 @@ fn deploy(view: &Store, grant: &Grant, stack: &str, plan: &mut StackDeploy) -> V
 }
 
 fn rollback(view: &Store, grant: &Grant, name: &str, to: u64) -> Verdict {
-    let Some((stack, target)) = view.stack(name).and_then(|it| Some((it, it.revision(to)?))) else {
+    let Some(target) = view.stack(name).and_then(|it| it.revision(to)) else {
         return Ok(());
     };
     let absent = TaskSpec::default();
@@ -53,10 +53,14 @@ fn rollback(view: &Store, grant: &Grant, name: &str, to: u64) -> Verdict {
             RollbackStep::Update(old, spec) => (Some(*old), spec),
             RollbackStep::Remove(_) | RollbackStep::Keep(_) | RollbackStep::Stay(_) => continue,
         };
-        let later = stack.revisions.iter().filter(|it| it.number > to);
-        let later = later.map(|it| it.service(&spec.name).map_or(&absent, |it| &*it.spec.task));
+        // Only the service's own history has every template since. Where it does not reach, a volume may have been dropped.
+        let history = old.map_or(&[][..], |it| &it.history);
+        let later = match history.iter().rposition(|it| it.spec.task == spec.task) {
+            Some(at) => Vec::from_iter(history[at..].iter().map(|it| &*it.spec.task)),
+            None => vec![&absent],
+        };
         old.map_or(Ok(()), |old| service::existing(view, grant, old))?;
-        service::earlier(view, grant, old, spec, later)
+        service::earlier(view, grant, old, spec, later.into_iter())
             .map_err(|why| format!("service {}: {why}", spec.name))?;
     }
     Ok(())

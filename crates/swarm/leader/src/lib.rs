@@ -281,7 +281,7 @@ impl Leader {
         self.dirty = Dirty::everything();
         self.loop_state = loops::LoopState::default();
         self.deciding.clear();
-        self.loop_state.stacks.note_all(step.now, step.view);
+        self.loop_state.stacks.start(step.now, step.view);
         self.due = Agenda::default();
         self.rebalance.wait(step.now, self.limits.rebalance_quiet);
         self.sessions.clear();

@@ -14,11 +14,15 @@ use store::{Event, Store};
 
 /// How long the changes of a stack accumulate before it is judged, which goes through all its tasks.
 const JUDGE_DELAY: Duration = Duration::from_millis(200);
+/// How long a new leader lets no deadline end. Nodes must first reconnect and report what they have started meanwhile.
+const ELECTION_GRACE: Duration = Duration::from_secs(15);
 
 /// When the stacks with open revisions are judged next.
 #[derive(Default)]
 pub(crate) struct Stacks {
     pub(crate) due: Agenda<String, Timestamp>,
+    /// The end of [`ELECTION_GRACE`].
+    grace: Timestamp,
 }
 
 impl Stacks {
@@ -29,7 +33,12 @@ impl Stacks {
         }
     }
 
-    pub(crate) fn note_all(&mut self, now: Timestamp, view: &Store) {
+    pub(crate) fn start(&mut self, now: Timestamp, view: &Store) {
+        self.grace = now + ELECTION_GRACE;
+        self.note_all(now, view);
+    }
+
+    fn note_all(&mut self, now: Timestamp, view: &Store) {
         view.stacks().for_each(|stack| self.soon(now, stack));
     }
 
@@ -54,7 +63,13 @@ enum Verdict {
     Failed(StackFailure),
 }
 
-fn verdict(now: Timestamp, view: &Store, stack: &str, open: &StackRevision) -> Verdict {
+fn verdict(
+    now: Timestamp,
+    view: &Store,
+    stack: &str,
+    open: &StackRevision,
+    deadline: Option<Timestamp>,
+) -> Verdict {
     let failed = |service: &Service, message: String| {
         let task = failed_tasks(view, service, open.index).max_by_key(|it| it.meta.version);
         let (service, task) = (service.spec.name.clone(), task.map(|it| it.id.clone()));
@@ -72,7 +87,7 @@ fn verdict(now: Timestamp, view: &Store, stack: &str, open: &StackRevision) -> V
             None => return Verdict::Is(StackOutcome::Superseded, None),
         }
     }
-    let (mut outcome, mut wake) = (StackOutcome::Succeeded, open.deadline());
+    let (mut outcome, mut wake) = (StackOutcome::Succeeded, deadline);
     let (mut blocked, mut late) = (None, Vec::new());
     for (service, member) in written {
         if let Some(status) = &service.update_status
@@ -95,7 +110,7 @@ fn verdict(now: Timestamp, view: &Store, stack: &str, open: &StackRevision) -> V
     }
     let late = late.into_iter().min_by_key(|it| it.hold.is_some());
     blocked.unwrap_or_else(|| match late {
-        Some(service) if open.deadline().is_some_and(|at| at <= now) => {
+        Some(service) if deadline.is_some_and(|at| at <= now) => {
             failed(service, why_late(view, service))
         }
         Some(_) => Verdict::Is(StackOutcome::Running, wake),
@@ -129,7 +144,10 @@ impl Leader {
             else {
                 continue;
             };
-            let changes = match verdict(now, view, &name, open) {
+            let deadline = open
+                .deadline()
+                .map(|at| at.max(self.loop_state.stacks.grace));
+            let changes = match verdict(now, view, &name, open, deadline) {
                 Verdict::Is(outcome, wake) if outcome == open.outcome => {
                     if let Some(at) = wake {
                         due.insert(name, at);

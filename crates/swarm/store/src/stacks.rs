@@ -7,6 +7,15 @@ use model::stack::{self, RollbackStep, Stack, StackMember, StackOutcome, StackRe
 use model::{Service, ServiceSpec};
 use std::sync::Arc;
 
+/// Whether the update of `service` to `spec` is paused or was rolled back.
+pub(crate) fn is_behind(service: &Service, spec: &ServiceSpec) -> bool {
+    match service.update_status.as_ref().map(|it| it.state) {
+        Some(UpdateState::Paused | UpdateState::RollbackPaused) => true,
+        Some(state) => state.is_rollback() && service.spec.replaces_tasks_of(spec),
+        None => false,
+    }
+}
+
 impl Tables {
     pub(crate) fn services_in<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> {
         let all = self.services.values();
@@ -57,11 +66,7 @@ impl Store {
             let Some(service) = self.service_in(&stack.name, &spec.name) else {
                 continue;
             };
-            let is_behind = match service.update_status.as_ref().map(|it| it.state) {
-                Some(UpdateState::Paused | UpdateState::RollbackPaused) => true,
-                Some(state) => state.is_rollback() && service.spec.replaces_tasks_of(spec),
-                None => false,
-            };
+            let is_behind = is_behind(service, spec);
             behind.extend(is_behind.then_some(service));
             has_others |= !is_behind;
         }

@@ -28,7 +28,7 @@ pub struct Stack {
 /// The services of a stack at one time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StackRevision {
-    /// From 1, without gaps.
+    /// From 1.
     pub number: u64,
     /// The log index of its proposal, and so the spec version of the services that it wrote.
     pub index: u64,
@@ -282,6 +282,8 @@ impl Stack {
                 it.outcome,
                 StackOutcome::Succeeded | StackOutcome::Superseded
             ) && !it.services.is_empty()
+// It only repeats an earlier revision, which may have failed.
+&& it.cause != StackCause::Return
         })
     }
 

@@ -2,6 +2,7 @@
 
 use super::Run;
 use crate::guard::{ensure, version};
+use crate::stacks::is_behind;
 use crate::{Changed, Event};
 use model::service::MAX_REVISIONS;
 use model::stack::{
@@ -36,8 +37,13 @@ impl Run<'_> {
                     timeout: *timeout,
                     ..self.revision_of_stack(name, *cause)
                 }));
-                let surplus = stack.revisions.len().saturating_sub(MAX_REVISIONS);
-                stack.revisions.drain(..surplus);
+                if stack.revisions.len() > MAX_REVISIONS {
+                    // Deploys that keep failing must not displace the last one that worked.
+                    let is_target = stack
+                        .rollback_target()
+                        .is_some_and(|it| it.number == stack.revisions[0].number);
+                    stack.revisions.remove(usize::from(is_target));
+                }
                 self.write_spec(&mut stack.meta);
                 self.put(stack);
             }
@@ -90,6 +96,7 @@ impl Run<'_> {
         }));
         services.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
         let (user, outcome) = match is_found {
+            true if self.is_still_failed(name) => ("", StackOutcome::Failed),
             true => ("", StackOutcome::Succeeded),
             false => (self.user, StackOutcome::Running),
         };
@@ -103,6 +110,16 @@ impl Run<'_> {
             services,
             ..StackRevision::default()
         }
+    }
+
+    /// Whether the last revision has failed, and nobody has repaired its services.
+    fn is_still_failed(&self, name: &str) -> bool {
+        let last = self.tables.stacks.get(name).and_then(|it| it.last());
+        let failed = last.filter(|it| it.outcome == StackOutcome::Failed);
+        self.tables.services_in(name).any(|service| {
+            let member = failed.and_then(|it| it.service(&service.spec.name));
+            member.is_some_and(|it| is_behind(service, &it.spec))
+        })
     }
 
     /// Adapts stacks to what the proposal has removed. Docker's `stack rm` knows no history, so that goes when a part of

@@ -91,7 +91,8 @@ fn the_deadline_returns_to_what_was_found_and_late_writes_are_refused() {
     h.create(app("extra", "hand"));
     h.advance(LONG - Duration::from_secs(2));
     elect(&mut h);
-    h.advance(Duration::from_secs(1));
+    // A new leader waits 15 s for the reports of nodes.
+    h.advance(Duration::from_secs(14));
     assert_eq!(history(&h), "found succeeded, deploy running");
     h.advance(Duration::from_secs(1));
     assert_eq!(images(&h), "db=hand extra=hand web=hand");
@@ -211,4 +212,20 @@ fn a_service_that_cannot_return_keeps_no_other_from_it() {
     assert_eq!(images(&h), "a=v2 b=v1");
     let why = &shop(&h).last().unwrap().failure.as_ref().unwrap().message;
     assert!(why.contains("8100") && !why.contains("bank"), "{why}");
+}
+
+#[test]
+fn the_last_good_revision_stays_the_target_however_many_fail() {
+    let mut h = start();
+    deploy(&mut h, &[app("web", "v1"), nightly("v1")], &[]);
+    let mut web = app("web", "bad");
+    web.update.get_or_insert_default().failure_action = model::service::FailureAction::Rollback;
+    deploy(&mut h, &[web, nightly("v2")], &[]);
+    for _ in 0..6 {
+        atomic(&mut h, &[app("web", "bad")], &[]);
+        h.advance(LONG);
+        assert_eq!(images(&h), "nightly=v2 web=v1");
+        assert_eq!(shop(&h).rollback_target().unwrap().number, 1);
+    }
+    assert_eq!(shop(&h).revisions.len(), 10);
 }

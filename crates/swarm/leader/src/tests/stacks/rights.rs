@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::tests::deployers::ask;
+use model::container::{Mount, MountKind};
 
 #[track_caller]
 fn denied(h: &mut Harness, write: Write) {
@@ -81,5 +82,32 @@ fn no_rollback_brings_back_or_changes_a_refused_spec() {
         let write = request(&h, StackAction::Rollback(1));
         denied(&mut h, write);
         roll_back(&mut h, 1);
+    }
+}
+
+#[test]
+fn no_rollback_brings_back_an_unchecked_volume_that_was_dropped() {
+    let db = |image| {
+        changed(&app("db", image), |it| {
+            it.container.mounts.push(Mount {
+                kind: MountKind::Volume(None),
+                source: "shop_data".into(),
+                target: "/data".into(),
+                read_only: false,
+                consistency: String::new(),
+            })
+        })
+    };
+    for was_dropped in [false, true] {
+        let mut h = start();
+        deploy(&mut h, &[db("v1")], &[]);
+        let id = id(&h, "db");
+        if was_dropped {
+            h.update(&id, app("db", "v1")).unwrap();
+        }
+        let (version, spec) = (h.service(&id).meta.version, Arc::new(db("v2")));
+        ask(&mut h, Write::UpdateService { id, version, spec }).unwrap();
+        let write = request(&h, StackAction::Rollback(1));
+        assert_eq!(ask(&mut h, write).is_err(), was_dropped);
     }
 }
