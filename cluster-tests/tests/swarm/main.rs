@@ -7,6 +7,7 @@ mod backup;
 mod bad_input;
 mod canary;
 mod command_lines;
+mod contexts;
 mod dashboard;
 mod deployers;
 mod devices;

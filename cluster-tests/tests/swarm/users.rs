@@ -13,9 +13,9 @@ use test_support::DEADLINE;
 const HIDDEN: &str = "hunter2";
 
 /// Clients that run inside a host and share a directory of contexts.
-struct Clients<'a> {
-    host: &'a Host,
-    dir: String,
+pub(super) struct Clients<'a> {
+    pub(super) host: &'a Host,
+    pub(super) dir: String,
 }
 
 impl Clients<'_> {
@@ -30,14 +30,14 @@ impl Clients<'_> {
         Ok(line.split_whitespace().map(str::to_owned).collect())
     }
 
-    fn ok(&self, line: &str) -> Result<String> {
+    pub(super) fn ok(&self, line: &str) -> Result<String> {
         let output = self.host.exec(&self.command(line)?)?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "{line}: {errors}");
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    fn refused(&self, line: &str, why: &str) -> Result<()> {
+    pub(super) fn refused(&self, line: &str, why: &str) -> Result<()> {
         let output = self.host.exec(&self.command(line)?)?;
         let errors = String::from_utf8_lossy(&output.stderr);
         ensure!(
@@ -48,7 +48,7 @@ impl Clients<'_> {
     }
 
     /// Starts a stream and waits until it has printed `text`.
-    fn follow(&self, name: &str, line: &str, text: &str) -> Result<Background> {
+    pub(super) fn follow(&self, name: &str, line: &str, text: &str) -> Result<Background> {
         let stream = self.host.run(name, &self.command(line)?)?;
         eventually(line, DEADLINE, || match stream.output() {
             output if output.contains(text) => Ok(()),
@@ -58,7 +58,7 @@ impl Clients<'_> {
     }
 
     /// Creates a user on `manager`, and imports its context under the same name.
-    fn create(&self, manager: &Host, name: &str, flags: &str) -> Result<()> {
+    pub(super) fn create(&self, manager: &Host, name: &str, flags: &str) -> Result<()> {
         let file = format!("{}/{name}.tar", self.dir);
         manager.cli_words(&format!("user create {name} {flags} --output {file}"), &[])?;
         ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600);

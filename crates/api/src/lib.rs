@@ -63,4 +63,5 @@ pub use host_audit::HostAudit;
 pub use peer::Peer;
 pub use pins::Lookups;
 pub use quota::{Quota, Share};
+pub use router::once::WriteIds;
 pub use server::{Api, serve, serve_connections, serve_users};

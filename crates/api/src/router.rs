@@ -1,6 +1,7 @@
 //! Finds the route of a request, admits the request and calls its handler.
 
 pub(crate) mod audit;
+pub(crate) mod once;
 pub(crate) mod roles;
 pub(crate) mod route;
 mod table;
@@ -91,7 +92,7 @@ pub(crate) async fn route(
     crate::scope::confine(&mut call.api);
     let is_monitor = call.api.actor.grant.role == model::actor::UserRole::Monitor;
     let response = audited
-        .ended((route.handler)(call, parameter).await)
+        .ended(once::handle(call, route, parameter).await)
         .await?;
     let response = version::Fields(version).apply(route.name, response).await?;
     match is_monitor {

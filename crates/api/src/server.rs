@@ -65,12 +65,18 @@ pub struct Api {
     pub events: EventHub,
     /// The caller of the request that is being handled. The router sets it when it admits the request.
     pub actor: Arc<Actor>,
+    /// The router sets them if the request has an ID.
+    pub write_ids: Option<Arc<crate::WriteIds>>,
 }
 
 impl Api {
     /// Applies a change on the leader in the caller's name.
     pub(crate) async fn write(&self, write: Write) -> Result<Written, ControlError> {
-        self.swarm.write(Arc::clone(&self.actor), write).await
+        let actor = Arc::clone(&self.actor);
+        match &self.write_ids {
+            Some(ids) => ids.write(&*self.swarm, actor, write).await,
+            None => self.swarm.write(actor, write).await,
+        }
     }
 }
 

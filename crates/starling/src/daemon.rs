@@ -206,6 +206,7 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     };
     isolation::plain::spawn(reloader.run(reloads));
     let api = Api {
+        write_ids: None,
         lookups: Default::default(),
         actor: model::Actor::root().into(),
         swarm: Arc::new(SwarmBackend::new(

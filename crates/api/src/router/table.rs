@@ -3,9 +3,10 @@
 use super::route::{Access, Action, Resource, Route};
 use crate::routes::backup;
 use crate::routes::copies;
+use crate::routes::managers;
 use crate::routes::moves;
-use crate::routes::stacks;
 use crate::routes::notify;
+use crate::routes::stacks;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, read, restore};
 use crate::routes::{addresses, routing};
@@ -44,7 +45,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     ANY     "/nodes/{id}/engine/{path..}" "node.forward"   Forward Node   Client |call| node_engine::forward(call).await;
     OPTIONS "/{path..}"                   "system.options" Read    System Tunnel |_call| Ok(body::empty(StatusCode::OK));
 
-    GET  "/_ping"     "system.ping"       Read System   Tunnel |call| Ok(system::ping(&call, false));
+    GET  "/_ping"     "system.ping"       Read System   Tunnel |call| managers::ping(call).await;
     HEAD "/_ping"     "system.ping_head"  Read System   Tunnel |call| Ok(system::ping(&call, true));
     GET  "/version"   "system.version"    Read System   Client |call| Ok(system::version(&call));
     GET  "/info"      "system.info"       Read System   Client |call| system::info(call).await;

@@ -23,6 +23,7 @@ mod ingress;
 pub(crate) mod life;
 pub(crate) mod login;
 pub(crate) mod logs;
+pub(crate) mod managers;
 pub(crate) mod missing;
 pub(crate) mod moves;
 pub(crate) mod network_endpoints;

@@ -7,8 +7,9 @@ use api_types::swarm::TlsInfo;
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use model::backup::Schedule;
+use model::change::RequestId;
 use model::cluster::{Cluster, LabelledToken, RootCa, UnlockKey};
-use model::control::{ControlError, Found, Query, Selector, Write, Written};
+use model::control::{ControlError, Found, Query, Selector, Write, WriteRequest, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::trust::Endorsement;
 use model::{Actor, Claim, Node, NodeId};
@@ -46,6 +47,18 @@ impl Swarm for Scoped {
     /// The leader checks writes.
     async fn write(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError> {
         self.all.write(actor, write).await
+    }
+
+    async fn write_once(&self, request: WriteRequest) -> Result<Written, ControlError> {
+        self.all.write_once(request).await
+    }
+
+    async fn applied(&self, id: RequestId) -> Result<Option<Written>, ControlError> {
+        self.all.applied(id).await
+    }
+
+    fn last_request(&self) -> Option<RequestId> {
+        self.all.last_request()
     }
 
     async fn query(&self, query: Query) -> Result<Found, ControlError> {

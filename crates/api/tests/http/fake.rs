@@ -16,9 +16,11 @@ use futures_util::stream::{self, BoxStream};
 use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use model::change::RequestId;
 use model::cluster::{Cluster, ClusterSpec, JoinSecret, LabelledToken, RootCa};
 use model::control::{
-    ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector, Write, Written,
+    ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector, Write, WriteRequest,
+    Written,
 };
 use model::doctor::Diagnosis;
 use model::logs::{LogMessage, LogOptions, LogSelector, LogStream};
@@ -42,6 +44,7 @@ pub(crate) const NOW: i64 = 1_700_000_000_000_000_000;
 /// The complete state of the backends.
 #[derive(Default)]
 pub(crate) struct FakeState {
+    applied: std::collections::BTreeMap<RequestId, Written>,
     pub(crate) index: u64,
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) nodes: Vec<FoundNode>,
@@ -82,6 +85,7 @@ pub(crate) fn api(directory: &std::path::Path) -> (Api, Fake) {
     let fake = Fake(Arc::new(Mutex::new(initial_state())));
     let images = images::Images::open(directory, images::Config::default()).expect("images");
     let api = Api {
+        write_ids: None,
         actor: model::Actor::root().into(),
         builds: None,
         swarm: Arc::new(fake.clone()),
@@ -523,6 +527,24 @@ impl Swarm for Fake {
     async fn write(&self, _: Arc<model::Actor>, write: Write) -> Result<Written, ControlError> {
         self.state().write(write)
     }
+    async fn write_once(&self, request: WriteRequest) -> Result<Written, ControlError> {
+        let mut state = self.state();
+        if let Some(written) = state.applied.get(&request.id) {
+            return Ok(written.clone());
+        }
+        let written = state.write(request.write)?;
+        state.applied.insert(request.id, written.clone());
+        Ok(written)
+    }
+
+    async fn applied(&self, id: RequestId) -> Result<Option<Written>, ControlError> {
+        Ok(self.state().applied.get(&id).cloned())
+    }
+
+    fn last_request(&self) -> Option<RequestId> {
+        None
+    }
+
     async fn query(&self, query: Query) -> Result<Found, ControlError> {
         self.state().query(query)
     }

@@ -16,6 +16,7 @@ mod panics_and_costs;
 mod random;
 mod reasons;
 mod registries;
+mod repeats;
 mod requests;
 mod routes;
 mod services;

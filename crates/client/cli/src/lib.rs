@@ -4,6 +4,7 @@
 //! The binary calls [`run`] for everything except `daemon` and `supervisor`.
 #![forbid(unsafe_code)]
 
+mod any_manager;
 pub mod completion;
 mod flag_names;
 pub mod manual;
@@ -425,6 +426,9 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     session
         .client
         .notify_when_slow(console.notifier(), console.stderr_is_terminal);
+    if any_manager::serves(&cli.command) {
+        session.client.use_any_manager(console.notifier());
+    }
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -438,6 +442,10 @@ pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Cons
     let done = runtime.block_on(execute(&mut session, &choice, &cli.command));
     // An abandoned read from stdin must not block the exit.
     runtime.shutdown_background();
+    if let Some(managers) = session.client.changed_managers() {
+        // The contexts may be read-only, as in CI. The next command then learns the same again.
+        let _ = choice.remember(session.client.host(), &managers);
+    }
     finish(&mut session.console, done)
 }
 

@@ -1,6 +1,6 @@
 //! Requests other than plain JSON calls: hijacked connections, HEAD requests, and calls to the engines of other hosts.
 
-use super::{Body, BoxedFuture, Client, Query, empty, refusal, request, transport};
+use super::{Body, BoxedFuture, Client, Query, boxed, empty, refusal, request, transport};
 use crate::error::{Error, Result};
 use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
@@ -18,6 +18,7 @@ impl Client {
         Client {
             prefix: prefix.into(),
             version: self.version.clone(),
+            failover: self.failover.clone(),
             ..Client::new(self.host.clone(), self.fixed_version.clone())
         }
     }
@@ -80,7 +81,7 @@ impl Client {
         protocol: &'a str,
     ) -> BoxedFuture<'a, Hijacked> {
         Box::pin(async move {
-            let mut sender = self.connect().await?;
+            let mut sender = self.connect_for(request.method(), request.uri()).await?;
             let response = sender.send_request(request).await.map_err(transport)?;
             match response.status() {
                 StatusCode::SWITCHING_PROTOCOLS => hyper::upgrade::on(response)
@@ -90,7 +91,7 @@ impl Client {
                 status if status.is_success() => Err(Error::Failed(format!(
                     "unable to upgrade to {protocol}, received {status}: a proxy in front of the daemon must forward the Upgrade header"
                 ))),
-                _ => Err(refusal(response).await),
+                _ => Err(refusal(response.map(boxed)).await),
             }
         })
     }

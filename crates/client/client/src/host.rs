@@ -3,6 +3,7 @@
 use super::ssh::Ssh;
 use super::tls::Tls;
 use crate::error::{Error, Result};
+use crate::failover::Managers;
 use socket2::{SockRef, TcpKeepalive};
 use std::fmt;
 use std::io;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
+use tokio::process::Child;
 
 /// The context that is defined by the environment.
 pub const DEFAULT_CONTEXT: &str = "default";
@@ -75,6 +77,8 @@ pub struct Host {
     transport: Transport,
     /// The context that names it.
     pub context: String,
+    /// The other managers, if that context is for a swarm.
+    pub managers: Option<Box<Managers>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -91,7 +95,11 @@ enum Transport {
 impl Host {
     fn by(transport: Transport) -> Host {
         let context = DEFAULT_CONTEXT.to_owned();
-        Host { transport, context }
+        Host {
+            transport,
+            context,
+            managers: None,
+        }
     }
 
     /// Returns the local daemon, at the first default socket that exists.
@@ -157,6 +165,23 @@ impl Host {
         }
     }
 
+    /// Returns another host with the same credentials, unless its address names another transport.
+    pub(crate) fn sibling(&self, address: &str) -> Option<Host> {
+        let other = Host::with_tls(address, self.tls().cloned()).ok()?;
+        let is_alike =
+            std::mem::discriminant(&self.transport) == std::mem::discriminant(&other.transport);
+        is_alike.then(|| other.unattended())
+    }
+
+    /// Like [`Host::connect`], but also returns `ssh`, which is killed when it is dropped.
+    pub(crate) async fn connect_killable(&self) -> Result<(Box<dyn Connection>, Option<Child>)> {
+        let Transport::Ssh(ssh) = &self.transport else {
+            return Ok((self.connect().await?, None));
+        };
+        let (stream, child) = ssh.connect(true)?;
+        Ok((Box::new(stream), Some(child)))
+    }
+
     /// Opens a new connection.
     pub async fn connect(&self) -> Result<Box<dyn Connection>> {
         let failed = |source: io::Error| {
@@ -168,7 +193,7 @@ impl Host {
         };
         match &self.transport {
             Transport::Unix(path) => Ok(Box::new(UnixStream::connect(path).await.map_err(failed)?)),
-            Transport::Ssh(ssh) => Ok(Box::new(ssh.connect()?)),
+            Transport::Ssh(ssh) => Ok(Box::new(ssh.connect(false)?.0)),
             Transport::Tcp { name, port, tls } => {
                 let name = name.trim_matches(['[', ']']);
                 let connecting = async {

@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 
 mod error;
+mod failover;
 mod frames;
 mod hijack;
 mod host;
@@ -12,6 +13,7 @@ mod tls;
 mod url;
 
 pub use error::{Error, Result};
+pub use failover::{Failover, Managers};
 pub use frames::{Frame, FrameDecoder, Stream};
 pub use hijack::Hijacked;
 pub use host::{Connection, DEFAULT_CONTEXT, Environment, Host};
@@ -35,6 +37,8 @@ use slow::SlowNotifier;
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
 
 /// The maximum size of a response that is not a stream. The largest real ones list tens of thousands of tasks.
 const MAX_ANSWER_BYTES: usize = 512 << 20;
@@ -70,6 +74,8 @@ pub struct Client {
     reword: Box<dyn Fn(Field, String) -> String>,
     /// The prefix of each path.
     prefix: String,
+    /// Chooses the daemon instead of `host`, with the callback that reports a change.
+    failover: Option<(Arc<Failover>, Rc<Notify>)>,
 }
 
 impl Client {
@@ -85,6 +91,7 @@ impl Client {
             slow: SlowNotifier::default(),
             reword: Box::new(|_, message| message),
             prefix: String::new(),
+            failover: None,
         }
     }
 
@@ -101,6 +108,33 @@ impl Client {
     /// Returns the daemon's address.
     pub fn host(&self) -> &Host {
         &self.host
+    }
+
+    /// Lets any manager that the context knows serve the requests, and calls `notify` when another takes over.
+    pub fn use_any_manager(&mut self, notify: Notify) {
+        self.failover = Failover::of(&self.host).map(|it| (it, Rc::new(notify)));
+    }
+
+    /// Returns the managers, if they have turned out to differ from those of the context.
+    pub fn changed_managers(&self) -> Option<Managers> {
+        let managers = self.failover.as_ref()?.0.managers();
+        (self.host.managers.as_deref() != Some(&managers)).then_some(managers)
+    }
+
+    /// Refuses `what` if another manager has taken over from the context's own host.
+    pub fn require_own_host(&self, what: &str) -> Result<()> {
+        match &self.failover {
+            Some((failover, _)) => failover.require_own(&failover.current(), what),
+            None => Ok(()),
+        }
+    }
+
+    fn report_failover(&self) {
+        if let Some((failover, notify)) = &self.failover
+            && let Some(notice) = failover.take_notice()
+        {
+            notify(&notice);
+        }
     }
 
     /// Disables the notices about slow requests.
@@ -306,10 +340,10 @@ impl Client {
     }
 
     async fn open(&self, request: Request<Body>) -> Result<Download> {
-        let mut sender = self.connect().await?;
+        let mut sender = self.connect_for(request.method(), request.uri()).await?;
         let response = sender.send_request(request).await.map_err(transport)?;
         if !response.status().is_success() {
-            return Err(refusal(response).await);
+            return Err(refusal(response.map(boxed)).await);
         }
         let multiplexed = response
             .headers()
@@ -381,9 +415,24 @@ impl Client {
         ))
     }
 
+    async fn send(&self, request: Request<Body>) -> Result<Response<Body>> {
+        let Some((failover, _)) = &self.failover else {
+            return Ok(self.send_to_host(request).await?.map(boxed));
+        };
+        let (head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        let response = failover.send(Request::from_parts(head, body)).await;
+        self.report_failover();
+        Ok(response?.map(|body| {
+            Full::new(body)
+                .map_err(|never| match never {})
+                .boxed_unsync()
+        }))
+    }
+
     /// Sends a request on the idle connection, or on a new one. If the idle connection was closed, a GET is retried on
     /// a new one. Other requests are retried only if they were not sent, so that nothing happens twice.
-    async fn send(&self, request: Request<Body>) -> Result<Response<Incoming>> {
+    async fn send_to_host(&self, request: Request<Body>) -> Result<Response<Incoming>> {
         let idle = self.idle.borrow_mut().take();
         let mut request = request;
         let question = (request.method() == Method::GET).then(|| {
@@ -408,21 +457,25 @@ impl Client {
                 },
             }
         }
-        let mut sender = self.connect().await?;
+        let mut sender = self.connect_for(request.method(), request.uri()).await?;
         let response = sender.send_request(request).await.map_err(transport)?;
         *self.idle.borrow_mut() = Some(sender);
         Ok(response)
     }
 
-    async fn connect(&self) -> Result<SendRequest<Body>> {
-        let stream = self.host.connect().await?;
+    async fn connect_for(&self, method: &Method, uri: &http::Uri) -> Result<SendRequest<Body>> {
+        let stream = match &self.failover {
+            Some((failover, _)) => failover.connect(method, uri).await?,
+            None => self.host.connect().await?,
+        };
+        self.report_failover();
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(transport)?;
         // The task exits with the connection. Its errors are also returned by the requests.
         isolation::plain::spawn(connection.with_upgrades());
         Ok(sender)
     }
 
-    async fn drain(&self, response: Response<Incoming>) -> Result<Bytes> {
+    async fn drain(&self, response: Response<Body>) -> Result<Bytes> {
         let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES)
             .collect()
             .await;
@@ -490,6 +543,10 @@ fn tokio_chunks(
     })
 }
 
+fn boxed(body: Incoming) -> Body {
+    body.map_err(io::Error::other).boxed_unsync()
+}
+
 fn empty() -> Body {
     Full::default()
         .map_err(|never| match never {})
@@ -512,7 +569,7 @@ fn transport(err: hyper::Error) -> Error {
     tls::refusal(&err).unwrap_or_else(|| Error::Transport(err.to_string()))
 }
 
-async fn refusal(response: Response<Incoming>) -> Error {
+async fn refusal(response: Response<Body>) -> Error {
     let status = response.status().as_u16();
     let body = error_body(response).await;
     Error::Api {
@@ -522,7 +579,7 @@ async fn refusal(response: Response<Incoming>) -> Error {
     }
 }
 
-async fn error_body(response: Response<Incoming>) -> ErrorResponse {
+async fn error_body(response: Response<Body>) -> ErrorResponse {
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_ANSWER_BYTES)
         .collect()

@@ -5,7 +5,7 @@ use crate::error::{Error, Result};
 use std::io;
 use std::os::fd::OwnedFd;
 use tokio::net::UnixStream;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 /// Runs whichever client the remote host has. Uses `sh`, since the user's login shell could be any shell.
 const REMOTE_CLIENT: &str = r#"sh -c 'exec "$(command -v starling || echo docker)" "$@"' sh"#;
@@ -59,15 +59,15 @@ impl Ssh {
     }
 
     /// Spawns `ssh`, which exits with the connection and prints its own errors.
-    pub(super) fn connect(&self) -> Result<UnixStream> {
-        self.spawn().map_err(|err| {
+    pub(super) fn connect(&self, kill_on_drop: bool) -> Result<(UnixStream, Child)> {
+        self.spawn(kill_on_drop).map_err(|err| {
             Error::Host(format!(
                 "ssh:// requires the ssh command, which cannot be run: {err}"
             ))
         })
     }
 
-    fn spawn(&self) -> io::Result<UnixStream> {
+    fn spawn(&self, kill_on_drop: bool) -> io::Result<(UnixStream, Child)> {
         let (ours, its) = std::os::unix::net::UnixStream::pair()?;
         let its = OwnedFd::from(its);
         let mut ssh = Command::new("ssh");
@@ -76,12 +76,14 @@ impl Ssh {
             ssh.args(["-oBatchMode=yes", "-oControlPath=none"]);
             ssh.stderr(std::process::Stdio::null());
         }
-        ssh.args(&self.arguments)
+        let child = ssh
+            .args(&self.arguments)
+            .kill_on_drop(kill_on_drop)
             .stdin(its.try_clone()?)
             .stdout(its)
             .spawn()?;
         ours.set_nonblocking(true)?;
-        UnixStream::from_std(ours)
+        Ok((UnixStream::from_std(ours)?, child))
     }
 }
 

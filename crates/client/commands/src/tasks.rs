@@ -63,6 +63,7 @@ pub async fn node_id(session: &Session, name: &str) -> Result<String> {
             // Let the daemon return its own error for a node that is not a manager.
             let _: Vec<Node> = session.client.get("/nodes", &[]).await?;
         }
+        session.client.require_own_host("the node 'self'")?;
         return Ok(info.swarm.node_id);
     }
     let node: Node = session

@@ -1,5 +1,6 @@
 //! What `machine` needs from the store of contexts.
 
+use api_types::managers::ManagerEndpoint;
 use client::{Host, Result};
 
 /// The contexts of machines. Each has the name of its machine.
@@ -8,6 +9,8 @@ pub trait Contexts {
     fn check(&self, name: &str) -> Result<()>;
     /// Creates or replaces the context.
     fn save(&self, name: &str, host: &Host) -> Result<()>;
+    /// Notes the machines of its swarm in the context, if it was made for a machine.
+    fn link(&self, name: &str, machines: Vec<ManagerEndpoint>) -> Result<()>;
     /// Removes the context, if it was made for a machine.
     fn remove(&self, name: &str) -> Result<()>;
     /// Makes it the current context. Returns false if a flag or a variable overrides that.

@@ -1,10 +1,10 @@
 //! Requests to the daemon, over connections that are reused: each new one may cost a TLS handshake or an SSH login.
 
-use crate::answer::Refusal;
+use crate::answer::{Answer, Refusal};
 use bytes::Bytes;
-use client::Host;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
+use client::{Failover, Host};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
@@ -19,25 +19,44 @@ type Sender = SendRequest<Full<Bytes>>;
 
 pub(crate) struct Daemon {
     pub(crate) host: Host,
+    /// Chooses the daemon instead of `host`, if the context is for a swarm.
+    failover: Option<Arc<Failover>>,
     idle: Arc<Mutex<Vec<Sender>>>,
 }
 
 impl Daemon {
     pub(crate) fn new(host: Host) -> Daemon {
         let idle = Arc::default();
-        Daemon { host, idle }
+        Daemon {
+            failover: Failover::of(&host),
+            host,
+            idle,
+        }
     }
 
-    /// Sends `request`. A 401, as for a removed user, becomes 403, so that the page takes only ours for a sign-out.
+    /// The daemon that is in use.
+    fn current(&self) -> Host {
+        self.failover
+            .as_ref()
+            .map_or_else(|| self.host.clone(), |it| it.current())
+    }
+
+    /// Sends a request whose response is no stream, so that another manager can take it over.
+    pub(crate) async fn call(&self, mut request: Request<Bytes>) -> Result<Answer, Refusal> {
+        let Some(failover) = &self.failover else {
+            return Ok(self.send(request.map(Full::new)).await?.map(Either::Right));
+        };
+        introduce(request.headers_mut());
+        let response = failover.send(request).await.map_err(bad_gateway)?;
+        Ok(without_401(response).map(|body| Either::Left(Full::new(body))))
+    }
+
+    /// Sends `request`. Its response may be a stream or an upgrade.
     pub(crate) async fn send(
         &self,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Refusal> {
-        let mut response = self.exchange(request).await?;
-        if response.status() == StatusCode::UNAUTHORIZED {
-            *response.status_mut() = StatusCode::FORBIDDEN;
-        }
-        Ok(response)
+        self.exchange(request).await.map(without_401)
     }
 
     /// If an idle connection turns out to be closed, only a GET or an unsent request is sent again.
@@ -45,11 +64,7 @@ impl Daemon {
         &self,
         mut request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, Refusal> {
-        let agent = concat!("starling-ui/", env!("CARGO_PKG_VERSION"));
-        for (name, value) in [(header::HOST, "starling"), (header::USER_AGENT, agent)] {
-            let value = HeaderValue::from_static(value);
-            request.headers_mut().insert(name, value);
-        }
+        introduce(request.headers_mut());
         if let Some(mut sender) = self.take_idle() {
             match sender.try_send_request(request.clone()).await {
                 Ok(response) => {
@@ -63,19 +78,27 @@ impl Daemon {
                 }
             }
         }
-        let stream = self.host.connect().await;
-        let stream =
-            stream.map_err(|err| Refusal::new(StatusCode::BAD_GATEWAY, err.to_string()))?;
+        let stream = match &self.failover {
+            Some(failover) => failover.connect(request.method(), request.uri()).await,
+            None => self.host.connect().await,
+        };
+        let stream = stream.map_err(bad_gateway)?;
         let connected = handshake(TokioIo::new(stream)).await;
         let (mut sender, connection) = connected.map_err(|err| self.lost(err))?;
         isolation::plain::spawn(connection.with_upgrades());
         let response = sender.send_request(request).await;
-        self.keep(sender);
+        // A connection of the failover was chosen for this request alone.
+        if self.failover.is_none() {
+            self.keep(sender);
+        }
         response.map_err(|err| self.lost(err))
     }
 
     pub(crate) fn lost(&self, why: impl Display) -> Refusal {
-        let text = format!("lost the connection to the daemon at {}: {why}", self.host);
+        let text = format!(
+            "lost the connection to the daemon at {}: {why}",
+            self.current()
+        );
         Refusal::new(StatusCode::BAD_GATEWAY, text)
     }
 
@@ -97,4 +120,24 @@ impl Daemon {
             }
         });
     }
+}
+
+fn introduce(headers: &mut HeaderMap) {
+    let agent = concat!("starling-ui/", env!("CARGO_PKG_VERSION"));
+    for (name, value) in [(header::HOST, "starling"), (header::USER_AGENT, agent)] {
+        let value = HeaderValue::from_static(value);
+        headers.insert(name, value);
+    }
+}
+
+/// A 401, as for a removed user, becomes 403, so that the page takes only ours for a sign-out.
+fn without_401<B>(mut response: Response<B>) -> Response<B> {
+    if response.status() == StatusCode::UNAUTHORIZED {
+        *response.status_mut() = StatusCode::FORBIDDEN;
+    }
+    response
+}
+
+fn bad_gateway(err: client::Error) -> Refusal {
+    Refusal::new(StatusCode::BAD_GATEWAY, err.to_string())
 }

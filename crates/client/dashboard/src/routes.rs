@@ -5,7 +5,7 @@ use crate::websocket::{self, Kind};
 use crate::{State, assets, guard};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, header};
-use http_body_util::{BodyExt, Either, Full, Limited};
+use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -133,13 +133,13 @@ async fn field(request: Request<Incoming>, name: &str) -> Result<String, Refusal
 
 async fn forward(state: &State, path: Uri, request: Request<Incoming>) -> Result<Answer, Refusal> {
     let (asked, body) = request.into_parts();
-    let mut request = Request::new(Full::new(read(body, MAX_API_BYTES).await?));
+    let mut request = Request::new(read(body, MAX_API_BYTES).await?);
     *request.method_mut() = asked.method;
     *request.uri_mut() = path;
     *request.headers_mut() = only(&REQUEST_HEADERS, &asked.headers);
 
-    let (answered, body) = state.daemon.send(request).await?.into_parts();
-    let mut answer = Response::new(Either::Right(body));
+    let (answered, body) = state.daemon.call(request).await?.into_parts();
+    let mut answer = Response::new(body);
     *answer.status_mut() = answered.status;
     *answer.headers_mut() = only(&RESPONSE_HEADERS, &answered.headers);
     let media_type = media_type(&answered.headers);

@@ -4,6 +4,7 @@
 //! step first reads what the host has, so an interrupted command can be repeated.
 #![forbid(unsafe_code)]
 
+mod contexts;
 mod create;
 mod daemon;
 mod driver;
@@ -137,7 +138,7 @@ pub fn run<'a>(
     Box::pin(async move {
         let default = session.config.as_ref().map(|config| config.join("machine"));
         let store = &Store::new(args.storage_path.clone().or(default))?;
-        match &args.command {
+        let done = match &args.command {
             Verb::Create(create) => create::run(session, store, contexts, create, &args.tls).await,
             Verb::Ls(args) => list::run(session, store, args).await,
             Verb::Env(args) => env::run(session, store, args),
@@ -168,6 +169,12 @@ pub fn run<'a>(
             Verb::Upgrade(args) => upgrade::run(session, store, args).await,
             Verb::Rm(args) => remove::run(session, store, contexts, args).await,
             Verb::Relay => qemu::relay::main().await,
+        };
+        match args.command {
+            Verb::Create(_) | Verb::Upgrade(_) | Verb::Rm(_) => {
+                done.and(contexts::link(store, contexts))
+            }
+            _ => done,
         }
     })
 }

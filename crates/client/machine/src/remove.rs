@@ -424,6 +424,9 @@ mod tests {
     struct NoContexts;
 
     impl Contexts for NoContexts {
+        fn link(&self, _: &str, _: Vec<api_types::managers::ManagerEndpoint>) -> Result<()> {
+            Ok(())
+        }
         fn check(&self, _: &str) -> Result<()> {
             Ok(())
         }

@@ -22,6 +22,7 @@ pub mod files;
 pub mod filters;
 pub mod image;
 pub mod life;
+pub mod managers;
 pub mod mount;
 pub mod network;
 pub mod notify;

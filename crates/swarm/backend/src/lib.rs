@@ -16,8 +16,9 @@ use api_types::system;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
+use model::change::RequestId;
 use model::cluster::{Cluster, ClusterSpec, LabelledToken, RootCa, UnlockKey};
-use model::control::{ControlError, Found, Query, Write, Written};
+use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::node::Availability;
 use model::routing::RouteCounters;
@@ -34,6 +35,12 @@ pub const ENGINE_VERSION: &str = env!("CARGO_PKG_VERSION");
 pub trait Swarm: Send + Sync + 'static {
     /// Applies a change on the leader and returns once it is committed.
     async fn write(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError>;
+    /// As [`Swarm::write`], but a request whose ID has been applied only returns its first result.
+    async fn write_once(&self, request: WriteRequest) -> Result<Written, ControlError>;
+    /// The result of a request, if it was applied before this call and is still remembered.
+    async fn applied(&self, id: RequestId) -> Result<Option<Written>, ControlError>;
+    /// The last request that this manager has applied.
+    fn last_request(&self) -> Option<RequestId>;
     /// Reads the current state. Works on any manager.
     async fn query(&self, query: Query) -> Result<Found, ControlError>;
     /// Creates a cluster with this host as its first manager. With [`Init::force_new_cluster`], reuses the host's

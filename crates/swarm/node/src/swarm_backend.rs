@@ -11,8 +11,9 @@ use async_trait::async_trait;
 use backend::{Init, Join, Local};
 use executor::Tasks;
 use futures_util::stream::BoxStream;
+use model::change::RequestId;
 use model::cluster::{LabelledToken, RootCa};
-use model::control::{ControlError, Found, Query, Write, Written};
+use model::control::{ControlError, Found, Query, Write, WriteRequest, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::trust::Endorsement;
 use model::{Cluster, Node, NodeId};
@@ -80,6 +81,18 @@ impl SwarmBackend {
 impl backend::Swarm for SwarmBackend {
     async fn write(&self, actor: Arc<model::Actor>, write: Write) -> Result<Written, ControlError> {
         self.swarm.write_as(actor, write).await
+    }
+
+    async fn write_once(&self, request: WriteRequest) -> Result<Written, ControlError> {
+        self.swarm.write_once(request).await
+    }
+
+    async fn applied(&self, id: RequestId) -> Result<Option<Written>, ControlError> {
+        self.swarm.applied(id).await
+    }
+
+    fn last_request(&self) -> Option<RequestId> {
+        self.swarm.last_request()
     }
 
     async fn query(&self, query: Query) -> Result<Found, ControlError> {

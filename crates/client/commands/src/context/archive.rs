@@ -1,7 +1,7 @@
 //! A context as a tar archive, in the format of `docker context export`.
 
-use super::store::{Context, META};
-use client::{Error, Result, Tls, text};
+use super::store::{Context, META, OF_USER};
+use client::{Error, Host, Managers, Result, Tls, text};
 use serde_json::json;
 use std::io::{self, Read};
 
@@ -10,19 +10,18 @@ const TLS: &str = "tls/docker/";
 /// The size limit of an archive in bytes, as in Docker's client.
 const MAX_BYTES: u64 = 10 << 20;
 
-/// Packs a context. `tls` holds the texts of [`Tls::FILES`].
+/// Packs a user's context. `tls` holds the texts of [`Tls::FILES`].
 pub(crate) fn pack(
     name: &str,
-    description: &str,
     endpoint: &str,
+    managers: &Managers,
     tls: [&str; 3],
 ) -> io::Result<Vec<u8>> {
-    let meta = json!({
-        "Name": name,
-        "Metadata": {"Description": description},
-        "Endpoints": {"docker": {"Host": endpoint, "SkipTLSVerify": false}},
-    });
-    let meta = meta.to_string();
+    let mut context = Context::named(name);
+    context.describe(&format!("{OF_USER}{name}"));
+    context.set_endpoint(&Host::parse(endpoint).map_err(io::Error::other)?);
+    context.set_managers(managers);
+    let meta = json!(context).to_string();
     let files = Tls::FILES
         .map(|file| format!("{TLS}{file}"))
         .into_iter()
@@ -88,13 +87,20 @@ mod tests {
 
     #[test]
     fn only_a_complete_archive_is_read() {
-        let bytes = pack("ann", "about", "tcp://m1:2376", ["CA", "CERT", "KEY"]).unwrap();
-        let (context, files) = parse(&bytes).unwrap();
+        let managers = Managers {
+            cluster: "ours".into(),
+            endpoints: Vec::new(),
+        };
+        let bytes = pack("ann", "tcp://m1:2376", &managers, ["CA", "CERT", "KEY"]).unwrap();
+        let (mut context, files) = parse(&bytes).unwrap();
         assert_eq!(
             (context.address(), context.description()),
-            ("tcp://m1:2376", "about")
+            ("tcp://m1:2376", "Starling user ann")
         );
         assert_eq!(files[2], ("key.pem", "KEY".to_owned()));
+        assert_eq!(context.managers(), Some(managers));
+        context.set_endpoint(&Host::parse("tcp://elsewhere:2376").unwrap());
+        assert_eq!(context.managers(), Some(Managers::default()));
         for length in [0, 100, 1024, 2048, 3072, 3586] {
             assert!(parse(&bytes[..length]).is_none(), "{length}");
         }

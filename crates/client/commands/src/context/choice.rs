@@ -3,7 +3,7 @@
 use super::store::{ContextOwner, Store};
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use client::{DEFAULT_CONTEXT, Environment, Error, Host, Result, Tls};
+use client::{DEFAULT_CONTEXT, Environment, Error, Host, Managers, Result, Tls};
 use std::path::{Path, PathBuf};
 
 /// The global flags of Docker's client. Its logging flags are ignored, since this client has no log.
@@ -58,6 +58,17 @@ impl Choice<'_> {
             DEFAULT_CONTEXT => self.default_host(),
             name => Store::new(self.config)?.read(name)?.host(),
         }
+    }
+
+    /// Stores the managers that a command has found through `host`, unless its context has changed meanwhile.
+    pub fn remember(&self, host: &Host, managers: &Managers) -> Result<()> {
+        let store = Store::new(self.config)?;
+        let mut context = store.read(&host.context)?;
+        if context.host()? != *host {
+            return Ok(());
+        }
+        context.set_managers(managers);
+        store.write_meta(&context)
     }
 
     /// Returns the selected context, with the same precedence as Docker's client.

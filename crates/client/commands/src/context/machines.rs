@@ -2,6 +2,7 @@
 
 use super::store::Context;
 use super::{Choice, Contexts, Store, check_name};
+use api_types::managers::ManagerEndpoint;
 use client::{Error, Host, Result};
 
 /// The description that marks a context as a machine's.
@@ -32,6 +33,29 @@ impl console::machines::Contexts for Choice<'_> {
         context.describe(DESCRIPTION);
         context.set_endpoint(host);
         Store::new(self.config)?.write(&context)
+    }
+
+    fn link(&self, name: &str, mut machines: Vec<ManagerEndpoint>) -> Result<()> {
+        if self.is_of_machine(name)? != Some(true) {
+            return Ok(());
+        }
+        let store = Store::new(self.config)?;
+        let mut context = store.read(name)?;
+        let mut managers = context.managers().unwrap_or_default();
+        // The known managers stay first.
+        machines.sort_by_key(|it| {
+            managers
+                .endpoints
+                .iter()
+                .position(|known| known == it)
+                .unwrap_or(usize::MAX)
+        });
+        if managers.endpoints == machines {
+            return Ok(());
+        }
+        managers.endpoints = machines;
+        context.set_managers(&managers);
+        store.write_meta(&context)
     }
 
     fn remove(&self, name: &str) -> Result<()> {

@@ -1,7 +1,7 @@
 //! Contexts on disk in Docker's format: `contexts/meta/HASH/meta.json` and `contexts/tls/HASH/docker/*.pem`, where HASH
 //! is the SHA-256 of the name.
 
-use client::{Error, Host, Result, Tls, text};
+use client::{Error, Host, Managers, Result, Tls, text};
 use console::program;
 use console::registry::ConfigFile;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,10 @@ use std::path::{Path, PathBuf};
 pub(super) const META: &str = "meta.json";
 /// The key of the daemon's endpoint. Other tools store their endpoints next to it.
 const ENDPOINT: &str = "docker";
+/// The key of the managers in the metadata, which Docker's client keeps, exports and imports.
+const MANAGERS: &str = "Starling";
+/// How the description of a user's context begins.
+pub(super) const OF_USER: &str = "Starling user ";
 
 /// The file next to `config.json` that holds the name set by `starling context use`.
 const CHOSEN: &str = "starling-context";
@@ -80,13 +84,38 @@ impl Context {
         let tls = Some(self.tls.clone()).filter(|tls| *tls != Tls::default());
         let mut host = Host::with_tls(self.address(), tls)?;
         host.context.clone_from(&self.name);
+        host.managers = self.managers().map(Box::new);
         Ok(host)
+    }
+
+    /// The managers count only for the address that they were noted with, because Docker's client may change that.
+    pub(super) fn managers(&self) -> Option<Managers> {
+        let noted = self.metadata.as_ref()?.get(MANAGERS);
+        match noted.filter(|it| it["Host"] == self.address()) {
+            Some(noted) => Managers::deserialize(noted).ok(),
+            // It learns them at its next use.
+            None => self
+                .description()
+                .starts_with(OF_USER)
+                .then(Managers::default),
+        }
+    }
+
+    pub(super) fn set_managers(&mut self, managers: &Managers) {
+        let mut noted = json!(managers);
+        noted["Host"] = self.address().into();
+        self.metadata
+            .get_or_insert_default()
+            .insert(MANAGERS.into(), noted);
     }
 
     pub(super) fn set_endpoint(&mut self, host: &Host) {
         self.tls = host.tls().cloned().unwrap_or_default();
         let endpoint = json!({"Host": host.to_string(), "SkipTLSVerify": self.tls.skips_verify});
         self.endpoints.insert(ENDPOINT.into(), endpoint);
+        if let Some(managers) = &host.managers {
+            self.set_managers(managers);
+        }
     }
 }
 
@@ -212,9 +241,14 @@ impl Store<'_> {
                 None => ignore_not_found(fs::remove_file(tls.join(name))),
             }
         });
+        written.map_err(|source| self.unwritable(source))?;
+        self.write_meta(context)
+    }
+
+    /// Writes a context, and leaves its TLS files as they are.
+    pub(super) fn write_meta(&self, context: &Context) -> Result<()> {
         let meta = self.directory("meta", &context.name);
-        let written =
-            written.and_then(|()| write_private(&meta, META, &json!(context).to_string()));
+        let written = write_private(&meta, META, &json!(context).to_string());
         written.map_err(|source| self.unwritable(source))
     }
 
@@ -250,7 +284,8 @@ fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
 /// Writes a file atomically, readable only by its owner.
 fn write_private(directory: &Path, name: &str, text: &str) -> io::Result<()> {
     disk::create_private_dir(directory)?;
-    let temporary = directory.join(format!(".{name}.new"));
+    // Concurrent commands may store the managers of one context.
+    let temporary = directory.join(format!(".{name}.{}.new", std::process::id()));
     disk::replace(&directory.join(name), disk::PRIVATE)
         .through(temporary)
         .write(text)

@@ -1,9 +1,10 @@
 //! The context of a user. Its private key is generated here and goes only into the output file.
 
 use crate::context::archive;
+use api_types::managers::Quorum;
 use api_types::user::{CertificateRequest, UserCredentials};
 use clap::Args;
-use client::{Error, Result};
+use client::{Error, Managers, Result};
 use console::session::Session;
 use notation::units::parse_positive_duration;
 use rcgen::{CertificateParams, KeyPair};
@@ -33,12 +34,16 @@ pub struct CertificateFlags {
 pub(super) struct Pending<'a> {
     pub(super) request: CertificateRequest,
     key: KeyPair,
+    managers: Managers,
     output: &'a str,
 }
 
 impl<'a> Pending<'a> {
     /// Checks that the output can be written, so that no certificate is lost, and generates the key.
-    pub(super) fn prepare(session: &Session, flags: &'a CertificateFlags) -> Result<Pending<'a>> {
+    pub(super) async fn prepare(
+        session: &Session,
+        flags: &'a CertificateFlags,
+    ) -> Result<Pending<'a>> {
         let output = flags.output.as_str();
         if output != STDOUT {
             let probe = std::fs::File::create_new(output).and_then(|mut file| {
@@ -64,7 +69,16 @@ impl<'a> Pending<'a> {
             expiry: flags.expiry.unwrap_or_default(),
             host: flags.address.clone().unwrap_or_default(),
         };
+        // An older daemon lists none. The context then learns them after the upgrade.
+        let quorum: Quorum = match session.client.get("/_ping", &[("managers", "1")]).await {
+            Err(Error::Answer { .. }) => Quorum::default(),
+            answer => answer?,
+        };
         Ok(Pending {
+            managers: Managers {
+                cluster: quorum.cluster_id,
+                endpoints: quorum.managers,
+            },
             request,
             key,
             output,
@@ -86,13 +100,7 @@ impl<'a> Pending<'a> {
             source,
         };
         let tls = [issued.ca.as_str(), &issued.certificate, &key];
-        let bytes = archive::pack(
-            name,
-            &format!("Starling user {name}"),
-            &issued.endpoint,
-            tls,
-        )
-        .map_err(lost)?;
+        let bytes = archive::pack(name, &issued.endpoint, &self.managers, tls).map_err(lost)?;
         if output == STDOUT {
             return session.console.write(&bytes);
         }

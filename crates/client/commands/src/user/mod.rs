@@ -139,7 +139,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                 if !args.host.is_empty() {
                     crate::route::require(session, "--host").await?;
                 }
-                let pending = Pending::prepare(session, &args.certificate)?;
+                let pending = Pending::prepare(session, &args.certificate).await?;
                 let request = UserCreateRequest {
                     name: args.name.clone(),
                     spec: UserSpec {
@@ -157,7 +157,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                 pending.finish(session, &args.name, &issued)
             }
             UserCommand::Renew { name, certificate } => {
-                let pending = Pending::prepare(session, certificate)?;
+                let pending = Pending::prepare(session, certificate).await?;
                 let path = object("/users", name, "/renew")?;
                 let issued = session
                     .client

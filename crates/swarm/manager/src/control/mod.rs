@@ -253,7 +253,8 @@ pub(crate) async fn write(
         // It is set beforehand, because an attempt can be canceled.
         let is_retry = may_be_applied.swap(true, Ordering::Relaxed);
         let request = WriteRequest {
-            retry_after: is_retry.then_some(earlier),
+            // A client's first attempt, through another manager, was earlier still.
+            retry_after: request.retry_after.or(is_retry.then_some(earlier)),
             ..request.clone()
         };
         let outcome = write_once(here, leader, route, request).await;

@@ -53,8 +53,21 @@ impl Swarm {
             write,
             retry_after: None,
         };
+        self.write_once(request).await
+    }
+
+    pub(crate) async fn write_once(&self, request: WriteRequest) -> Result<Written, ControlError> {
         let written = self.control()?.write(request).await;
         written.map_err(with_recovery_hint)
+    }
+
+    pub(crate) async fn applied(&self, id: RequestId) -> Result<Option<Written>, ControlError> {
+        let applied = self.control()?.applied(id).await;
+        applied.map_err(with_recovery_hint)
+    }
+
+    pub(crate) fn last_request(&self) -> Option<RequestId> {
+        self.control().ok()?.local(|view| view.last_request())
     }
 
     /// Runs a query. See [`Manager::query`].

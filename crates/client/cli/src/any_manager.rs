@@ -1,0 +1,72 @@
+//! Which commands may use another manager than the context's own host.
+
+use crate::TopCommand;
+use commands::swarm::SwarmCommand;
+use commands::volume::VolumeCommand;
+
+/// Whether the command is about the swarm, rather than about one host.
+pub(crate) fn serves(command: &TopCommand) -> bool {
+    match command {
+        TopCommand::Swarm { command } => !matches!(
+            command,
+            SwarmCommand::Init(_)
+                | SwarmCommand::Join(_)
+                | SwarmCommand::Restore(_)
+                | SwarmCommand::Unlock
+                | SwarmCommand::ChangeAddress(_)
+                | SwarmCommand::Leave(_)
+        ),
+        TopCommand::Volume { command } => match command {
+            VolumeCommand::Ls(args) => args.cluster,
+            VolumeCommand::Backup { .. }
+            | VolumeCommand::Move(_)
+            | VolumeCommand::Failover(_)
+            | VolumeCommand::Claim(_)
+            | VolumeCommand::Release(_) => true,
+            _ => false,
+        },
+        TopCommand::Node { .. }
+        | TopCommand::Service { .. }
+        | TopCommand::Stack { .. }
+        | TopCommand::Route { .. }
+        | TopCommand::Address { .. }
+        | TopCommand::Notify { .. }
+        | TopCommand::Secret { .. }
+        | TopCommand::Config { .. }
+        | TopCommand::User { .. }
+        | TopCommand::Ui(_)
+        | TopCommand::Build(_) => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Cli;
+    use clap::FromArgMatches;
+    use std::ffi::OsString;
+
+    #[test]
+    fn commands_about_one_host_stay_there() {
+        let serves = |line: &str| {
+            let words = Vec::from_iter(format!("starling {line}").split(' ').map(OsString::from));
+            super::serves(
+                &<Cli>::from_arg_matches(&crate::read(&words).unwrap())
+                    .unwrap()
+                    .command,
+            )
+        };
+        for line in [
+            "rm a",
+            "ps",
+            "volume ls",
+            "volume rm a",
+            "system prune",
+            "swarm leave",
+            "swarm unlock",
+        ] {
+            assert!(!serves(line), "{line}");
+        }
+        assert!(serves("service rm a") && serves("volume ls --cluster"));
+    }
+}
