@@ -1,5 +1,21 @@
 # Alert rules for Starling. Rules on the series of the leader drop `instance`, so that an election does not restart `for`.
+# The daemon decides what is a problem. Rules on `starling_problem` only add how long it may last, and how urgent it is.
 groups:
+  - name: starling-problems
+    rules:
+      # All kinds without an alert of their own, including those of later versions.
+      - alert: StarlingProblem
+        expr: >-
+          max without (instance, severity) (starling_problem{severity!="note",
+          kind!~"quorum-at-risk|backup-overdue|backup-failed|host-down|disk-full",
+          kind!~"service-replicas|service-without-node|service-frozen|service-held-back|update-paused",
+          kind!~"update-rolled-back|update-awaits-promotion|job-failed|job-blocked|job-overdue",
+          kind!~"volume-backup-overdue|volume-backup-failed|standby-failing|failover-blocked|user-certificate",
+          kind!~"route-without-tasks|route-certificate|address-unheld|manager-locked|standby-shortage"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.subject }} has the problem {{ $labels.kind }}. `starling swarm doctor` tells what to do."
   - name: starling-cluster
     rules:
       - alert: StarlingNoLeader
@@ -9,7 +25,7 @@ groups:
         annotations:
           summary: "Manager {{ $labels.instance }} has no leader. If no manager has one, the cluster has lost its quorum."
       - alert: StarlingQuorumAtRisk
-        expr: max without (instance) (starling_raft_reachable_voters < starling_raft_voters and starling_raft_reachable_voters <= starling_raft_quorum)
+        expr: max without (instance, severity) (starling_problem{kind="quorum-at-risk"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -26,13 +42,13 @@ groups:
         annotations:
           summary: "Syncs of the Raft log on {{ $labels.instance }} take more than 250 ms."
       - alert: StarlingBackupOverdue
-        expr: max without (instance) (time() - starling_backup_last_success_timestamp_seconds > 2 * (starling_backup_interval_seconds > 0))
+        expr: max without (instance, severity) (starling_problem{kind="backup-overdue"})
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "No backup has succeeded for two intervals of the schedule."
       - alert: StarlingBackupFailed
-        expr: max without (instance) (starling_backup_last_run_failed) == 1
+        expr: max without (instance, severity) (starling_problem{kind="backup-failed"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -46,7 +62,7 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
       - alert: StarlingNodeDown
-        expr: max without (instance) (starling_cluster_node_ready{availability!="drain"}) == 0
+        expr: max without (instance, severity) (starling_problem{kind="host-down", severity="error"})
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -64,11 +80,11 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} cannot take part in its swarm. `starling info` there tells why."
       - alert: StarlingDiskFull
-        expr: starling_data_root_nearly_full == 1
+        expr: max without (instance, severity) (starling_problem{kind="disk-full"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full, so the node gets no new tasks. `starling info` there tells how much to free."
+          summary: "The disk of {{ $labels.node }} is nearly full, so the node gets no new tasks. `starling info` there tells how much to free."
       - alert: StarlingNetworkRepairs
         expr: increase(starling_network_repairs_total[1h]) > 10
         labels: {severity: warning}
@@ -82,31 +98,31 @@ groups:
   - name: starling-services
     rules:
       - alert: StarlingServiceDown
-        expr: max without (instance) (starling_service_running_replicas{mode!~".*-job"} == 0 and starling_service_desired_replicas > 0)
+        expr: max without (instance, severity) (starling_problem{kind="service-replicas", severity="error"})
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Service {{ $labels.service }} has no running task."
       - alert: StarlingServiceDegraded
-        expr: max without (instance) (starling_service_healthy_replicas{mode!~".*-job"} < starling_service_desired_replicas and starling_service_running_replicas > 0)
+        expr: max without (instance, severity) (starling_problem{kind="service-replicas", severity="warning"})
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Service {{ $labels.service }} has fewer healthy tasks than desired."
       - alert: StarlingServiceWithoutNode
-        expr: max without (instance) (starling_service_desired_replicas{mode="global"} == 0 and starling_service_stopped == 0)
+        expr: max without (instance, severity) (starling_problem{kind="service-without-node"})
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Global service {{ $labels.service }} has a task on no node. Check its constraints and dependencies."
       - alert: StarlingServiceFrozen
-        expr: max without (instance) (starling_service_frozen) == 1
+        expr: max without (instance, severity) (starling_problem{kind="service-frozen"})
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Service {{ $labels.service }} is frozen since a restore, so its tasks are not replaced. Update or remove it."
       - alert: StarlingServiceHeldBack
-        expr: max without (instance) (starling_service_held_back) == 1
+        expr: max without (instance, severity) (starling_problem{kind="service-held-back"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -117,19 +133,18 @@ groups:
         annotations:
           summary: "Tasks of service {{ $labels.service }} keep failing."
       - alert: StarlingUpdatePaused
-        expr: max without (instance) (starling_service_update_state{state=~"paused|rollback_paused"}) == 1
+        expr: max without (instance, severity) (starling_problem{kind="update-paused"})
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The update of service {{ $labels.service }} has failed and is paused."
       - alert: StarlingUpdateRolledBack
-        expr: time() - max without (instance) (starling_service_rollback_timestamp_seconds > 0) < 86400
+        expr: max without (instance, severity) (starling_problem{kind="update-rolled-back"})
         labels: {severity: warning}
         annotations:
           summary: "The last update of service {{ $labels.service }} has failed and was rolled back."
       - alert: StarlingCanaryForgotten
-        expr: max without (instance) (starling_service_update_state{state="awaiting_promotion"}) == 1
-        for: 1d
+        expr: max without (instance, severity) (starling_problem{kind="update-awaits-promotion", severity="warning"})
         labels: {severity: warning}
         annotations:
           summary: "The update of service {{ $labels.service }} has awaited promotion for a day."
@@ -142,44 +157,43 @@ groups:
   - name: starling-jobs
     rules:
       - alert: StarlingJobFailed
-        expr: max without (instance, state) (starling_job_last_run_state{state=~"failed|timed_out"} and ignoring (state) starling_service_stopped == 0)
+        expr: max without (instance, severity) (starling_problem{kind="job-failed"})
         labels: {severity: warning}
         annotations:
           summary: "The last run of job {{ $labels.service }} has failed or timed out."
       - alert: StarlingJobBlocked
-        expr: max without (instance) (starling_service_running_replicas == 0 and ignoring (state) starling_job_last_run_state{state="running"})
+        expr: max without (instance, severity) (starling_problem{kind="job-blocked"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The run of job {{ $labels.service }} has no running task. `starling service ps` tells what it waits for."
+          summary: "The run of job {{ $labels.service }} has a task that does not run. `starling service ps` tells what it waits for."
       - alert: StarlingJobOverdue
-        expr: max without (instance) (starling_job_success_due_timestamp_seconds > 0) < time()
-        for: 5m
+        expr: max without (instance, severity) (starling_problem{kind="job-overdue"})
         labels: {severity: warning}
         annotations:
           summary: "Job {{ $labels.service }} has not succeeded for a whole interval of its schedule."
   - name: starling-volumes
     rules:
       - alert: StarlingVolumeBackupOverdue
-        expr: max without (instance) (starling_volume_backup_overdue) == 1
+        expr: max without (instance, severity) (starling_problem{kind="volume-backup-overdue"})
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "The backup of volume {{ $labels.volume }} is more than an interval late. `starling swarm doctor` tells why."
       - alert: StarlingVolumeBackupFailed
-        expr: max without (instance) (starling_volume_backup_last_run_failed) == 1
+        expr: max without (instance, severity) (starling_problem{kind="volume-backup-failed"})
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The last backup of volume {{ $labels.volume }} has failed. `starling swarm doctor` tells why."
       - alert: StarlingVolumeUnprotected
-        expr: max without (instance) (starling_volume_unprotected) == 1
+        expr: max without (instance, severity) (starling_problem{kind="volume-unprotected", severity="note"})
         for: 1d
         labels: {severity: info}
         annotations:
           summary: "Volume {{ $labels.volume }} has no standby, no backup and no schedule, so it is lost with its host."
       - alert: StarlingVolumeStandbyOverdue
-        expr: max without (instance) (starling_volume_standbys_overdue) > 0
+        expr: max without (instance, severity) (starling_problem{kind="standby-failing"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -191,7 +205,7 @@ groups:
         annotations:
           summary: "Volume {{ $labels.volume }} has fewer complete standbys than its label asks for. See `starling volume ls`."
       - alert: StarlingVolumeFailoverBlocked
-        expr: max without (instance) (starling_volume_failover_blocked) == 1
+        expr: max without (instance, severity) (starling_problem{kind="failover-blocked"})
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -222,7 +236,7 @@ groups:
         annotations:
           summary: "The rotation of the CA has waited for nodes for an hour."
       - alert: StarlingUserCertificateExpires
-        expr: min without (instance) (starling_user_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        expr: label_replace(max without (instance, severity) (starling_problem{kind="user-certificate"}), "user", "$1", "subject", "(.*)")
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -237,24 +251,23 @@ groups:
         annotations:
           summary: "More than 5% of the responses of {{ $labels.route }} are server errors."
       - alert: StarlingRouteWithoutTasks
-        expr: max without (instance) (starling_route_ready_tasks == 0 and ignoring (route, mode, stack) starling_service_desired_replicas > 0)
+        expr: max without (instance, severity) (starling_problem{kind="route-without-tasks"})
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No task of service {{ $labels.service }} is ready for {{ $labels.route }}."
+          summary: "No task of service {{ $labels.service }} is ready for its routes."
       - alert: StarlingRouteCertificateMissing
-        expr: max without (instance) (starling_route_certificate_missing) == 1
+        expr: max without (instance, severity) (starling_problem{kind="route-certificate", severity="error"})
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.host }} has no certificate. `starling route ls` tells why."
-      # The problem of a certificate from the swarm's CA is only that browsers do not trust it.
+          summary: "{{ $labels.subject }} has no certificate. `starling route ls` tells why."
       - alert: StarlingRouteCertificateNotRenewed
-        expr: max without (instance, source) (starling_route_certificate_problem{source!="internal"} == 1 unless ignoring (source) starling_route_certificate_missing == 1)
+        expr: max without (instance, severity) (starling_problem{kind="route-certificate", severity="warning"})
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.host }} needs a new certificate, and has not got it. `starling route ls` tells why."
+          summary: "{{ $labels.subject }} needs a new certificate, and has not got it. `starling route ls` tells why."
       # If your certificates last less than a month, lower this to a quarter of their lifetime.
       - alert: StarlingRouteCertificateExpires
         expr: min without (instance) (starling_route_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
@@ -269,8 +282,8 @@ groups:
         annotations:
           summary: "The router of {{ $labels.instance }} accepts no connections. `starling doctor` tells why."
       - alert: StarlingAddressWithoutHolder
-        expr: max without (instance) (starling_address_held) == 0
+        expr: max without (instance, severity) (starling_problem{kind="address-unheld"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No node holds {{ $labels.address }}. `starling address ls` tells why."
+          summary: "No node holds {{ $labels.subject }}. `starling address ls` tells why."

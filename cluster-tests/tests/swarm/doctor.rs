@@ -137,11 +137,12 @@ fn repair_manager(leader: &Host, damaged: &Host, worker: &Host) -> Result<()> {
     let segment = fs::File::options().write(true).open(segment)?;
     segment.write_all_at(&[0xff; 64], 3000)?;
     damaged.start()?;
-    eventually("only the damage is found", DEADLINE, || {
+    eventually("only the damage and its effect are found", DEADLINE, || {
         let (_, found) = doctor(leader)?;
         let findings = found["Findings"].as_array().context("no findings")?;
         let advises = |it: &Value| it.to_string().contains("starling node demote NODE");
-        ensure!(findings.len() == 1 && advises(&findings[0]), "{found:#}");
+        ensure!(findings.len() == 2 && advises(&findings[0]), "{found:#}");
+        ensure!(findings[1]["ID"] == "quorum-at-risk/swarm", "{found:#}");
         Ok(())
     })?;
     leader.cli_words("node demote", &[damaged.name()])?;

@@ -159,6 +159,27 @@ fn create_site<'a>(cluster: &'a Cluster, host: &Host) -> Result<Browser<'a>> {
     Ok(browser)
 }
 
+/// Waits until the route and the doctor of `host`, and the leader's metrics, have exactly the problems with these IDs.
+fn all_agree(cluster: &Cluster, host: &Host, expected: &[&str]) -> Result<()> {
+    eventually("the same problems everywhere", DEADLINE, || {
+        for path in ["/swarm/problems", "/swarm/doctor"] {
+            let answer = host.api().get(path)?;
+            ensure!(strings(&answer, "ID") == expected, "{answer:#}");
+        }
+        let page = cluster.scrape()?;
+        for (kind, subject) in expected.iter().filter_map(|id| id.split_once('/')) {
+            page.has(&[(
+                "starling_problem",
+                &format!(r#"kind="{kind}",subject="{subject}""#),
+                1,
+            )])?;
+        }
+        let total: f64 = page.values("starling_problems", "").iter().sum();
+        ensure!(total == expected.len() as f64, "{total}");
+        Ok(())
+    })
+}
+
 #[test]
 fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
     let cluster = Cluster::builder()
@@ -231,6 +252,13 @@ fn prometheus_discovers_a_cluster_and_answers_the_dashboard() -> Result<()> {
         broken,
         0.0,
     )?;
+    let problems = [
+        "service-replicas/broken",
+        "job-failed/dump",
+        "ingress-unencrypted/swarm",
+        "volume-unprotected/dumps",
+    ];
+    all_agree(&cluster, follower, &problems)?;
     eventually("the starts of tasks are counted", DEADLINE, || {
         let count =
             |host| Scrape::of(host)?.value("swarm_dispatcher_scheduling_delay_seconds_count", "");
@@ -386,6 +414,10 @@ fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<
     manager_says("service ps --no-trunc db", "disk nearly full on 1 node")?;
     let findings = api.get("/swarm/doctor")?["Findings"].to_string();
     ensure!(findings.contains("on w1, the disk of"), "{findings}");
+    // The list has it too, and the doctor shows it once.
+    for part in ["is nearly full", "disk-full/", "update-stuck/db"] {
+        ensure!(findings.matches(part).count() == 1, "{findings}");
+    }
     ensure!(service::ids(&service::running(&api, "db")?) == old);
 
     sh(worker, "rm data/ballast")?;
@@ -394,6 +426,7 @@ fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<
         Ok(())
     })?;
     shows(worker, &[("starling_data_root_nearly_full", "", 0)])?;
+    all_agree(&cluster, manager, &[])?;
     cluster.take_down()
 }
 

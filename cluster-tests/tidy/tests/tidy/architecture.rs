@@ -15,12 +15,17 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("orchestrator", &["notation", "model", "store"]),
     ("allocator", &["model", "store"]),
     ("scheduler", &["model", "store"]),
+    (
+        "problems",
+        &["leader", "model", "notation", "orchestrator", "store"],
+    ),
     ("wire", &["model"]),
     ("metrics", &[]),
     ("consensus", &["disk", "metrics", "wire"]),
     (
         "manager",
         &[
+            "problems",
             "metrics",
             "pki",
             "backup",
@@ -92,6 +97,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "problems",
             "backend",
             "api-types",
             "notation",
@@ -188,6 +194,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "node",
         &[
+            "problems",
             "metrics",
             "disk",
             "notation",
@@ -231,6 +238,7 @@ const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
+    "problems",
     "routes",
     "lifecycle",
     "leader",

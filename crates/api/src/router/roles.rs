@@ -42,7 +42,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "volume.list_backups"
         | "swarm.backup_schedule" => &[Viewer],
 
-        "stack.history" => &[Viewer, Deployer],
+        "stack.history" | "swarm.problems" => &[Viewer, Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -131,6 +131,7 @@ mod tests {
         --d DELETE /networks/{id}
         -v- GET /swarm/backup/schedule
         -v- GET /swarm/doctor
+        -vd GET /swarm/problems
         -vd GET /routes
         -vd GET /routes/ca
         -vd GET /routes/counters

@@ -9,7 +9,7 @@ use crate::routes::notify;
 use crate::routes::stacks;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, read, restore};
-use crate::routes::{addresses, routing};
+use crate::routes::{addresses, problems, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, failover, images, life, login, logs, missing,
@@ -184,6 +184,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/swarm/restore"             "swarm.restore"         Write Swarm Client |call| backup::restore(call).await;
     GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
+    GET    "/swarm/problems"      "swarm.problems"     Read  Swarm Client |call| problems::list(call).await;
     GET    "/swarm/images"        "swarm.images"       Read  Swarm Client |call| swarm_images::list(call).await;
     GET    "/swarm/unlockkey"     "swarm.unlock_key"   Read  Swarm Client |call| swarm::unlock_key(call).await;
     POST   "/swarm/unlock"        "swarm.unlock"       Write Swarm Client |call| swarm::unlock(call).await;

@@ -10,8 +10,7 @@ use futures_util::{StreamExt, stream};
 use http::{Response, StatusCode};
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::{FoundNode, Query, Selector, Write};
-use model::doctor::Finding;
-use model::{Cluster, NodeState, Timestamp};
+use model::{Cluster, Timestamp};
 use std::time::Duration;
 
 /// The largest archive that is accepted: several times the limit of a cluster's state.
@@ -185,9 +184,7 @@ pub(crate) async fn restore_status(call: Call) -> Result<Response<Body>, ApiErro
     Ok(json(&status(&cluster, &nodes)))
 }
 
-pub(super) async fn state(
-    api: &Api,
-) -> Result<(std::sync::Arc<Cluster>, Vec<FoundNode>), ApiError> {
+async fn state(api: &Api) -> Result<(std::sync::Arc<Cluster>, Vec<FoundNode>), ApiError> {
     let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
     Ok((cluster(api).await?, nodes))
 }
@@ -196,73 +193,11 @@ fn status(cluster: &Cluster, nodes: &[FoundNode]) -> types::RestoreStatus {
     let Some(recovery) = &cluster.backups.recovery else {
         return types::RestoreStatus::default();
     };
-    let nodes = nodes.iter().map(|found| &found.node);
-    let absent = nodes.clone().filter(|it| recovery.unheard.contains(&it.id));
-    let awaited = nodes.filter(|node| {
-        let is_back = node.status.state == NodeState::Ready && !recovery.unheard.contains(&node.id);
-        recovery.awaited.contains(&node.id) && !is_back
-    });
+    let nodes = Vec::from_iter(nodes.iter().map(|found| &*found.node));
+    let absent = nodes.iter().filter(|it| recovery.unheard.contains(&it.id));
     types::RestoreStatus {
-        awaited: awaited.map(|node| node.hostname().into()).collect(),
+        awaited: problems::awaited(recovery, &nodes),
         absent: (absent.map(|it| (it.id.to_string(), it.hostname().into()))).collect(),
         frozen: recovery.frozen.values().cloned().collect(),
     }
-}
-
-/// What `info` and `swarm doctor` say about the schedule and about a restore.
-pub(super) fn findings(cluster: &Cluster, nodes: &[FoundNode]) -> Vec<Finding> {
-    let finding = |check: &str, to, problem: String, remedy: &str| Finding {
-        severe: false,
-        check: check.into(),
-        from: Vec::new(),
-        to,
-        problem,
-        remedy: remedy.into(),
-    };
-    let backups = &cluster.backups;
-    let mut findings = Vec::new();
-    if let Some(run) = backups.last_run.iter().find(|run| !run.error.is_empty()) {
-        let problem = format!("the scheduled backup failed on {}: {}", run.host, run.error);
-        let remedy = "repair the destination, then run `starling swarm backup schedule run`";
-        findings.push(finding("backup", vec![run.host.clone()], problem, remedy));
-    }
-    if backups.schedule.as_ref().is_some_and(|it| it.paused) {
-        let problem = "the schedule of backups is paused, because this swarm is a clone".into();
-        let remedy = "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`";
-        findings.push(finding("backup", Vec::new(), problem, remedy));
-    }
-    if backups.predates_root {
-        let problem = "the CA was rotated after the last backup, so the workers would refuse a manager that is restored from it".into();
-        let remedy = match backups.active_schedule() {
-            Some(_) => "make a new one with `starling swarm backup schedule run`",
-            None => "make a new one with `starling swarm backup --output FILE --recipient KEY`",
-        };
-        findings.push(finding("backup", Vec::new(), problem, remedy));
-    }
-    let types::RestoreStatus {
-        awaited,
-        absent,
-        frozen,
-    } = status(cluster, nodes);
-    if awaited.is_empty() && !absent.is_empty() {
-        let absent = Vec::from_iter(absent.into_values());
-        let problem = format!(
-            "these workers have not returned since the restore, and may still run their tasks: {}",
-            absent.join(", ")
-        );
-        let remedy = "see `starling info` on them, and remove those that are lost or have joined again with `starling node rm --force NODE`";
-        findings.push(finding("restore", absent, problem, remedy));
-    }
-    if !awaited.is_empty() {
-        let hosts = awaited.join(", ");
-        let problem = format!("the restored swarm changes no task while it waits for {hosts}");
-        let remedy = "remove the nodes that are lost with `starling node rm --force NODE`";
-        findings.push(finding("restore", awaited, problem, remedy));
-    }
-    for why in frozen {
-        let problem = format!("{why}, so its tasks are neither started nor stopped");
-        let remedy = "deploy, update or remove it";
-        findings.push(finding("restore", Vec::new(), problem, remedy));
-    }
-    findings
 }

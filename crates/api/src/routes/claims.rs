@@ -6,15 +6,11 @@ use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::starling::{RetiredCopy, StarlingVolumeList, VolumeClaim};
 use http::{Response, StatusCode};
-use model::claim::{self, CLAIM_LABEL};
+use model::claim::CLAIM_LABEL;
 use model::control::{ControlError, Found, Query, Selector, Write};
-use model::copies::import_command;
-use model::doctor::Finding;
 use model::{Availability, Claim, Node, NodeState, ServiceId, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The command that enables claims.
-const TURN_ON: &str = "starling swarm update --volume-claims";
 /// The status of a claim whose node no longer exists.
 const REMOVED: &str = "removed";
 /// The slots of one service whose volumes' names are expanded. A job may have a million.
@@ -108,6 +104,7 @@ fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
                 volume: copy.name(&claim.volume),
             })),
             services: Vec::new(),
+            unprotected: problems::is_unprotected(claim),
             backups: (claim.backups.as_deref()).map(|it| super::volume_backups::shown(it, now)),
             standbys: (claim.standbys.as_deref())
                 .and_then(|it| crate::convert::standbys(it, heard.get(&claim.volume).copied())),
@@ -119,65 +116,6 @@ fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
 async fn claims_enabled(api: &Api) -> Result<bool, ControlError> {
     let cluster = query_with_timeout(api, Query::Cluster).await?.cluster;
     Ok(cluster.is_some_and(|cluster| cluster.spec.volume_claims))
-}
-
-/// A finding for when claims are off, which lists the services that need them.
-pub(super) async fn risk(api: &Api) -> Result<Option<Finding>, ControlError> {
-    let services = query_with_timeout(api, Query::Services(Selector::All))
-        .await?
-        .services;
-    let names = claim::at_risk(services.iter().map(AsRef::as_ref));
-    let problem = format!(
-        "volume claims are off, so these services can start on an empty volume of another host: {}",
-        names.join(", ")
-    );
-    let remedy = format!("'{TURN_ON}' keeps them with their data");
-    Ok((!names.is_empty()).then(|| finding(Vec::new(), problem, remedy)))
-}
-
-/// The findings of `swarm doctor` about volumes.
-pub(super) async fn findings(api: &Api) -> Result<Vec<Finding>, ControlError> {
-    if !claims_enabled(api).await? {
-        return Ok(Vec::from_iter(risk(api).await?));
-    }
-    let found = query(api).await?;
-    let claims = shown(&found, "", api).into_iter();
-    let stranded = claims.filter(|c| c.status == REMOVED || c.status == NodeState::Down.name());
-    let to_finding = |claim: VolumeClaim| {
-        let VolumeClaim {
-            volume,
-            host,
-            status,
-            service,
-            standbys,
-            ..
-        } = claim;
-        let problem = format!(
-            "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
-        );
-        let promote = match standbys.is_some_and(|it| !it.members.is_empty()) {
-            true => format!("promote a standby with 'starling volume failover {volume}', "),
-            false => String::new(),
-        };
-        let remedy = format!(
-            "bring the host back, {promote}restore an archive with {}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
-            import_command(&volume)
-        );
-        finding(vec![host], problem, remedy)
-    };
-    let stranded = stranded.map(to_finding);
-    Ok(stranded.chain(super::copies::findings(&found)).collect())
-}
-
-pub(super) fn finding(to: Vec<String>, problem: String, remedy: String) -> Finding {
-    Finding {
-        severe: false,
-        check: "volumes".into(),
-        from: Vec::new(),
-        to,
-        problem,
-        remedy,
-    }
 }
 
 /// Warnings for a service that now has several replicas writing to one volume name. The write has already succeeded,

@@ -8,7 +8,7 @@ use api_types::{Timestamp, starling as json};
 use http::{Response, StatusCode};
 use model::control::{Found, FoundNode, Query, Write};
 use model::copies::{Doubt, VolumeCopy};
-use model::doctor::Finding;
+use model::problem::Problem;
 use model::{Claim, Feature, Node, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
 }
 
 /// A finding for each volume whose tasks cannot start until an operator has chosen a copy.
-pub(super) fn findings(found: &Found) -> Vec<Finding> {
+fn findings(found: &Found) -> Vec<Problem> {
     let mut unsettled: BTreeMap<&str, Vec<(&str, &VolumeCopy)>> = BTreeMap::new();
     for (node, copy) in all(&found.nodes).filter(|(_, copy)| !copy.is_settled) {
         let of_volume = unsettled.entry(&copy.volume).or_default();
@@ -60,9 +60,7 @@ pub(super) fn findings(found: &Found) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (volume, copies) in unsettled {
         if let Some(doubt) = Doubt::of(claim_of(found, volume).map(AsRef::as_ref), &copies) {
-            let hosts = copies.iter().map(|(host, _)| (*host).to_owned()).collect();
-            let problem = format!("{}, so no task starts with it", doubt.problem);
-            findings.push(claims::finding(hosts, problem, doubt.remedy));
+            findings.push(problems::in_doubt(volume, &doubt));
         }
     }
     findings
@@ -75,8 +73,10 @@ pub(super) async fn warnings(api: &Api, nodes: &[FoundNode]) -> Vec<String> {
     }
     // The rest of `info` says so if the leader is gone.
     let found = claims::query(api).await.unwrap_or_default();
-    let warning = |it: Finding| format!("WARNING: {}; {}", it.problem, it.remedy);
-    findings(&found).into_iter().map(warning).collect()
+    findings(&found)
+        .into_iter()
+        .map(super::problems::warning)
+        .collect()
 }
 
 /// The mark of a new claim.

@@ -1,14 +1,16 @@
-//! `/swarm/doctor`: diagnoses problems between hosts.
+//! `/swarm/doctor`: probes the hosts, and adds the list of problems.
 
-use crate::ApiError;
 use crate::body::{Body, json};
 use crate::router::Call;
+use crate::{Api, ApiError, filter};
 use api_types::starling as types;
 use http::Response;
-use model::control::{ControlError, Query};
+use model::control::{ControlError, Query, Selector};
 use model::doctor::{Diagnosis, Finding};
+use model::problem::{Problem, Severity};
+use problems::Kind;
 
-/// Route `swarm.doctor`: Looks for problems between the hosts. It takes some seconds, and changes nothing.
+/// Route `swarm.doctor`: Looks for problems between the hosts, and adds those of `GET /swarm/problems`. It takes some seconds, and changes nothing.
 /// - Response 200 (`starling::Diagnosis`)
 pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
     let found = call.api.swarm.query(Query::Diagnosis).await;
@@ -22,21 +24,74 @@ pub(crate) async fn examine(call: Call) -> Result<Response<Body>, ApiError> {
         let text = "the leader's version of Starling is older and cannot examine hosts: upgrade all managers";
         ControlError::Unimplemented(text.into())
     })?;
-    match super::claims::findings(&call.api).await {
-        Ok(findings) => diagnosis.findings.extend(findings),
-        Err(error) => diagnosis.unchecked.push(format!("volume claims: {error}")),
-    }
-    match super::held_back::all_findings(&call.api).await {
-        Ok(findings) => drop(diagnosis.findings.splice(0..0, findings)),
+    let mut all = Vec::new();
+    match costly_templates(&call.api).await {
+        Ok(found) => all.extend(found),
         Err(error) => diagnosis.unchecked.push(format!("limits: {error}")),
     }
-    match super::backup::state(&call.api).await {
-        Ok((cluster, nodes)) => {
-            (diagnosis.findings).extend(super::backup::findings(&cluster, &nodes))
-        }
-        Err(error) => diagnosis.unchecked.push(format!("backups: {error}")),
+    let unlisted = all.into_iter().map(|it| types::Finding {
+        id: String::new(),
+        ..listed(it)
+    });
+    let list = super::problems::query(&call.api).await?;
+    if list.omitted > 0 {
+        diagnosis.unchecked.push(format!(
+            "{} further problems, which the list omits",
+            list.omitted
+        ));
     }
-    Ok(json(&convert(diagnosis)))
+    let mut diagnosis = convert(diagnosis);
+    diagnosis.findings.extend(unlisted);
+    merge(&mut diagnosis, list.problems);
+    Ok(json(&diagnosis))
+}
+
+async fn costly_templates(api: &Api) -> Result<Vec<Problem>, ControlError> {
+    let services = super::claims::query_with_timeout(api, Query::Services(Selector::All))
+        .await?
+        .services;
+    let examine = move || {
+        services
+            .iter()
+            .filter_map(|it| problems::costly_templates(it))
+            .collect()
+    };
+    Ok(filter::apply(true, examine).await)
+}
+
+/// Adds the list to what the probes have found.
+fn merge(diagnosis: &mut types::Diagnosis, all: Vec<Problem>) {
+    for problem in all {
+        let (node, counts) = (problem.node.clone(), problem.counts());
+        let new = listed(problem);
+        // A probe's finding about the same host has more details. It has the node's ID if the name is not unique.
+        let same = diagnosis.findings.iter_mut().find(|it| {
+            !node.is_empty()
+                && it.id.is_empty()
+                && it.check == new.check
+                && (it.to == new.to || it.to.contains(&node))
+        });
+        match same {
+            Some(same) => same.id = new.id,
+            None if counts => diagnosis.findings.push(new),
+            None => diagnosis.notes.push(new),
+        }
+    }
+    diagnosis
+        .findings
+        .sort_by_key(|it| it.severity != Severity::Error.name());
+}
+
+fn listed(it: Problem) -> types::Finding {
+    types::Finding {
+        id: it.id(),
+        severity: it.severity.name().into(),
+        check: Kind::of(&it).map_or("swarm", Kind::check).into(),
+        from: Vec::new(),
+        to: it.hosts,
+        problem: it.text,
+        remedy: it.remedy,
+    }
 }
 
 fn convert(diagnosis: Diagnosis) -> types::Diagnosis {
@@ -45,14 +100,7 @@ fn convert(diagnosis: Diagnosis) -> types::Diagnosis {
         checked: diagnosis.checked,
         findings: diagnosis.findings.into_iter().map(finding).collect(),
         not_checked: diagnosis.unchecked,
-        notes: diagnosis.notes.into_iter().map(note).collect(),
-    }
-}
-
-fn note(note: Finding) -> types::Finding {
-    types::Finding {
-        severity: "note".into(),
-        ..finding(note)
+        notes: Vec::new(),
     }
 }
 
@@ -65,5 +113,6 @@ fn finding(finding: Finding) -> types::Finding {
         to: finding.to,
         problem: finding.problem,
         remedy: finding.remedy,
+        id: String::new(),
     }
 }

@@ -1,5 +1,7 @@
 //! `/_ping`, `/version`, `/info`.
 
+use super::claims::query_with_timeout;
+use super::problems::warning;
 use crate::ApiError;
 use crate::backend::LocalState;
 use crate::body::{self, Body, full, json};
@@ -124,10 +126,11 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                 .as_ref()
                 .is_some_and(|c| !c.spec.volume_claims)
             {
-                match super::claims::risk(&call.api).await {
-                    Ok(risk) => info.warnings.extend(
-                        risk.map(|risk| format!("WARNING: {}; {}", risk.problem, risk.remedy)),
-                    ),
+                match query_with_timeout(&call.api, Query::Services(Selector::All)).await {
+                    Ok(found) => {
+                        let risk = problems::claims_off(found.services.iter().map(AsRef::as_ref));
+                        info.warnings.extend(risk.map(warning));
+                    }
                     Err(error) => info.error = error.to_string(),
                 }
             } else {
@@ -138,10 +141,14 @@ async fn swarm_info(call: &Call) -> swarm::Info {
             let others = others.filter(|node| node.id.as_str() != info.node_id);
             let full = full_disks(others);
             info.warnings.extend(full);
-            match super::held_back::findings(&call.api).await {
-                Ok(findings) => info.warnings.extend(
-                    (findings.iter()).map(|it| format!("WARNING: {}; {}", it.problem, it.remedy)),
-                ),
+            match query_with_timeout(&call.api, Query::HeldBack).await {
+                Ok(found) => {
+                    let held = found
+                        .services
+                        .iter()
+                        .filter_map(|it| problems::held_back(it));
+                    info.warnings.extend(held.map(warning));
+                }
                 Err(error) => info.error = error.to_string(),
             }
             let all = nodes.nodes.iter().map(|found| &*found.node);
@@ -151,11 +158,12 @@ async fn swarm_info(call: &Call) -> swarm::Info {
                 .and_then(|c| c.rotation_problem(all));
             info.warnings
                 .extend(rotation.map(|problem| format!("WARNING: {problem}")));
-            let backups = cluster.cluster.iter();
-            for found in backups.flat_map(|c| super::backup::findings(c, &nodes.nodes)) {
-                let warning = format!("WARNING: {}; {}", found.problem, found.remedy);
-                info.warnings.push(warning);
-            }
+            let all = Vec::from_iter(nodes.nodes.iter().map(|found| &*found.node));
+            let backups = cluster
+                .cluster
+                .iter()
+                .flat_map(|it| problems::of_backups(it, &all));
+            info.warnings.extend(backups.map(warning));
             info.cluster = cluster
                 .cluster
                 .map(|c| convert::cluster_info(&c, call.api.swarm.tls_info(&c, None)));

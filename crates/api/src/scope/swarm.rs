@@ -61,7 +61,7 @@ impl Swarm for Scoped {
         self.all.last_request()
     }
 
-    async fn query(&self, query: Query) -> Result<Found, ControlError> {
+    async fn query(&self, mut query: Query) -> Result<Found, ControlError> {
         let mut names = BTreeSet::new();
         match &query {
             Query::Cluster
@@ -74,6 +74,9 @@ impl Swarm for Scoped {
             | Query::Replicas(_)
             | Query::SecretsAndConfigs(..)
             | Query::Networks(_) => {}
+            Query::Problems(_) => {
+                query = Query::Problems(Some(self.actor.grant.stacks.iter().cloned().collect()))
+            }
             Query::Claims => names = self.service_names().await?,
             Query::Plan(_, write) => {
                 names = self.service_names().await?;
@@ -92,6 +95,9 @@ impl Swarm for Scoped {
         let mut found = self.all.query(query).await?;
         found.stack.take_if(|it| !grant.stacks.contains(&it.name));
         found.services.retain(|it| grant.owns(&it.spec.labels));
+        if let Some(list) = &mut found.problems {
+            problems::confine(&mut list.problems, &grant.stacks);
+        }
         found.routes.retain(|it| grant.stacks.contains(&it.stack));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));
         if !found.tasks.is_empty() || !found.replicas.is_empty() {

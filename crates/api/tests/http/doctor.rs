@@ -22,7 +22,6 @@ async fn findings_are_returned_as_json_with_remedies() {
         checked: vec!["clocks".into()],
         findings: vec![finding(true), finding(false)],
         unchecked: vec!["h3: older".into()],
-        notes: Vec::new(),
     });
     let response: Value = server.get("/swarm/doctor").await.expect(200).json();
     let finding = |severity: &str| json!({"Severity": severity, "Check": "tunnels", "From": ["h1"], "To": ["h2"], "Problem": "closed", "Remedy": "open it"});
@@ -33,4 +32,20 @@ async fn findings_are_returned_as_json_with_remedies() {
         "NotChecked": ["h3: older"],
     });
     assert_eq!(response, expected);
+}
+
+#[tokio::test]
+async fn a_deployer_gets_only_the_problems_of_its_stacks() {
+    let (server, fake, _) = crate::deployers::start().await;
+    for stack in ["bank", "shop", ""] {
+        let mut problem = problems::Kind::StackMixed.warning(stack, "mixed", "deploy");
+        problem.stack = stack.into();
+        fake.state().problems.push(problem);
+    }
+    let response: Value = server.get("/swarm/problems").await.expect(200).json();
+    let own = json!({
+        "ID": "stack-mixed/shop", "Kind": "stack-mixed", "Subject": "shop", "Severity": "warning",
+        "Problem": "mixed", "Remedy": "deploy", "Stack": "shop",
+    });
+    assert_eq!(response, json!({"Problems": [own], "Omitted": 0}));
 }

@@ -61,6 +61,7 @@ pub(crate) struct FakeState {
     pub(crate) volumes: BTreeMap<String, Volume>,
     /// `None` simulates a leader that is too old to produce a diagnosis.
     pub(crate) diagnosis: Option<Diagnosis>,
+    pub(crate) problems: Vec<model::problem::Problem>,
     /// The number of writes that fail first, as if a concurrent write had won.
     pub(crate) conflicts: u32,
     /// Whether listing volumes panics.
@@ -471,6 +472,15 @@ impl FakeState {
             Query::Plan(..) => found.plan = Some(plan()),
             Query::Audit | Query::TestReceiver(_) | Query::Images(_) => {}
             Query::Routes => found.routes.clone_from(&self.routes),
+            Query::Problems(_) => {
+                let held = self
+                    .services
+                    .iter()
+                    .filter_map(|it| problems::held_back(it));
+                found.problems = Some(problems::limited(
+                    held.chain(self.problems.clone()).collect(),
+                ));
+            }
             Query::Diagnosis => found.diagnosis.clone_from(&self.diagnosis),
         }
         Ok(found)

@@ -113,17 +113,6 @@ async fn a_refusal_names_the_age_or_what_is_missing() {
 }
 
 #[tokio::test]
-async fn the_doctor_offers_a_failover_for_a_lost_host() {
-    let (server, fake) = swarm();
-    fake.state().diagnosis = Some(Default::default());
-    Arc::make_mut(fake.state().cluster.as_mut().expect("a cluster"))
-        .spec
-        .volume_claims = true;
-    let said = server.get("/swarm/doctor").await.expect(200).text();
-    assert!(said.contains("'starling volume failover data'"), "{said}");
-}
-
-#[tokio::test]
 async fn the_label_needs_a_service_that_claims_a_volume() {
     let (server, _) = crate::start();
     let labels = json!({"starling.standby": "copies=1"});

@@ -259,6 +259,8 @@ go_json! {
         services: Vec<String> = "Services" omitempty,
         backups: Option<crate::volume_backup::State> = "Backups" omitempty,
         standbys: Option<crate::standby::VolumeStandbys> = "Standbys" omitempty,
+        /// Whether it has no standby, no backup and no schedule for one.
+        unprotected: bool = "Unprotected" omitempty,
     }
 
     /// A volume on some node that has or once had a claim.
@@ -433,5 +435,35 @@ go_json! {
         to: Vec<String> = "To",
         problem: String = "Problem",
         remedy: String = "Remedy",
+        /// The `ID` of the same problem in `GET /swarm/problems`, if that has it.
+        id: String = "ID" omitempty,
+    }
+
+    /// What needs a person; the response to `GET /swarm/problems`.
+    pub struct ProblemList {
+        /// The most severe first, and at most 500 of a kind.
+        problems: Vec<Problem> = "Problems",
+        /// How many more there are.
+        omitted: u64 = "Omitted",
+    }
+
+    /// An entry of the list of problems.
+    pub struct Problem {
+        /// `Kind/Subject`. It is the same while the problem lasts.
+        id: String = "ID",
+        /// The name of its rule, such as `host-down`. Later versions may add kinds.
+        kind: String = "Kind",
+        subject: String = "Subject",
+        /// `error`, `warning` or `note`. With a note, nothing is wrong.
+        severity: String = "Severity",
+        problem: String = "Problem",
+        remedy: String = "Remedy",
+        stack: String = "Stack" omitempty,
+        /// The service's name.
+        service: String = "Service" omitempty,
+        volume: String = "Volume" omitempty,
+        node_id: String = "NodeID" omitempty,
+        /// When it began, if that is known.
+        since: Option<Timestamp> = "Since" omitempty,
     }
 }

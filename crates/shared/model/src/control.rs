@@ -260,6 +260,8 @@ pub enum Query {
     Plan(Arc<Actor>, Box<Write>),
     /// Diagnoses problems between hosts, which takes a few seconds; answers [`Found::diagnosis`].
     Diagnosis,
+    /// All problems, or those of these stacks; answers [`Found::problems`].
+    Problems(Option<Vec<String>>),
     /// All routes; answers [`Found::routes`].
     Routes,
 }
@@ -325,6 +327,8 @@ pub struct Found {
     pub plan: Option<WritePlan>,
     /// The problems found between hosts.
     pub diagnosis: Option<Diagnosis>,
+    /// What needs a person.
+    pub problems: Option<crate::problem::ProblemList>,
     /// Routes, by host and path.
     pub routes: Vec<crate::routing::RouteStatus>,
 }

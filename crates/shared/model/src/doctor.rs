@@ -144,9 +144,6 @@ pub struct Diagnosis {
     pub findings: Vec<Finding>,
     /// The checks that were skipped, each with the reason.
     pub unchecked: Vec<String>,
-    /// What an operator should know, although nothing is wrong. Notes leave the exit code at 0, so the API must list them
-    /// apart from the findings: released clients fail on any finding.
-    pub notes: Vec<Finding>,
 }
 
 /// A problem that an examination found.

@@ -32,6 +32,7 @@ pub mod network;
 pub mod node;
 pub mod notify;
 pub mod plan;
+pub mod problem;
 pub mod replicas;
 pub mod route;
 pub mod routing;

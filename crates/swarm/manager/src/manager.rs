@@ -206,6 +206,11 @@ impl Manager {
         })
     }
 
+    /// All problems in this manager's copy of the state. Only the leader's list is complete.
+    pub async fn problems(&self) -> Vec<model::problem::Problem> {
+        self.inner.here.problems().await
+    }
+
     /// What this manager has heard about standby copies; nothing unless it leads.
     pub fn standbys(&self) -> Vec<model::standby::Status> {
         self.inner.here.standby_status()

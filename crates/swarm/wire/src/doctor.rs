@@ -8,6 +8,7 @@ use model::Timestamp;
 use model::doctor::{
     Decrypted, Diagnosis, Examination, Finding, Heard, Problem, Symptoms, Tunnels,
 };
+use model::problem::{Problem as Listed, ProblemList};
 
 impl From<&Examination> for pb::Examine {
     fn from(examination: &Examination) -> Self {
@@ -131,7 +132,9 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
 
 messages! {
     Heard = pb::Heard { small, summed, large, stream }
-    Diagnosis = control::Diagnosis { hosts, checked, findings, unchecked, notes }
+    Diagnosis = control::Diagnosis { hosts, checked, findings, unchecked }
+    ProblemList = control::ProblemList { problems, omitted }
+    Listed = control::Problem { kind, subject, severity, text, remedy, stack, service, volume, node, hosts, since }
     Finding = control::Finding { severe, check, from, to, problem, remedy }
 }
 
@@ -212,7 +215,6 @@ mod tests {
                 remedy: "open it".into(),
             }],
             unchecked: vec!["h3".into()],
-            notes: Vec::new(),
         };
         let message = control::Diagnosis::from(&diagnosis);
         assert_eq!(Diagnosis::try_from(message), Ok(diagnosis));

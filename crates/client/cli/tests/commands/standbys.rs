@@ -6,7 +6,7 @@ use super::run;
 /// The claims of `data`, with these fields of its standbys, and of `logs`, which has none.
 fn claims(standbys: &str) -> MockResponse {
     json(&format!(
-        r#"{{"Starling":{{"Claims":[{{"Volume":"data","Standbys":{{{standbys}}}}},{{"Volume":"logs"}}]}}}}"#
+        r#"{{"Starling":{{"Claims":[{{"Volume":"data","Standbys":{{{standbys}}}}},{{"Volume":"logs","Unprotected":true}}]}}}}"#
     ))
 }
 

@@ -10,6 +10,8 @@ use console::template::{Missing, Template, unescape};
 use serde_json::Value;
 
 const PATH: &str = "/swarm/doctor";
+/// The notes in the text. Each unprotected volume has one, and they must not push the findings off the screen.
+const MAX_NOTES: usize = 5;
 
 /// Flags of `swarm doctor`.
 #[derive(Debug, Clone, Default, Args)]
@@ -55,7 +57,11 @@ fn text(diagnosis: &Diagnosis) -> String {
         notes,
     } = diagnosis;
     let note = |it: &Finding| format!("Note: {}: {}\n", it.problem, it.remedy);
-    let notes: String = notes.iter().map(note).collect();
+    let more = notes.len().saturating_sub(MAX_NOTES);
+    let mut notes: String = notes.iter().take(MAX_NOTES).map(note).collect();
+    if more > 0 {
+        notes.push_str(&format!("Note: {more} more, which '--format json' lists\n"));
+    }
     let list = |what: &str, things: &[String]| match things {
         [] => String::new(),
         _ => format!("{what}: {}.", things.join("; ")),

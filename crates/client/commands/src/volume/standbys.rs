@@ -139,11 +139,10 @@ pub(super) fn has_member(claim: &VolumeClaim) -> bool {
 
 /// The note about the volumes that have no standby, no backup and no schedule for one.
 pub(super) fn unprotected(claims: &[VolumeClaim]) -> Option<String> {
-    let is_bare = |claim: &&VolumeClaim| {
-        let backups = claim.backups.as_ref();
-        !has_member(claim) && backups.is_none_or(|it| it.last_good.is_none() && it.every == 0)
-    };
-    let mut bare = claims.iter().filter(is_bare).map(|it| it.volume.as_str());
+    let mut bare = claims
+        .iter()
+        .filter(|it| it.unprotected)
+        .map(|it| it.volume.as_str());
     let names = Vec::from_iter(bare.by_ref().take(MAX_NAMES)).join(", ");
     let more = match bare.count() {
         0 => String::new(),

@@ -3,6 +3,7 @@
 pub(crate) mod forward;
 mod leading;
 mod older;
+mod problems;
 mod query;
 pub(crate) mod routes;
 mod service;
@@ -134,13 +135,14 @@ impl LocalControl {
                 ..Found::default()
             });
         }
+        if let Query::Problems(stacks) = query {
+            return Ok(self.list_problems(stacks.as_deref()).await);
+        }
         if let Query::Diagnosis = query {
             let diagnosis = self.doctor.examine().await;
             let ended = || ControlError::Unavailable("this manager is shutting down".into());
-            let (mut diagnosis, standbys) = (diagnosis.ok_or_else(ended)?, self.standby_status());
-            crate::doctor::standbys::diagnose(&self.machine.view(), &standbys, &mut diagnosis);
             return Ok(Found {
-                diagnosis: Some(diagnosis),
+                diagnosis: Some(diagnosis.ok_or_else(ended)?),
                 ..Found::default()
             });
         }

@@ -74,6 +74,10 @@ pub(super) async fn answer(
         Query::Claims if !Feature::Claims.is_in(reads(here, leader).await?) => {
             Ok(Some(Found::default()))
         }
+        // The list came in the same release as notifications. An older leader has none, so the local view must do.
+        Query::Problems(stacks) if !Feature::Notifications.is_in(reads(here, leader).await?) => {
+            Ok(Some(here.list_problems(stacks.as_deref()).await))
+        }
         Query::Routes if !Feature::Routes.is_in(reads(here, leader).await?) => {
             Ok(Some(Found::default()))
         }

@@ -76,6 +76,7 @@ pub(crate) fn answer(
         Query::Plan(..)
         | Query::TestReceiver(_)
         | Query::Diagnosis
+        | Query::Problems(_)
         | Query::Images(_)
         | Query::Replicas(_) => {
             let text = "only the leader can answer this query";

@@ -2,7 +2,6 @@
 
 use super::paths::{FaultScope, Paths};
 use super::questions::{Absent, Host, PortKind, ProbePlan};
-use model::NodeState;
 use model::doctor::{Diagnosis, Finding, Heard, Problem, Reached, Symptoms, Tunnels};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -116,22 +115,8 @@ impl Evaluation<'_> {
 
     fn absent(&mut self, absent: &[Absent]) {
         for node in absent {
-            let name = &node.name;
-            let (state, mut removal) = match node.state {
-                NodeState::Ready => (
-                    "not in contact with the leader",
-                    format!("'starling node rm --force {name}'"),
-                ),
-                state => (state.name(), format!("'starling node rm {name}'")),
-            };
-            if node.is_member {
-                removal = format!("'starling node demote {name}' and {removal}");
-            }
-            let remedy = format!(
-                "start its daemon, open TCP port 2377 from it to the managers, and see 'starling info' on it; or remove it with {removal}"
-            );
-            let problem = format!("{name} is {state}");
-            self.of_host(true, "node", name.clone(), problem, &remedy);
+            let it = problems::absent(&node.name, node.state, node.is_member);
+            self.of_host(true, "node", node.name.clone(), it.text, &it.remedy);
         }
         for (index, answer) in self.answers.iter().enumerate() {
             if answer.is_none() {

@@ -3,11 +3,8 @@
 mod findings;
 mod paths;
 mod questions;
-mod routes;
-pub(crate) mod standbys;
 #[cfg(test)]
 mod tests;
-mod volume_backups;
 
 use crate::clock::wall;
 use crate::dispatcher::Sessions;
@@ -114,8 +111,7 @@ impl Doctor {
         let answers = collect(&plan, asked, answers, deadline).await;
         self.lock().open = None;
         let mut diagnosis = diagnose(&plan, &answers);
-        volume_backups::diagnose(&self.machine.view(), wall(), &mut diagnosis);
-        routes::diagnose(&self.machine.view(), wall(), &mut diagnosis);
+        diagnosis.checked.extend(listed(&self.machine.view()));
         diagnosis
     }
 
@@ -137,6 +133,30 @@ impl Doctor {
             }
         }
     }
+}
+
+/// What the list of problems covers in this swarm. The API adds that list to the findings.
+fn listed(view: &store::Store) -> Vec<String> {
+    let has_addresses = view
+        .cluster()
+        .is_some_and(|it| !it.routing.addresses.is_empty());
+    let parts = [
+        (
+            view.services().len() > 0,
+            "the tasks and updates of services",
+        ),
+        (
+            view.claims().len() > 0,
+            "the backups and standbys of volumes",
+        ),
+        (view.has_routes(), "the tasks and certificates of routes"),
+        (has_addresses, "the holders of floating addresses"),
+    ];
+    parts
+        .iter()
+        .filter(|it| it.0)
+        .map(|it| it.1.into())
+        .collect()
 }
 
 /// Collects responses by host index until all have arrived or the deadline passes.

@@ -1,6 +1,7 @@
 //! The metrics of this node as a member of a swarm.
 
 mod cluster;
+mod problems;
 mod routes;
 mod volumes;
 

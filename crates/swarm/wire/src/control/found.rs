@@ -58,6 +58,7 @@ impl From<&Found> for pb::Found {
             images: found.images.to_wire(),
             plan: found.plan.to_wire(),
             audit: found.audit.to_wire(),
+            problems: found.problems.to_wire(),
             diagnosis: found.diagnosis.to_wire(),
             replicas: found.replicas.iter().map(write_replicas).collect(),
             templates: templates.finish(),
@@ -90,6 +91,7 @@ impl TryFrom<pb::Found> for Found {
             images: Wire::from_wire(found.images)?,
             plan: Wire::from_wire(found.plan)?,
             audit: Wire::from_wire(found.audit)?,
+            problems: Wire::from_wire(found.problems)?,
             diagnosis: Wire::from_wire(found.diagnosis)?,
             replicas: found.replicas.into_iter().map(read_replicas).collect(),
             tasks: found

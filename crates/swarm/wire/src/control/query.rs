@@ -30,6 +30,10 @@ impl From<&Query> for pb::QueryRequest {
             Query::Claims => Kind::Claims(pb::All {}),
             Query::Routes => Kind::Routes(pb::All {}),
             Query::Images(id) => Kind::Images(pb::ImageQuery { id: id.clone() }),
+            Query::Problems(None) => Kind::Problems(pb::All {}),
+            Query::Problems(Some(stacks)) => Kind::ProblemsOfStacks(pb::Ids {
+                ids: stacks.clone(),
+            }),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
             Query::Plan(actor, write) => Kind::Plan(pb::WriteRequest {
                 id: None,
@@ -70,6 +74,8 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Claims(pb::All {}) => Query::Claims,
             Kind::Routes(pb::All {}) => Query::Routes,
             Kind::Images(query) => Query::Images(query.id),
+            Kind::Problems(pb::All {}) => Query::Problems(None),
+            Kind::ProblemsOfStacks(stacks) => Query::Problems(Some(stacks.ids)),
             Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
             Kind::Plan(request) => {
                 let actor = Option::from_wire(request.actor)?.unwrap_or_else(model::Actor::root);

@@ -95,6 +95,9 @@ enumerations! {
     }
     "the protocol of a port": model::network::Protocol, pb::Protocol { Tcp = Tcp, Udp = Udp, Sctp = Sctp }
     "the publish mode of a port": model::network::PublishMode, pb::PublishMode { Ingress = Ingress, Host = Host }
+    "the severity of a problem": model::problem::Severity, crate::pb::control::Severity {
+        Error = Severe, Warning = Warning, Note = Note,
+    }
     "the outcome of a connection": model::doctor::Reached, crate::pb::dispatcher::Reached {
         Answered = Answered, Refused = Refused, Silent = Silent,
     }

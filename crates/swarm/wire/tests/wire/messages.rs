@@ -392,6 +392,8 @@ pub(crate) fn query() -> BoxedStrategy<Query> {
     prop_oneof![
         Just(Query::Cluster),
         Just(Query::Diagnosis),
+        Just(Query::Problems(None)),
+        Just(Query::Problems(Some(Vec::new()))),
         prop_oneof![
             Just(Query::Claims),
             Just(Query::Routes),
@@ -532,6 +534,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     routes: plan.4,
                     replicas: plan.3.into_iter().collect(),
                     diagnosis: None,
+                    problems: None,
                     standbys: Vec::new(),
                 }
             },

@@ -4,11 +4,13 @@
 
 use manager::Manager;
 use metrics::{Labels, Page};
+use model::problem::Problem;
 use model::replicas::Replicas;
-use model::service::{RevisionCause, UpdateState};
+use model::service::UpdateState;
 use model::{
     Cluster, Node, NodeId, NodeState, SecretOrConfigKind, Service, ServiceId, TaskState, Timestamp,
 };
+use problems::{Kind, rolled_back_at, success_due};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -26,20 +28,23 @@ pub(super) fn write(page: &mut Page, manager: &Manager) {
     page.gauge("swarm_manager_secrets_total", "Secrets", count(secrets));
     page.gauge("swarm_manager_configs_total", "Configs", count(configs));
     if let Some(cluster) = manager.local(|view| view.cluster().cloned()) {
-        write_upkeep(page, &cluster);
-        super::volumes::write(page, manager);
+        let problems = tokio::runtime::Handle::current().block_on(manager.problems());
+        write_upkeep(page, &cluster, &problems);
+        let claims = manager.local(|view| Vec::from_iter(view.claims().cloned()));
+        super::volumes::write(page, &claims, &manager.standbys(), &problems);
+        super::problems::write(page, problems);
         super::routes::write(page, manager, &cluster);
     }
 }
 
 /// Backups, the rotation of the CA, and users' certificates.
 #[rustfmt::skip]
-fn write_upkeep(page: &mut Page, cluster: &Cluster) {
+fn write_upkeep(page: &mut Page, cluster: &Cluster, problems: &[Problem]) {
     let backups = &cluster.backups;
     let last_good = backups.last_good.map_or(0, |at| at.0 / NANOS_PER_SECOND);
     let schedule = backups.schedule.as_ref().filter(|schedule| !schedule.paused);
     let interval = schedule.map_or(0, |schedule| schedule.every.as_secs());
-    let has_failed = schedule.and(backups.last_run.as_ref()).is_some_and(|run| !run.error.is_empty());
+    let has_failed = schedule.is_some() && problems.iter().any(|it| Kind::of(it) == Some(Kind::BackupFailed));
     page.gauge("starling_backup_last_success_timestamp_seconds", "When a backup last succeeded, or 0", last_good);
     page.gauge("starling_backup_interval_seconds", "The time between scheduled backups, or 0", interval);
     page.gauge("starling_backup_last_run_failed", "Whether the last scheduled backup has failed", u8::from(has_failed));
@@ -140,15 +145,6 @@ const SCHEDULE_TIMES: [(&str, &str, Time); 4] = [
     ("starling_job_success_due_timestamp_seconds", "When a scheduled job should have succeeded again, or 0", success_due),
 ];
 
-/// Unlike the state of the last run, this also reveals runs that never end, or that the next one always replaces. An
-/// update counts like a success, because it may have started the schedule.
-fn success_due(service: &Service) -> Option<Timestamp> {
-    let (spec, updated_at) = (&service.spec, service.meta.updated_at);
-    let schedule = spec.schedule.as_ref().filter(|_| spec.stopped.is_none())?;
-    let since = service.schedule_status.last_success.max(Some(updated_at))?;
-    leader::Calendar::of(schedule).ok()?.success_due(since)
-}
-
 fn write_schedules(page: &mut Page, rows: &[Row]) {
     for (name, help, time) in SCHEDULE_TIMES {
         let mut family = page.gauges(name, help);
@@ -171,17 +167,12 @@ type Reading = fn(&Row) -> i64;
 #[rustfmt::skip]
 const CONDITIONS: [(&str, &str, Reading); 5] = [
     ("starling_service_last_failure_timestamp_seconds", "When a task in a service's history last failed, or 0", |it| it.last_failure.unwrap_or(0)),
-    ("starling_service_rollback_timestamp_seconds", "When a service's last update was rolled back automatically, or 0", rolled_back_at),
+    ("starling_service_rollback_timestamp_seconds", "When a service's last update was rolled back automatically, or 0",
+        |it| rolled_back_at(&it.service).map_or(0, |at| at.0 / NANOS_PER_SECOND)),
     ("starling_service_stopped", "Whether a service is stopped", |it| it.service.spec.stopped.is_some().into()),
     ("starling_service_frozen", "Whether a service starts no task since a restore", |it| it.is_frozen.into()),
     ("starling_service_held_back", "Whether a service starts no task because its stored spec is too large", |it| it.service.held_back().is_some().into()),
 ];
-
-fn rolled_back_at(row: &Row) -> i64 {
-    let current = row.service.history.last();
-    let rollback = current.filter(|it| it.cause == RevisionCause::FailedUpdate);
-    rollback.map_or(0, |it| it.created_at.0 / NANOS_PER_SECOND)
-}
 
 fn labels(service: &Service) -> Labels {
     let spec = &service.spec;

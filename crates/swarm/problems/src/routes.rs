@@ -1,16 +1,14 @@
-//! Findings about routes, their certificates and floating addresses. They need only the replicated state.
+//! Routes, their certificates and floating addresses.
 
-use model::doctor::{Diagnosis, Finding};
+use crate::{Kind, SWARM};
+use model::problem::{Problem, Severity};
 use model::routing::{RouteStatus, RoutingState};
 use model::site_certificate::CertificateSource;
-use model::{Feature, Node, NodeState, Timestamp};
+use model::{Cluster, Feature, Node, NodeState, Timestamp};
 use std::collections::BTreeSet;
 use store::Store;
 
-/// The findings of one kind that are listed. One cause often affects all routes, and a further finding counts the rest.
-const MAX_OF_A_KIND: usize = 10;
-
-/// What the findings are derived from.
+/// What the problems are derived from.
 struct Routing<'a> {
     routes: &'a [RouteStatus],
     state: &'a RoutingState,
@@ -21,11 +19,12 @@ struct Routing<'a> {
     now: Timestamp,
 }
 
-/// Adds the findings to those about hosts.
-pub(super) fn diagnose(view: &Store, now: Timestamp, diagnosis: &mut Diagnosis) {
-    let Some(cluster) = view.cluster() else {
-        return;
-    };
+pub(crate) fn of_swarm(
+    view: &Store,
+    cluster: &Cluster,
+    routes: &[RouteStatus],
+    now: Timestamp,
+) -> Vec<Problem> {
     let may_route = |node: &Node| {
         node.status.state == NodeState::Ready
             && node.has(Feature::Routes)
@@ -33,76 +32,41 @@ pub(super) fn diagnose(view: &Store, now: Timestamp, diagnosis: &mut Diagnosis) 
     };
     let mut networks = view.networks().map(|network| &network.spec);
     let routing = Routing {
-        routes: &crate::control::routes::list(view, now),
+        routes,
         state: &cluster.routing,
         has_router: view.nodes().any(|node| may_route(node)),
         crosses_in_clear: view.nodes().len() > 1
             && networks.any(|it| it.ingress && !it.is_encrypted()),
         now,
     };
-    if !routing.routes.is_empty() {
-        let text = "the tasks and certificates of routes";
-        diagnosis.checked.push(text.into());
-    }
-    if !routing.state.addresses.is_empty() {
-        let text = "the holders of floating addresses";
-        diagnosis.checked.push(text.into());
-    }
-    diagnosis.findings.extend(routing.findings());
-    diagnosis.findings.sort_by_key(|finding| !finding.severe);
-}
-
-pub(super) fn finding(
-    severe: bool,
-    check: &str,
-    problem: impl Into<String>,
-    remedy: &str,
-) -> Finding {
-    Finding {
-        severe,
-        check: check.into(),
-        from: Vec::new(),
-        to: Vec::new(),
-        problem: problem.into(),
-        remedy: remedy.into(),
-    }
-}
-
-/// The most severe findings, and one that counts the others as `what`, which `command` lists.
-pub(super) fn limited(mut all: Vec<Finding>, what: &str, command: &str) -> Vec<Finding> {
-    all.sort_by_key(|finding| !finding.severe);
-    if let Some(next) = all.get(MAX_OF_A_KIND) {
-        let problem = format!("{what}: {} more", all.len() - MAX_OF_A_KIND);
-        let remedy = format!("see 'starling {command}'");
-        let rest = finding(next.severe, &next.check, problem, &remedy);
-        all.truncate(MAX_OF_A_KIND);
-        all.push(rest);
-    }
+    let mut all = routing.problems();
+    let is_idle = |name: &str| view.service_by_name(name).is_some_and(|it| it.is_idle());
+    all.retain(|it| Kind::of(it) != Some(Kind::RouteWithoutTasks) || !is_idle(&it.service));
     all
 }
 
 impl Routing<'_> {
-    fn findings(&self) -> Vec<Finding> {
-        let mut all = self.of_swarm();
-        let (tasks, names) = ("services with routes and no task", "names with a problem");
-        all.extend(limited(self.of_tasks(), tasks, "route ls"));
-        all.extend(limited(self.of_certificates(), names, "route ls"));
-        let addresses = "floating addresses without a holder";
-        all.extend(limited(self.of_addresses(), addresses, "address ls"));
-        all
+    fn problems(&self) -> Vec<Problem> {
+        [
+            self.of_swarm(),
+            self.of_tasks(),
+            self.of_certificates(),
+            self.of_addresses(),
+        ]
+        .concat()
     }
 
-    fn of_swarm(&self) -> Vec<Finding> {
+    fn of_swarm(&self) -> Vec<Problem> {
         let mut all = Vec::new();
         if !self.routes.is_empty() && !self.has_router {
             let problem = "there are routes, but no ready node may run a router";
             let remedy = "upgrade a node to 0.4 or later, or change the routers' constraints with 'starling swarm update --router-constraint'";
-            all.push(finding(true, "routes", problem, remedy));
+            all.push(Kind::RouterMissing.error(SWARM, problem, remedy));
         }
         if self.state.suspended {
             let problem = "this swarm is a clone, so it orders no certificate and announces no floating address";
             let remedy = "if it has replaced the original, run 'starling route resume'";
-            all.push(finding(false, "routes", problem, remedy));
+            all.push(Kind::RoutesSuspended.warning(SWARM, problem, remedy));
         }
         let is_decrypted = |it: &RouteStatus| it.route.https && it.route.redirect.is_none();
         if self.crosses_in_clear && self.routes.iter().any(is_decrypted) {
@@ -110,13 +74,13 @@ impl Routing<'_> {
                 "HTTPS requests cross the ingress network between hosts without encryption";
             let remedy = "unless the network between the hosts is trusted, remove all routes and published ports, run 'starling network rm ingress' \
                 and 'starling network create -d overlay --ingress --opt encrypted ingress', and add them again";
-            all.push(finding(false, "routes", problem, remedy));
+            all.push(Kind::IngressUnencrypted.note(SWARM, problem, remedy));
         }
         all
     }
 
-    /// One finding for each service, whose routes all have the same tasks.
-    fn of_tasks(&self) -> Vec<Finding> {
+    /// One problem for each service, whose routes all have the same tasks.
+    fn of_tasks(&self) -> Vec<Problem> {
         let mut seen = BTreeSet::new();
         let routes = self.routes.iter();
         let unserved = routes.filter(|it| it.ready == 0 && it.route.redirect.is_none());
@@ -124,14 +88,18 @@ impl Routing<'_> {
             let (url, name) = (it.route.url(), &it.service_name);
             let problem = format!("{url} answers 503, because {name} has no ready task");
             let remedy = format!("see 'starling service ps {name}'");
-            finding(true, "routes", problem, &remedy)
+            Problem {
+                service: name.clone(),
+                stack: it.stack.clone(),
+                ..Kind::RouteWithoutTasks.error(name, problem, remedy)
+            }
         };
         let services = unserved.filter(|it| seen.insert(&it.service));
         services.map(describe).collect()
     }
 
-    /// One finding for each host name.
-    fn of_certificates(&self) -> Vec<Finding> {
+    /// One problem for each host name.
+    fn of_certificates(&self) -> Vec<Problem> {
         let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
         for it in self.routes {
             let (host, Some(status)) = (&it.route.host, &it.certificate) else {
@@ -157,24 +125,34 @@ impl Routing<'_> {
                     "see 'starling route ls' and the log of the leader's daemon".into()
                 }
             };
-            all.push(finding(!is_valid, "certificates", problem, &remedy));
+            let severity = match (is_valid, status.source) {
+                (false, _) => Severity::Error,
+                // Its only problem is that browsers do not trust it.
+                (true, CertificateSource::Internal) => Severity::Note,
+                (true, _) => Severity::Warning,
+            };
+            all.push(Problem {
+                severity,
+                stack: it.stack.clone(),
+                ..Kind::RouteCertificate.warning(host, problem, remedy)
+            });
         }
         all
     }
 
-    fn of_addresses(&self) -> Vec<Finding> {
-        // A clone has a finding of its own.
+    fn of_addresses(&self) -> Vec<Problem> {
+        // A clone has a problem of its own.
         let addresses = self.state.addresses.iter();
         let unheld = addresses.filter(|it| it.holder.is_none() && !self.state.suspended);
         let remedy = "it needs a ready, active node of version 0.4 or later that meets its constraints and has its interface";
-        let findings = unheld.map(|it| {
+        let problems = unheld.map(|it| {
             let mut problem = format!("no node holds the floating address {}", it.spec.address);
             if !it.reason.is_empty() {
                 problem = format!("{problem} ({})", it.reason);
             }
-            finding(true, "addresses", problem, remedy)
+            Kind::AddressUnheld.error(&it.spec.address.addr().to_string(), problem, remedy)
         });
-        findings.collect()
+        problems.collect()
     }
 }
 
@@ -214,12 +192,22 @@ mod tests {
             now: Timestamp(1),
         };
         change(&mut routing);
-        let text = |it: Finding| format!("{}{}", if it.severe { "!" } else { "" }, it.problem);
-        routing.findings().into_iter().map(text).collect()
+        let text = |it: Problem| {
+            format!(
+                "{}{}",
+                if it.severity == Severity::Error {
+                    "!"
+                } else {
+                    ""
+                },
+                it.text
+            )
+        };
+        routing.problems().into_iter().map(text).collect()
     }
 
     #[test]
-    fn findings_about_the_swarm_need_routes_that_they_affect() {
+    fn problems_about_the_swarm_need_routes_that_they_affect() {
         let state = RoutingState::default();
         let secure = [route("web", "https://a.example.com,port=80")];
         let plain = [route("web", "http://a.example.com,port=80")];
@@ -231,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_has_one_finding_which_is_severe_without_a_valid_certificate() {
+    fn a_name_has_one_problem_which_is_severe_without_a_valid_certificate() {
         let state = RoutingState::default();
         let mut routes =
             ["/x", "/y"].map(|path| route("web", &format!("https://a.test{path},port=80")));
@@ -247,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn services_without_tasks_are_listed_up_to_a_limit() {
+    fn services_without_tasks_are_listed_once() {
         let mut routes = vec![route("old", "http://old.test,redirect=http://a.test")];
         routes.extend(
             (0..2000).map(|n| route(&format!("s{}", n / 2), &format!("http://h{n}.test,port=80"))),
@@ -255,10 +243,7 @@ mod tests {
         routes.iter_mut().for_each(|it| it.ready = 0);
         let found = found(&routes, &RoutingState::default(), |_| {});
         assert!(found[0].ends_with("s0 has no ready task"), "{found:?}");
-        assert_eq!(
-            found[MAX_OF_A_KIND..],
-            ["!services with routes and no task: 990 more"]
-        );
+        assert_eq!(found.len(), 1000);
     }
 
     #[test]

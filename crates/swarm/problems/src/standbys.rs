@@ -1,84 +1,55 @@
-//! Findings and notes about the standby copies of volumes.
+//! The standby copies of volumes.
 
-use super::routes::limited;
-use super::volume_backups::{names, warning};
-use model::doctor::{Diagnosis, Finding};
+use crate::volumes::TURN_ON;
+use crate::{Kind, on_host, since};
+use model::problem::Problem;
 use model::standby::{CopyStatus, Policy, Status};
-use model::{Claim, Feature};
+use model::{Claim, Feature, ServiceSpec};
 use notation::units::human_duration;
 use store::Store;
 
-const LIST: &str = "volume ls --cluster";
-
-/// Adds the findings and the notes. `all` is what this leader has heard.
-pub(crate) fn diagnose(view: &Store, all: &[Status], diagnosis: &mut Diagnosis) {
-    if !view.has(Feature::Standbys) {
-        return;
-    }
-    if !all.is_empty() {
-        diagnosis.checked.push("the standbys of volumes".into());
-    }
-    diagnosis.findings.extend(of_labels(view));
-    let findings = all.iter().flat_map(of_group).collect();
-    diagnosis
-        .findings
-        .extend(limited(findings, "problems of standbys", LIST));
-    let notes = view.claims().filter_map(|it| of_failover(it)).collect();
-    diagnosis
-        .notes
-        .extend(limited(notes, "volumes that have failed over", LIST));
-}
-
-/// Labels that have no effect.
-fn of_labels(view: &Store) -> Vec<Finding> {
-    let mut all = Vec::new();
-    for spec in view.services().map(|it| &it.spec) {
-        let remedy = match Policy::of_labels(&spec.labels) {
-            Err(why) => why,
-            Ok(Some(_)) if !view.claims_are_on() => {
-                "run 'starling swarm update --volume-claims'".into()
-            }
-            Ok(_) => continue,
-        };
-        let problem = format!("the volumes of service {} get no standbys", spec.name);
-        all.push(warning(problem, &remedy));
-    }
-    limited(all, "services that get no standbys", "service inspect")
-}
-
-fn of_group(status: &Status) -> Vec<Finding> {
-    let Some(first) = status.volumes.first() else {
-        return Vec::new();
+/// A label that has no effect.
+pub(crate) fn of_label(view: &Store, spec: &ServiceSpec) -> Option<Problem> {
+    let remedy = match Policy::of_labels(&spec.labels) {
+        Err(why) => why,
+        Ok(Some(_)) if !view.claims_are_on() => format!("run {TURN_ON}"),
+        Ok(_) => return None,
     };
-    let volumes = names(&Vec::from_iter(status.volumes.iter().map(String::as_str)));
-    let mut all = Vec::from_iter(status.copies.iter().filter_map(|it| of_copy(&volumes, it)));
+    let text = format!("the volumes of service {} get no standbys", spec.name);
+    view.has(Feature::Standbys)
+        .then(|| Kind::StandbyLabel.warning(&spec.name, text, remedy))
+}
+
+/// `is_lost` tells whether the volume's host is down or removed.
+pub(crate) fn of_claim(claim: &Claim, heard: Option<&Status>, is_lost: bool) -> Vec<Problem> {
+    let (volume, mut all) = (&claim.volume, Vec::from_iter(of_failover(claim)));
+    let Some(status) = heard else {
+        return all;
+    };
+    all.extend(status.copies.iter().filter_map(|it| of_copy(volume, it)));
     if !status.shortage.is_empty() {
-        let problem = format!(
-            "there are too few standbys of {volumes} ({})",
+        let text = format!(
+            "there are too few standbys of {volume} ({})",
             status.shortage
         );
-        all.push(warning(
-            problem,
-            "add a node that can run the service, or ask for fewer copies",
-        ));
+        let remedy = "add a node that can run the service, or ask for fewer copies";
+        all.push(Kind::StandbyShortage.warning(volume, text, remedy));
     }
-    if !status.obstacle.is_empty() {
-        let problem = format!(
-            "the host of {volumes} is down, but no standby takes over ({})",
-            status.obstacle
-        );
+    let why = match claim.standbys.as_ref().and_then(|it| it.failover.as_ref()) {
+        Some(failover) if is_lost && status.obstacle.is_empty() => &failover.error,
+        _ => &status.obstacle,
+    };
+    if !why.is_empty() {
+        let text = format!("the host of {volume} is down, but no standby takes over ({why})");
         let remedy = format!(
-            "bring the host back, or accept the loss of writes with 'starling volume failover {first}'"
+            "bring the host back, or accept the loss of writes with 'starling volume failover {volume}'"
         );
-        all.push(Finding {
-            severe: true,
-            ..warning(problem, &remedy)
-        });
+        all.push(Kind::FailoverBlocked.error(volume, text, remedy));
     }
     all
 }
 
-fn of_copy(volumes: &str, copy: &CopyStatus) -> Option<Finding> {
+fn of_copy(volume: &str, copy: &CopyStatus) -> Option<Problem> {
     let (state, remedy) = match (copy.is_overdue, copy.error.as_str()) {
         (false, "") => return None,
         _ if !copy.is_reachable => (
@@ -99,15 +70,16 @@ fn of_copy(volumes: &str, copy: &CopyStatus) -> Option<Finding> {
         None => "it has reported no complete copy".into(),
     };
     let host = &copy.member.host;
-    let problem = format!("the standby of {volumes} on {host} {state}, and {age}");
-    Some(Finding {
-        to: vec![host.clone()],
-        ..warning(problem, remedy)
-    })
+    let problem = format!("the standby of {volume} on {host} {state}, and {age}");
+    let subject = format!("{volume}/{}", copy.member.node);
+    Some(on_host(
+        host,
+        Kind::StandbyFailing.warning(&subject, problem, remedy),
+    ))
 }
 
 /// The note about the last failover, while the copy with the lost writes exists.
-fn of_failover(claim: &Claim) -> Option<Finding> {
+fn of_failover(claim: &Claim) -> Option<Problem> {
     let it = claim.standbys.as_ref()?.failover.as_ref()?;
     let old = claim.retired.iter().find(|old| old.id == it.id)?;
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
@@ -117,14 +89,18 @@ fn of_failover(claim: &Claim) -> Option<Finding> {
     );
     let remedy =
         format!("recover what you need, then run 'starling volume rm --node {host} {name}'");
-    Some(warning(problem, &remedy))
+    Some(since(
+        it.since,
+        Kind::VolumeFailedOver.note(volume, problem, remedy),
+    ))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::volume_backups::tests::{apply, swarm};
     use super::*;
+    use crate::tests::{apply, swarm};
     use model::moves::Leftover;
+    use model::problem::Severity;
     use model::standby::{Failover, Member, STANDBY_LABEL};
     use model::{Change, ServiceSpec, Timestamp};
     use std::time::Duration;
@@ -140,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn each_problem_is_a_finding_and_only_a_blocked_failover_is_severe() {
+    fn only_a_blocked_failover_is_severe() {
         let copy = |is_reachable, is_overdue, error: &str| CopyStatus {
             member: member(),
             is_reachable,
@@ -167,15 +143,18 @@ mod tests {
             ("too few standbys of data (no node)", false),
             ("no standby takes over (too old)", true),
         ];
-        let found = of_group(&status);
+        let found = of_claim(swarm().claim("data").unwrap(), Some(&status), false);
         assert_eq!(found.len(), expected.len());
         for (it, (text, severe)) in found.iter().zip(expected) {
-            assert!(it.problem.contains(text) && it.severe == severe, "{it:?}");
+            assert!(
+                it.text.contains(text) && (it.severity == Severity::Error) == severe,
+                "{it:?}"
+            );
         }
     }
 
     #[test]
-    fn an_invalid_stored_label_is_a_finding() {
+    fn an_invalid_stored_label_is_a_problem() {
         let spec = ServiceSpec {
             name: "db".into(),
             labels: [(STANDBY_LABEL.into(), "copies=9".into())].into(),
@@ -183,9 +162,8 @@ mod tests {
         };
         let (mut store, id, spec) = (swarm(), "s".into(), spec.into());
         apply(&mut store, vec![Change::CreateService { id, spec }]);
-        let mut diagnosis = Diagnosis::default();
-        diagnose(&store, &[], &mut diagnosis);
-        assert!(diagnosis.findings[0].remedy.contains("from 1 to"));
+        let found = of_label(&store, &store.services().next().unwrap().spec);
+        assert!(found.unwrap().remedy.contains("from 1 to"));
     }
 
     #[test]
@@ -208,6 +186,6 @@ mod tests {
             mark: "t".into(),
         });
         let note = of_failover(&claim).unwrap();
-        assert!(note.problem.ends_with("data.retired-f on w1"), "{note:?}");
+        assert!(note.text.ends_with("data.retired-f on w1"), "{note:?}");
     }
 }

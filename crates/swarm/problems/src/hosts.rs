@@ -1,0 +1,75 @@
+//! Nodes and the quorum.
+
+use crate::{Kind, SWARM, on_host, since};
+use model::problem::{Problem, Severity};
+use model::{Availability, Node, NodeState};
+use store::Store;
+
+pub(crate) fn of_swarm(view: &Store, voters: &[(u64, bool)]) -> Vec<Problem> {
+    let mut all = Vec::from_iter(of_quorum(voters));
+    for node in view.nodes() {
+        all.extend(of_node(node, voters).into_iter().map(|it| Problem {
+            // Host names need not be unique.
+            subject: node.id.to_string(),
+            node: node.id.to_string(),
+            ..on_host(node.hostname(), it)
+        }));
+    }
+    all
+}
+
+fn of_quorum(voters: &[(u64, bool)]) -> Option<Problem> {
+    let (total, reached) = (voters.len(), voters.iter().filter(|it| it.1).count());
+    let text = format!(
+        "{reached} of {total} managers are reachable: if one more fails, the swarm accepts no changes and replaces no tasks"
+    );
+    let remedy = "bring the others back, or replace them; 'starling node ls' names them";
+    (reached < total && reached <= total / 2 + 1)
+        .then(|| Kind::QuorumAtRisk.error(SWARM, text, remedy))
+}
+
+fn of_node(node: &Node, voters: &[(u64, bool)]) -> Vec<Problem> {
+    let (name, state, mut all) = (node.hostname(), node.status.state, Vec::new());
+    if matches!(state, NodeState::Down | NodeState::Disconnected) {
+        let mut it = absent(name, state, node.manager.is_some());
+        if node.spec.availability == Availability::Drain && node.manager.is_none() {
+            it.severity = Severity::Note;
+        }
+        return vec![since(node.status.since, it)];
+    }
+    if node.description.as_ref().is_some_and(|it| it.is_locked) {
+        let text = format!("manager {name} is locked");
+        all.push(Kind::ManagerLocked.error(name, text, "run 'starling swarm unlock' on it"));
+    } else if node
+        .manager
+        .iter()
+        .any(|it| voters.contains(&(it.raft_id, false)))
+    {
+        let text = format!("the leader gets no response from manager {name}");
+        let remedy = "see 'starling info' on it, and open TCP port 2377 between the managers";
+        all.push(Kind::ManagerUnreachable.warning(name, text, remedy));
+    }
+    if node.disk_nearly_full() {
+        let text = format!("the disk of {name} is nearly full, so it gets no new tasks");
+        all.push(Kind::DiskFull.error(name, text, "'starling info' on it tells how much to free"));
+    }
+    all
+}
+
+/// The problem of a node without a session. `is_member` tells whether it is in the Raft group.
+pub fn absent(name: &str, state: NodeState, is_member: bool) -> Problem {
+    let (state, mut removal) = match state {
+        NodeState::Ready => (
+            "not in contact with the leader",
+            format!("'starling node rm --force {name}'"),
+        ),
+        state => (state.name(), format!("'starling node rm {name}'")),
+    };
+    if is_member {
+        removal = format!("'starling node demote {name}' and {removal}");
+    }
+    let remedy = format!(
+        "start its daemon, open TCP port 2377 from it to the managers, and see 'starling info' on it; or remove it with {removal}"
+    );
+    Kind::HostDown.error(name, format!("{name} is {state}"), remedy)
+}

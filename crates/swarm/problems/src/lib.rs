@@ -1,0 +1,127 @@
+//! The one list of what needs a person. The API, `swarm doctor`, the metrics and the notifications read it.
+//!
+//! The list is [`of_swarm`] and [`of_service`] for each service, so that the caller can unlock the state in between.
+//! Nothing is stored: a problem lasts as long as its rule finds it. `info`, which clients poll, calls a few cheap rules.
+
+#![forbid(unsafe_code)]
+
+mod hosts;
+mod jobs;
+mod kind;
+mod routes;
+mod services;
+mod slots;
+mod stacks;
+mod standbys;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+mod volumes;
+
+pub use hosts::absent;
+pub use jobs::success_due;
+pub use kind::Kind;
+pub use services::{costly_templates, held_back, of_service, rolled_back_at};
+pub use upkeep::{awaited, of_backups};
+pub use volumes::{claims_off, in_doubt, is_unprotected};
+
+use model::problem::{Problem, ProblemList};
+use model::routing::RouteStatus;
+use model::{NodeState, Service, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::Store;
+
+/// The problems of one kind in an answer or a scrape. One cause may affect every service, and must not hide the others.
+pub const MAX_OF_A_KIND: usize = 500;
+/// The subject of a problem that a swarm has at most once.
+const SWARM: &str = "swarm";
+/// How long a start, a job or a backup may be late without a known cause. Most pulls of large images take less.
+const GRACE: Duration = Duration::from_secs(300);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// What the rules need besides the replicated state.
+#[derive(Clone, Debug, Default)]
+pub struct Facts {
+    /// The Raft IDs of the managers that vote, and whether the leader reaches each.
+    pub voters: Vec<(u64, bool)>,
+    /// What the leader has heard about standbys.
+    pub standbys: Vec<model::standby::Status>,
+    /// The routes in force.
+    pub routes: Vec<RouteStatus>,
+}
+
+/// All problems but those of [`of_service`].
+pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
+    let Some(cluster) = view.cluster() else {
+        return Vec::new();
+    };
+    let mut all = hosts::of_swarm(view, &facts.voters);
+    all.extend(upkeep::of_swarm(view, cluster, now));
+    all.extend(stacks::of_swarm(view));
+    all.extend(routes::of_swarm(view, cluster, &facts.routes, now));
+    all.extend(volumes::of_swarm(view, cluster, &facts.standbys, now));
+    all
+}
+
+/// Whether the leader knows the state of every node. Until then, a problem may be missing from the list.
+pub fn is_complete(view: &Store) -> bool {
+    view.nodes().all(|it| it.status.state != NodeState::Unknown)
+}
+
+/// Puts the most severe first, and among equals the causes before their effects.
+pub fn sort(all: &mut [Problem]) {
+    all.sort_by_cached_key(|it| (it.severity, Kind::of(it), it.subject.clone()));
+}
+
+/// The first [`MAX_OF_A_KIND`] of each kind.
+pub fn limited(mut problems: Vec<Problem>) -> ProblemList {
+    let (total, mut counts) = (problems.len(), BTreeMap::new());
+    problems.retain(|it| {
+        let count = counts.entry(Kind::of(it)).or_insert(0);
+        *count += 1;
+        *count <= MAX_OF_A_KIND
+    });
+    let omitted = (total - problems.len()) as u64;
+    ProblemList { problems, omitted }
+}
+
+/// Keeps what a deployer of these stacks may see.
+pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
+    all.retain(|it| stacks.contains(&it.stack));
+    // A reason may name the bucket, a path of the host, or another stack's service.
+    for it in all.iter_mut().filter(|it| !it.volume.is_empty()) {
+        let what = match Kind::of(it) {
+            Some(Kind::VolumeUnprotected | Kind::VolumeStranded | Kind::VolumeFailedOver) => {
+                continue;
+            }
+            Some(Kind::VolumeBackupFailed | Kind::VolumeBackupOverdue) => "backups",
+            Some(Kind::StandbyFailing | Kind::StandbyShortage | Kind::FailoverBlocked) => {
+                "standbys"
+            }
+            _ => "copies",
+        };
+        it.text = format!("volume {} has a problem with its {what}", it.volume);
+        it.remedy = "ask an admin to run 'starling swarm doctor'".into();
+    }
+}
+
+fn stack_of(service: &Service) -> String {
+    model::stack::of(&service.spec.labels)
+        .unwrap_or_default()
+        .into()
+}
+
+fn since(at: impl Into<Option<Timestamp>>, problem: Problem) -> Problem {
+    Problem {
+        since: at.into(),
+        ..problem
+    }
+}
+
+fn on_host(host: &str, problem: Problem) -> Problem {
+    Problem {
+        hosts: vec![host.into()],
+        ..problem
+    }
+}

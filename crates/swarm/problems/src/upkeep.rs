@@ -1,0 +1,111 @@
+//! The swarm's own backups, its restore, and its users.
+
+use crate::{DAY, GRACE, Kind, SWARM, on_host, since, stack_of};
+use model::backup::Recovery;
+use model::problem::Problem;
+use model::{Cluster, Node, NodeState, Timestamp};
+use store::Store;
+
+/// How many days before its end a user's certificate is a problem, because nothing renews it.
+const WARNING_DAYS: u32 = 14;
+
+pub(crate) fn of_swarm(view: &Store, cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
+    let mut all = of_backups(cluster, &Vec::from_iter(view.nodes().map(|it| &**it)));
+    for it in all
+        .iter_mut()
+        .filter(|it| Kind::of(it) == Some(Kind::ServiceFrozen))
+    {
+        if let Some(service) = view.service(&it.subject.as_str().into()) {
+            (it.service, it.stack) = (service.spec.name.clone(), stack_of(service));
+        }
+    }
+    let (due, schedule) = (cluster.backups.due, cluster.backups.active_schedule());
+    if schedule.is_some_and(|it| now.since(due) > it.every.max(GRACE)) {
+        let text = "the scheduled backup of the swarm is more than an interval late";
+        let remedy = "check the destination, then run `starling swarm backup schedule run`";
+        all.push(since(due, Kind::BackupOverdue.warning(SWARM, text, remedy)));
+    }
+    for user in &cluster.users.list {
+        let (name, left) = (&user.name, user.certificate.expires_at.since(now));
+        if left < DAY * WARNING_DAYS {
+            let text = match left.is_zero() {
+                true => format!("the certificate of user {name} has expired"),
+                false => {
+                    format!("the certificate of user {name} expires within {WARNING_DAYS} days")
+                }
+            };
+            let remedy = format!("run 'starling user renew {name}' or 'starling user rm {name}'");
+            all.push(Kind::UserCertificate.warning(name, text, remedy));
+        }
+    }
+    all
+}
+
+/// The problems of the schedule and of a restore that do not depend on the time.
+pub fn of_backups(cluster: &Cluster, nodes: &[&Node]) -> Vec<Problem> {
+    let (backups, mut all) = (&cluster.backups, Vec::new());
+    if let Some(run) = backups.last_run.iter().find(|run| !run.error.is_empty()) {
+        let text = format!("the scheduled backup failed on {}: {}", run.host, run.error);
+        let remedy = "repair the destination, then run `starling swarm backup schedule run`";
+        all.push(since(
+            run.due,
+            on_host(&run.host, Kind::BackupFailed.warning(SWARM, text, remedy)),
+        ));
+    }
+    if backups.schedule.as_ref().is_some_and(|it| it.paused) {
+        let text = "the schedule of backups is paused, because this swarm is a clone";
+        let remedy = "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`";
+        all.push(Kind::BackupPaused.warning(SWARM, text, remedy));
+    }
+    if backups.predates_root {
+        let text = "the CA was rotated after the last backup, so the workers would refuse a manager that is restored from it";
+        let remedy = match backups.active_schedule() {
+            Some(_) => "make a new one with `starling swarm backup schedule run`",
+            None => "make a new one with `starling swarm backup --output FILE --recipient KEY`",
+        };
+        all.push(Kind::BackupPredatesCa.warning(SWARM, text, remedy));
+    }
+    if let Some(recovery) = &backups.recovery {
+        all.extend(of_missing_nodes(recovery, nodes));
+        for (id, why) in &recovery.frozen {
+            let text = format!("{why}, so its tasks are neither started nor stopped");
+            all.push(Kind::ServiceFrozen.warning(id.as_str(), text, "deploy, update or remove it"));
+        }
+    }
+    all
+}
+
+/// The names of the hosts that a restored swarm waits for.
+pub fn awaited(recovery: &Recovery, nodes: &[&Node]) -> Vec<String> {
+    let awaited = nodes.iter().filter(|node| {
+        let is_back = node.status.state == NodeState::Ready && !recovery.unheard.contains(&node.id);
+        recovery.awaited.contains(&node.id) && !is_back
+    });
+    awaited.map(|node| node.hostname().into()).collect()
+}
+
+fn of_missing_nodes(recovery: &Recovery, nodes: &[&Node]) -> Option<Problem> {
+    let hosts = awaited(recovery, nodes);
+    if !hosts.is_empty() {
+        let text = format!(
+            "the restored swarm changes no task while it waits for {}",
+            hosts.join(", ")
+        );
+        let remedy = "remove the nodes that are lost with `starling node rm --force NODE`";
+        return Some(Problem {
+            hosts,
+            ..Kind::RestoreWaiting.warning(SWARM, text, remedy)
+        });
+    }
+    let absent = nodes.iter().filter(|it| recovery.unheard.contains(&it.id));
+    let hosts = Vec::from_iter(absent.map(|it| it.hostname().to_owned()));
+    let text = format!(
+        "these workers have not returned since the restore, and may still run their tasks: {}",
+        hosts.join(", ")
+    );
+    let remedy = "see `starling info` on them, and remove those that are lost or have joined again with `starling node rm --force NODE`";
+    (!hosts.is_empty()).then(|| Problem {
+        hosts,
+        ..Kind::RestoreAbsent.warning(SWARM, text, remedy)
+    })
+}

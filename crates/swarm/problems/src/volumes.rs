@@ -1,0 +1,218 @@
+//! Claimed volumes and their backups.
+
+use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
+use leader::backups::{images, obstacle};
+use model::copies::{Doubt, import_command};
+use model::problem::Problem;
+use model::standby::{STANDBY_LABEL, Status};
+use model::volume_backup::{BACKUP_LABEL, Failure, Policy, VolumeBackups};
+use model::{Claim, ClaimState, Cluster, Feature, NodeState, Service, ServiceSpec, Timestamp};
+use std::collections::BTreeMap;
+use store::Store;
+
+const SET_TARGET: &str = "run 'starling volume backup target set'";
+pub(crate) const TURN_ON: &str = "'starling swarm update --volume-claims'";
+
+pub(crate) fn of_swarm(
+    view: &Store,
+    cluster: &Cluster,
+    heard: &[Status],
+    now: Timestamp,
+) -> Vec<Problem> {
+    let (state, are_on) = (&cluster.volume_backups, cluster.spec.volume_claims);
+    let mut all = Vec::from_iter(of_target(view, state));
+    if !are_on {
+        all.extend(claims_off(view.services().map(AsRef::as_ref)));
+    }
+    let mut add = |volume: &str, it: Problem| {
+        let service = view
+            .claim(volume)
+            .and_then(|it| view.service_by_name(&it.service));
+        let stack = service.map(|it| stack_of(it)).unwrap_or_default();
+        all.push(Problem {
+            volume: volume.into(),
+            stack,
+            ..it
+        });
+    };
+    for volume in view.volumes_in_doubt().filter(|_| are_on) {
+        if let Some(doubt) = view.doubt(volume) {
+            let copies = view
+                .copies_of(volume)
+                .into_iter()
+                .filter(|(_, it)| !it.is_settled);
+            let hosts = copies.map(|(node, _)| node.hostname().into()).collect();
+            add(
+                volume,
+                Problem {
+                    hosts,
+                    ..in_doubt(volume, &doubt)
+                },
+            );
+        }
+    }
+    let heard = BTreeMap::from_iter(
+        heard
+            .iter()
+            .flat_map(|it| it.volumes.iter().map(move |name| (name, it))),
+    );
+    for claim in view.claims() {
+        let lost = stranded(view, claim).filter(|_| are_on);
+        let mut own = standbys::of_claim(claim, heard.get(&claim.volume).copied(), lost.is_some());
+        own.extend(lost);
+        // Without a target, nothing would ever end an old failure.
+        if state.active_target().is_some() && claim.state != ClaimState::New {
+            own.extend(of_backups(view, claim, now));
+        }
+        if view.has(Feature::VolumeBackups) && is_unprotected(claim) {
+            own.push(unprotected(&claim.volume, state));
+        }
+        own.into_iter().for_each(|it| add(&claim.volume, it));
+    }
+    all
+}
+
+/// The problem of a swarm without claims, if any of its services needs them.
+pub fn claims_off<'a>(services: impl Iterator<Item = &'a Service>) -> Option<Problem> {
+    let names = model::claim::at_risk(services).join(", ");
+    let text = format!(
+        "volume claims are off, so these services can start on an empty volume of another host: {names}"
+    );
+    let remedy = format!("{TURN_ON} keeps them with their data");
+    (!names.is_empty()).then(|| Kind::ClaimsOff.warning(SWARM, text, remedy))
+}
+
+/// The problem of a volume of which an operator has to choose a copy.
+pub fn in_doubt(volume: &str, doubt: &Doubt) -> Problem {
+    let text = format!("{}, so no task starts with it", doubt.problem);
+    Kind::VolumeInDoubt.warning(volume, text, &doubt.remedy)
+}
+
+fn has_standby(claim: &Claim) -> bool {
+    claim.standbys.iter().any(|it| !it.members.is_empty())
+}
+
+/// Whether a volume exists, and has no standby, no backup and no schedule for one.
+pub fn is_unprotected(claim: &Claim) -> bool {
+    let is_backed_up = claim
+        .backups
+        .iter()
+        .any(|it| it.last_good.is_some() || it.policy.every.is_some());
+    claim.state != ClaimState::New && !is_backed_up && !has_standby(claim)
+}
+
+fn unprotected(volume: &str, state: &VolumeBackups) -> Problem {
+    let text =
+        format!("volume {volume} has neither a backup nor a standby, so it is lost with its host");
+    let first = match state.target {
+        Some(_) => String::new(),
+        None => format!("{SET_TARGET}, and "),
+    };
+    let remedy = format!(
+        "{first}label its service {BACKUP_LABEL}=every=1h,keep-last=24; for a standby, label it {STANDBY_LABEL}=copies=1"
+    );
+    Kind::VolumeUnprotected.note(volume, text, remedy)
+}
+
+pub(crate) fn stranded(view: &Store, claim: &Claim) -> Option<Problem> {
+    let (host, status, at) = match view.node(&claim.node) {
+        None => (claim.host.as_str(), "removed", None),
+        Some(node) if node.status.state == NodeState::Down => {
+            (node.hostname(), "down", Some(node.status.since))
+        }
+        Some(_) => return None,
+    };
+    let (volume, service) = (&claim.volume, &claim.service);
+    let text = format!(
+        "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
+    );
+    let promote = match has_standby(claim) {
+        true => format!("promote a standby with 'starling volume failover {volume}', "),
+        false => String::new(),
+    };
+    let remedy = format!(
+        "bring the host back, {promote}restore an archive with {}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
+        import_command(volume)
+    );
+    Some(since(
+        at,
+        on_host(host, Kind::VolumeStranded.warning(volume, text, remedy)),
+    ))
+}
+
+/// A label that has no effect.
+pub(crate) fn of_label(view: &Store, spec: &ServiceSpec) -> Option<Problem> {
+    let cluster = view
+        .cluster()
+        .filter(|_| view.has(Feature::VolumeBackups))?;
+    let (why, remedy) = match Policy::of_labels(&spec.labels).map(|it| it?.every) {
+        Err(why) => ("its label is invalid", why),
+        Ok(Some(_)) if cluster.volume_backups.target.is_none() => {
+            ("the swarm has no target for them", SET_TARGET.into())
+        }
+        Ok(Some(_)) if !view.claims_are_on() => ("volume claims are off", format!("run {TURN_ON}")),
+        Ok(_) => return None,
+    };
+    let text = format!(
+        "service {} asks for backups of its volumes, but {why}",
+        spec.name
+    );
+    Some(Kind::BackupLabel.warning(&spec.name, text, remedy))
+}
+
+/// No service is broken by a missing backup, so these are warnings.
+fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
+    let (volume, mut all) = (&claim.volume, Vec::new());
+    let Some(backups) = &claim.backups else {
+        return all;
+    };
+    let mut add = |kind: Kind, text: String| {
+        let remedy = match &backups.run {
+            Some(_) => "wait for the backup that is running".to_owned(),
+            None => obstacle(view, claim).unwrap_or_else(|| {
+                format!("remove the cause, and run 'starling volume backup create {volume}'")
+            }),
+        };
+        all.push(on_host(&claim.host, kind.warning(volume, text, remedy)));
+    };
+    if let Some(Failure { run, error, .. }) = &backups.failure
+        && error != Failure::CANCELED
+    {
+        let text = match backups.last_good.iter().any(|good| good.run == *run) {
+            true => format!("old backups of volume {volume} could not be deleted ({error})"),
+            false => format!("the last backup of volume {volume} has failed ({error})"),
+        };
+        add(Kind::VolumeBackupFailed, text);
+    }
+    if backups.is_overdue(now) {
+        add(
+            Kind::VolumeBackupOverdue,
+            format!("the backup of volume {volume} is overdue"),
+        );
+    }
+    all
+}
+
+fn of_target(view: &Store, state: &VolumeBackups) -> Option<Problem> {
+    if state.target.as_ref()?.paused {
+        let text = "no volume is backed up, because this swarm is a clone and the target is the original's";
+        return Some(Kind::VolumeBackupTarget.note(
+            SWARM,
+            text,
+            format!("{SET_TARGET} with another destination"),
+        ));
+    }
+    let failure = state.images_failure.as_ref()?;
+    let missing = images::pinned(view).difference(&state.images).count();
+    let problem = format!(
+        "the target for backups lacks {missing} of the images that no registry has ({})",
+        failure.error
+    );
+    (missing > 0).then(|| {
+        Kind::ImageBackup.warning(
+            SWARM,
+            problem,
+            "remove the cause, and the leader tries again",
+        )
+    })
+}
