@@ -1,4 +1,4 @@
-//! The swarm's own backups, its restore, and its users.
+//! The swarm's own backups, its restore, its users, and its receivers of notifications.
 
 use crate::{DAY, GRACE, Kind, SWARM, on_host, since, stack_of};
 use model::backup::Recovery;
@@ -24,6 +24,18 @@ pub(crate) fn of_swarm(view: &Store, cluster: &Cluster, now: Timestamp) -> Vec<P
         let text = "the scheduled backup of the swarm is more than an interval late";
         let remedy = "check the destination, then run `starling swarm backup schedule run`";
         all.push(since(due, Kind::BackupOverdue.warning(SWARM, text, remedy)));
+    }
+    for receiver in &cluster.receivers {
+        if let Some(failure) = &receiver.delivery.failure {
+            let name = &receiver.name;
+            let text = format!("receiver {name} gets no notifications: {}", failure.reason);
+            let remedy =
+                format!("repair it, or run 'starling notify rm {name}' and add the right URL");
+            all.push(since(
+                failure.since,
+                Kind::ReceiverFailing.warning(name, text, remedy),
+            ));
+        }
     }
     for user in &cluster.users.list {
         let (name, left) = (&user.name, user.certificate.expires_at.since(now));

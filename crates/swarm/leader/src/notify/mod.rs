@@ -10,6 +10,7 @@ mod tests;
 
 use model::Timestamp;
 use model::notify::{Delivery, Failure, Format, Message, Notice, Receiver, Stage, Tracked};
+use model::problem::Severity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -42,6 +43,8 @@ pub struct Listing {
     pub notices: Vec<Notice>,
     /// Whether the leader has heard enough to say that other problems have ended.
     pub is_complete: bool,
+    /// The kinds about which it has not, even then.
+    pub unsure_kinds: Vec<&'static str>,
 }
 
 /// What to do next for a receiver.
@@ -170,10 +173,20 @@ impl Planner {
             let since = it.notice.since.min(now);
             it.notice.since = since;
             if let Some(notice) = present.remove(&it.notice.id) {
-                if it.stage == Stage::Waiting && times.has_come(since + after) {
+                let error = Severity::Error.name();
+                let is_due = match it.stage {
+                    Stage::Waiting => times.has_come(since + after),
+                    // A warning that becomes an error is sent once more.
+                    Stage::Due | Stage::Told => {
+                        notice.severity == error && it.notice.severity != error
+                    }
+                };
+                if is_due {
                     (it.stage, it.notice) = (Stage::Due, Notice { since, ..notice });
                 }
-            } else if listing.is_complete {
+            } else if listing.is_complete
+                && !listing.unsure_kinds.contains(&it.notice.kind.as_str())
+            {
                 let id = &it.notice.id;
                 let absent = absent_since.get(id).copied().unwrap_or(now);
                 self.absent_since.insert(id.clone(), absent);

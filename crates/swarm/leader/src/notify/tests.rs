@@ -123,6 +123,8 @@ fn a_new_leader_neither_waits_again_nor_repeats_nor_ends_what_it_cannot_see() {
     world.listing.is_complete = false;
     world.with(&[], 600);
     world.listing.is_complete = true;
+    world.listing.unsure_kinds = vec!["node"];
+    world.run(600);
     world.with(&["a"], 600);
     assert!(world.heard().is_empty());
 }
@@ -146,6 +148,17 @@ fn a_message_is_repeated_unchanged_and_later_problems_follow_it() {
     assert_ne!(world.attempts[0].id, world.attempts[1].id);
     assert_eq!(world.heard(), ["+a", "+b-a-b"]);
     assert_eq!(world.receiver.delivery.failure, None);
+}
+
+#[test]
+fn a_warning_that_becomes_an_error_is_sent_once_more() {
+    let mut world = World::new(120);
+    world.with(&["a"], 0);
+    for severity in ["warning", "error", "warning", "error"] {
+        world.listing.notices[0].severity = severity.into();
+        world.run(200);
+    }
+    assert_eq!(world.heard(), ["+a", "+a"]);
 }
 
 #[test]
