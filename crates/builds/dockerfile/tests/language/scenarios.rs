@@ -73,8 +73,11 @@ fn the_manual_names_a_scenario_for_each_instruction_and_flag() {
                 .collect()
         })
         .collect();
-    for row in &rows {
-        let (what, name, note) = (row[1], row[2], row[3]);
+    let rows: Vec<_> = rows
+        .iter()
+        .flat_map(|row| row[1].split("`, `").map(move |what| (what, row[2], row[3])))
+        .collect();
+    for &(what, name, note) in &rows {
         let scenario = all
             .iter()
             .find(|it| it.name == name)
@@ -93,7 +96,7 @@ fn the_manual_names_a_scenario_for_each_instruction_and_flag() {
             .map(|flag| format!("{name} --{flag}"))
             .chain([name.to_owned()])
         {
-            assert!(rows.iter().any(|row| row[1] == what), "no row for {what}");
+            assert!(rows.iter().any(|row| row.0 == what), "no row for {what}");
         }
     }
 }
