@@ -48,12 +48,12 @@ export const starling = (words: string, more: string[] = [], flags = at("m1")) =
     }
   });
 
-/** Creates a user, and a context of the same name. */
-export async function addUser(name: string, flags: string) {
+/** Creates a user, and a context of the same name whose own address is that of `host`. */
+export async function addUser(name: string, flags: string, host = "m1") {
   const file = `/run/${name}.tar`;
-  await starling(`user create ${name} ${flags} --output ${file}`);
+  await starling(`user create ${name} ${flags} --output ${file}`, [], at(host));
   // The response to the attempt that created the user may have been lost.
-  if (!existsSync(file)) await starling(`user renew ${name} --output ${file}`);
+  if (!existsSync(file)) await starling(`user renew ${name} --output ${file}`, [], at(host));
   await starling(`context import ${name} ${file}`, [], []);
 }
 

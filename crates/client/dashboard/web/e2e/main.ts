@@ -37,9 +37,9 @@ async function populate() {
 
 async function firstPage(page: Page) {
   const problems = region(page, "Problems").getByRole("listitem");
-  await shows(problems, "Host w1 is down");
-  await shows(problems, /picky runs 0 of 1 task.*no suitable node/);
-  await shows(problems.filter({ hasText: "broken runs 0 of 1 task" }), HOSTILE);
+  await shows(problems, "w1 is down");
+  await shows(problems, /picky has 0 of 1.*no suitable node/);
+  await shows(problems.filter({ hasText: "broken has 0 of 1" }), HOSTILE);
   await shows(region(page, "Quorum"), "3 of 3");
   await shows(region(page, "Last backup"), "Never");
   await inspect(page, "overview");
@@ -188,7 +188,7 @@ async function drain(page: Page) {
     isApplied: async () => (await field("node", host, ".Spec.Availability")) === "drain",
   });
   await go(page, "");
-  await shows(region(page, "Problems"), "is drained (waits for volume data");
+  await shows(region(page, "Problems"), /volume data.*drained|drained.*volume data/);
   await shows(region(page, "Notifications"), /team.*Began to fail/);
   await inspect(page, "overview after a drain");
 }
@@ -241,7 +241,7 @@ async function viewer() {
   await page.close();
 }
 
-/** One page is connected to the manager that dies, and one to another. Both hold even if the leader has just changed. */
+/** Both pages are connected to the manager that dies, but one has a context that knows the others. */
 async function lostLeader() {
   const leader = await eventually(async () => {
     const found = /^(\w+):Leader$/m.exec(await starling("node ls --format {{.Hostname}}:{{.ManagerStatus}}"));
@@ -249,13 +249,18 @@ async function lostLeader() {
     return found[1];
   });
   const others = MANAGERS.filter((host) => host !== leader);
+  await addUser("bob", "--role viewer", leader);
   const server = serve(at(leader));
-  const [direct, beside] = [await open(await server.address()), await open(await serve(at(others[0] ?? "")).address())];
+  const [direct, beside] = [await open(await server.address()), await open(await eventually(() => serve(["--context", "bob"]).address()))];
   for (const page of [direct, beside]) await shows(connection(page), "Live");
   daemon("kill", leader);
   await shows(direct.getByRole("alert"), "Disconnected from the daemon");
   await shows(region(beside, "Quorum"), new RegExp(`2 of 3.*(${others.join("|")}) leads`));
-  await shows(region(beside, "Problems"), `Host ${leader} is`);
+  await shows(region(beside, "Problems"), "2 of 3 managers are reachable");
+  // Only an event of the other manager can bring this.
+  await starling(`service create -d --no-resolve-image --name later --replicas 0 ${IMAGE}`, [], at(others[0] ?? ""));
+  await shows(region(beside, "Recent activity"), "later created");
+  await shows(connection(beside), "Live");
   await inspect(direct, "disconnected");
   await inspect(beside, "lost leader");
   daemon("start", leader);

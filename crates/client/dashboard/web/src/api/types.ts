@@ -217,9 +217,9 @@ export interface Diagnosis {
   Hosts: string[];
   Checked: string[];
   NotChecked: string[];
-  /** Those with a kind are from the list of problems. */
-  Findings: { Kind?: string; Severity: string; Problem: string; Remedy: string }[];
-  Notes?: { Kind?: string; Problem: string; Remedy: string }[];
+  /** Those with an ID are from the list of problems. */
+  Findings: { ID?: string; Severity: string; Problem: string; Remedy: string }[];
+  Notes?: { ID?: string; Problem: string; Remedy: string }[];
 }
 
 export interface Backups {

@@ -30,8 +30,8 @@ export const useFindings = () => examination.use().value?.Findings.length ?? 0;
 /** The list of problems is on the same page, and more recent. */
 const withoutListed = (all: Diagnosis) => ({
   ...all,
-  Findings: all.Findings.filter((it) => !it.Kind),
-  Notes: all.Notes?.filter((it) => !it.Kind),
+  Findings: all.Findings.filter((it) => !it.ID),
+  Notes: all.Notes?.filter((it) => !it.ID),
 });
 
 async function examine(lost: string) {

@@ -20,7 +20,8 @@ const FIRST_PROBLEMS = 12;
 
 function Row({ problem, cluster }: { problem: Problem; cluster: Cluster }) {
   const [tone, link] = [toneOf(problem), linkOf(problem)];
-  const title = tone === "idle" ? `Note: ${problem.Problem}` : capital(problem.Problem);
+  // The text may begin with a name, so it gets no capital.
+  const title = tone === "idle" ? `Note: ${problem.Problem}` : problem.Problem;
   const service = problem.Kind.startsWith("update-") && cluster.services.find(({ name }) => name === problem.Service);
   return (
     <li class={tone}>

@@ -162,7 +162,7 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
                 cell: ({ name, claim }) => (
                   <>
                     <span class="name">{name}</span>
-                    {claim && troubles.get(name)?.map((it) => <div class="reason">{capital(it.Problem)}</div>)}
+                    {claim && troubles.get(name)?.map((it) => <div class="reason">{it.Problem}</div>)}
                     {claim?.Move?.Error && <div class="reason">{claim.Move.Error}</div>}
                   </>
                 ),
