@@ -43,6 +43,7 @@ export async function releases() {
   assert.equal(await region(page, "Notifications").count(), 0);
   await go(page, "stacks/shop");
   await shows(page.getByRole("row"), /shop_front.*2, not 3/);
+  await shows(page.getByRole("main"), "Needs attention");
   await inspect(page, "stack with two versions");
   await act(page, {
     button: "Roll back",

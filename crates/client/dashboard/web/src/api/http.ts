@@ -26,8 +26,8 @@ export class ApiError extends Error {
 export const asApiError = (error: unknown) =>
   error instanceof ApiError ? error : new ApiError(500, error instanceof Error ? error.message : String(error));
 
-/** Whether the daemon lacks a route that names no object, or one that need not exist: it is older, or Docker's. */
-export const isUnsupported = (error?: ApiError) => error?.status === 404 || error?.status === 501;
+/** Whether the daemon lacks a route that the role may use and that needs no object. It denies unknown routes to deployers. */
+export const isUnsupported = (error?: ApiError) => [403, 404, 501].includes(error?.status ?? 0);
 
 export const noServer = () => new ApiError(NO_SERVER, "The page cannot reach 'starling ui'. Check that the command still runs.");
 

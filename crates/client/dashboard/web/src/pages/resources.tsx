@@ -162,6 +162,13 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
                 cell: ({ name, claim }) => (
                   <>
                     <span class="name">{name}</span>
+                    {claim && !claim.Unprotected && (
+                      <div class="reason narrow">
+                        Backup: <LastBackup claim={claim} />
+                        <br />
+                        Standby: <Standbys claim={claim} />
+                      </div>
+                    )}
                     {claim && troubles.get(name)?.map((it) => <div class="reason">{it.Problem}</div>)}
                     {claim?.Move?.Error && <div class="reason">{claim.Move.Error}</div>}
                   </>
@@ -186,10 +193,11 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
               },
               {
                 title: "Backup",
+                class: "wide",
                 sort: ({ claim }) => -Date.parse(claim?.Backups?.LastGood?.Time ?? "") || 0,
                 cell: ({ claim }) => (claim ? <LastBackup claim={claim} /> : <Dash />),
               },
-              { title: "Standby", cell: ({ claim }) => (claim ? <Standbys claim={claim} /> : <Dash />) },
+              { title: "Standby", class: "wide", cell: ({ claim }) => (claim ? <Standbys claim={claim} /> : <Dash />) },
               { title: "Services", class: "wide", cell: (it) => <ServiceLinks names={usersOf(it)} /> },
             ]}
           />

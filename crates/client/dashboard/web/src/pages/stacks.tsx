@@ -1,4 +1,5 @@
 import { PromoteStack, RollBackStack } from "../actions/buttons.tsx";
+import type { ProblemList } from "../api/types.ts";
 import { Badge, Facts, Replicas, ServiceLinks, Time } from "../components/basics.tsx";
 import { Logs } from "../components/logs.tsx";
 import { Missing, Page, Tabs } from "../components/page.tsx";
@@ -7,23 +8,27 @@ import { Table } from "../components/table.tsx";
 import { type Cluster, type ShownService, groupBy } from "../model/cluster.ts";
 import { count } from "../model/format.ts";
 import { type Health, isJob } from "../model/health.ts";
-import { SEVERITY } from "../model/problems.ts";
+import { SEVERITY, counted, isTrouble, toneOf } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { causeOf, lastFailed, outcomeOf, versionOf } from "../model/stacks.ts";
+import { problems } from "../state/problems.ts";
 import { ServiceTable } from "./services.tsx";
 import { Failure, History, useHistory } from "./stack-history.tsx";
 
 /** The state of the stack's worst service, and the tasks of all that are not jobs. */
-function healthOf(services: ShownService[]): Health {
+function healthOf(services: ShownService[], list?: ProblemList): Health {
   const worst = services.reduce((a, b) => (SEVERITY[b.health.tone] < SEVERITY[a.health.tone] ? b : a));
   const sum = (key: "ready" | "desired" | "outdated") =>
     services.reduce((total, it) => total + (isJob(it.service) ? 0 : it.health[key]), 0);
-  const { tone, label, reason } = worst.health;
+  // Healthy services may still run different revisions.
+  const problem = !isTrouble(worst.health) && counted(list).find(({ Stack, Kind }) => Stack === worst.stack && Kind.startsWith("stack-"));
+  const { tone, label, reason } = problem ? { tone: toneOf(problem), label: "Needs attention", reason: problem.Problem } : worst.health;
   const ofStack = tone === "good" ? "Healthy" : label === "Down" && sum("ready") > 0 ? "Degraded" : label;
   return { tone, label: ofStack, reason, ready: sum("ready"), desired: sum("desired"), outdated: sum("outdated") };
 }
 
 export function Stacks({ cluster }: { cluster: Cluster }) {
+  const list = problems.use().value;
   const groups = groupBy(
     cluster.services.filter(({ stack }) => stack),
     ({ stack }) => stack,
@@ -31,7 +36,7 @@ export function Stacks({ cluster }: { cluster: Cluster }) {
   const stacks = [...groups].map(([name, services]) => ({
     name,
     names: services.map((service) => service.name),
-    health: healthOf(services),
+    health: healthOf(services, list),
     updated: Math.max(...services.map(({ service }) => Date.parse(service.UpdatedAt))),
   }));
   return (
@@ -71,12 +76,13 @@ export function Stacks({ cluster }: { cluster: Cluster }) {
 
 export function StackPage({ cluster, name, tab }: { cluster: Cluster; name: string; tab?: string }) {
   const services = cluster.services.filter(({ stack }) => stack === name);
+  const list = problems.use().value;
   const history = useHistory(name, services);
   const { Revisions: revisions = [], RollbackTo: to = 0 } = history.value ?? {};
   const [last, failed] = [revisions.at(-1), lastFailed(revisions)];
   // A first deploy that was returned leaves only its history.
   if (services.length === 0 && !last) return <Missing kind="stack" name={name} />;
-  const health = services.length > 0 ? healthOf(services) : undefined;
+  const health = services.length > 0 ? healthOf(services, list) : undefined;
   const actions = history.value && (
     <>
       {to > 0 && (
