@@ -268,7 +268,7 @@ impl Reader<'_> {
             // The doctor may see packet loss on a busy machine.
             eventually(&line, DEADLINE, || self.types(&line, 0))?;
         }
-        self.slack.wait_for("test").map(drop)
+        self.slack.wait_for("This receiver works").map(drop)
     }
 
     fn undo(&self) -> Result<()> {

@@ -19,7 +19,8 @@ use std::fs::File;
 use std::io::{ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
-const NOT_INSIDE: &str = "Volumes and images are not in the backup: save them separately.";
+const NOT_INSIDE: &str =
+    "Volumes and images are not in the backup: 'volume backup' saves them separately.";
 
 pub(super) const HELP: &str = "\
 A backup has the swarm's services, networks, secrets, configs, nodes and CA. Volumes and images are not in it.
