@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
 use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite};
-use api_types::swarm_images::{ImageNote, RESOLVE_IMAGE};
+use api_types::starling::DryRunPlan;
+use api_types::swarm_images::{IMAGE_ID, ImageNote, RESOLVE_IMAGE};
 use compose::stack::{self, IMAGE, Stack, Step};
 use notation::reason::ImageReason;
 use serde::de::DeserializeOwned;
@@ -19,21 +20,23 @@ use console::session::{Session, object};
 /// The largest body that the daemon reads, in bytes. It may close the connection on a larger one.
 const MAX_BODY: usize = 4 << 20;
 
-/// The images whose note has been printed.
+/// The IDs of the images whose note has been printed. One image may have a name for each service.
 #[derive(Default)]
-pub(super) struct Notes(BTreeSet<Option<String>>);
+pub(super) struct Notes(BTreeSet<String>);
 
 impl Notes {
     /// Returns a service's notes, without the one on an image that an earlier service has too.
     pub(super) fn unseen(
         &mut self,
-        spec: &ServiceSpec,
+        trial: &DryRunPlan,
         mut notes: Vec<String>,
         sent: Option<&ImageNote>,
     ) -> Vec<String> {
+        let pin = trial.diff.iter().find(|it| it.path == IMAGE_ID);
+        let id = pin.and_then(|it| it.new.as_str());
         notes.retain(|it| {
             ImageNote::reason_of(it, sent) != Some(ImageReason::Pinned)
-                || self.0.insert(spec.labels.get(IMAGE).cloned())
+                || self.0.insert(id.unwrap_or(it).to_owned())
         });
         notes
     }
@@ -100,7 +103,7 @@ pub(super) async fn services(
                 (answer.warnings.unwrap_or_default(), answer.image_note)
             }
         };
-        for warning in notes.unseen(spec, warnings, note.as_ref()) {
+        for warning in notes.unseen(&outcomes[name], warnings, note.as_ref()) {
             session.console.line_err(warning);
         }
     }
