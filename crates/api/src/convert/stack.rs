@@ -69,7 +69,11 @@ pub(crate) fn notes(steps: &[RollbackStep<'_>]) -> Vec<String> {
     notes
 }
 
-fn revision(stack: &Stack, revision: &StackRevision, with_diff: bool) -> json::StackRevision {
+pub(crate) fn revision(
+    stack: &Stack,
+    revision: &StackRevision,
+    with_diff: bool,
+) -> json::StackRevision {
     let before = stack.revision(revision.number.saturating_sub(1));
     let mut services = Vec::from_iter(revision.services.iter().map(|member| {
         let old = before.and_then(|it| it.service(&member.spec.name));

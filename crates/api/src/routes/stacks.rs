@@ -183,6 +183,10 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
     let (api, dry_run) = (&call.api, call.query.boolean("dryRun")?);
     let (to, after) = (call.query.number("to")?, call.query.number("after")?);
     let (stack, services) = find(api, name).await?;
+    // If this repeats an applied request, the response describes that. Otherwise the leader refuses it.
+    let later = after.filter(|it| *it < stack.number());
+    let later = later.and_then(|it| stack.revision(shown::recorded(&stack, it)));
+    let to = to.or(later.map(|it| it.restores));
     let to = to.or(stack.rollback_target().map(|it| it.number));
     let to = to.ok_or_else(|| {
         ApiError::bad_request(format!("stack {name} has no earlier revision that succeeded: see 'starling stack history {name}'"))
@@ -218,6 +222,9 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
         answer.plan = Some(convert::plan(&planned(api, write).await?, Vec::new()));
     } else {
         api.write(write).await?;
+        if let Some(later) = later {
+            answer.services = shown::revision(&stack, later, true).services;
+        }
         answer.revision = shown::recorded(&find(api, name).await?.0, after);
     }
     Ok(json(&answer))
