@@ -19,7 +19,7 @@ services:
       labels:
         starling.backup: every=1h,keep-last=24,keep-daily=14
         # Another host keeps a copy of the volume, and takes over if this one is lost.
-        starling.standby: every=10s,failover=auto
+        starling.standby: every=5s,failover=auto
 volumes:
   data:
 secrets:

@@ -30,10 +30,14 @@ fn measure(engine: &Engine) -> io::Result<Measured> {
     Ok(copies.filter_map(usage).collect())
 }
 
-/// Keeps the figures that were reported already, since each new one is an entry in the log.
+/// Keeps the figures that were reported already, since each new one is an entry in the log. A size that has more than
+/// doubled is reported anyway, or a new database would be listed as empty for minutes.
 fn keep_reported(all: &mut Measured, reported: &Measured) {
     for (copy, usage) in all {
-        *usage = reported.get(copy).copied().unwrap_or(*usage);
+        let kept = reported
+            .get(copy)
+            .filter(|it| usage.bytes <= it.bytes.saturating_mul(2));
+        *usage = kept.copied().unwrap_or(*usage);
     }
 }
 
@@ -135,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_copy_gets_its_figures_early() {
+    fn only_a_new_or_much_larger_copy_gets_its_figures_early() {
         let sized = |name: &str, bytes| {
             let usage = Usage {
                 bytes,
@@ -148,6 +152,8 @@ mod tests {
             &mut all,
             &Measured::from([sized("old", 1), sized("gone", 1)]),
         );
+        assert_eq!(all, Measured::from([sized("old", 1), sized("new", 3)]));
+        keep_reported(&mut all, &Measured::from([sized("new", 1)]));
         assert_eq!(all, Measured::from([sized("old", 1), sized("new", 3)]));
     }
 }
