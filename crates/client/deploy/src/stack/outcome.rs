@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use api_types::Timestamp;
 use api_types::service::Service;
 use api_types::stack::StackRevision;
 use futures_util::FutureExt;
@@ -73,7 +74,8 @@ fn leave(session: &Session, stack: &str, revision: &StackRevision, why: &Error) 
         "The swarm goes on with revision {}: '{program} stack history {stack}' shows the outcome.",
         revision.number
     ));
-    if let Some(deadline) = revision.deadline.map(console::times::go_time) {
+    if let Some(deadline) = revision.deadline {
+        let deadline = console::times::go_time(Timestamp::new(deadline.unix_seconds(), 0));
         console.line_err(format!(
             "It returns the whole stack if a service fails, or is not ready by {deadline}."
         ));

@@ -147,7 +147,7 @@ pub(super) async fn show(
         };
         if let Some(outcome) = outcome {
             let lines = outcome.diff.iter().map(plan::changed).chain(notes.unseen(
-                spec,
+                outcome,
                 outcome.notes.clone(),
                 outcome.image_note.as_ref(),
             ));
