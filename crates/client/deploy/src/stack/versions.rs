@@ -1,10 +1,11 @@
 //! Says which revision each service runs after a failure.
 
 use api_types::Filters;
+use api_types::service::Service;
 use api_types::stack::StackService;
 use api_types::task::Task;
 
-use super::{filtered, history};
+use super::{filtered, history, parts};
 use client::Result;
 use console::session::Session;
 use console::table::{align, short_id};
@@ -28,6 +29,7 @@ pub(super) async fn print(session: &Session, stack: &str) {
 async fn table(session: &Session, stack: &str) -> Result<String> {
     let history = history::read(session, stack, &[]).await?;
     let last = history.revisions.last().cloned().unwrap_or_default();
+    let services: Vec<Service> = parts(session, "/services", stack).await?;
     let mut table = "SERVICE\tREVISION\tIMAGE\tTASKS\n".to_owned();
     for service in last.services.iter().filter(|it| it.action != "remove") {
         let (name, runs) = (&service.name, service.runs);
@@ -46,6 +48,11 @@ async fn table(session: &Session, stack: &str) -> Result<String> {
         if runs == last.number && current < all {
             table += &format!(", {} of them still old", all - current);
         }
+        table += match services.iter().find(|it| it.spec.name == *name) {
+            Some(it) if it.spec.schedule().is_some() => " (scheduled job)",
+            Some(it) if it.job_status.is_some() => " (job)",
+            _ => "",
+        };
         table.push('\n');
     }
     let advice = String::from_iter(history::rollback_advice(stack, &history).map(|it| it + "\n"));
