@@ -343,6 +343,18 @@ fn a_scheduled_job_fails_and_is_overdue_unless_it_is_stopped() {
 }
 
 #[test]
+fn the_failure_of_a_scheduled_job_lasts_through_its_next_run() {
+    let (mut store, mut job) = with_service(Mode::GlobalJob);
+    assign(&mut store, &job, "a");
+    fail(&mut store, "a");
+    job.job.as_mut().unwrap().iteration += 1;
+    job.schedule_status.last_run = Some(JobRun::started(None));
+    assert_eq!(ids(of_service(&store, &job, Timestamp(2))), "job-failed/db");
+    job.schedule_status.last_success = Some(Timestamp(1));
+    assert_eq!(of_service(&store, &job, Timestamp(2)), []);
+}
+
+#[test]
 fn the_quorum_is_at_risk_when_a_manager_is_lost_and_no_other_may_be() {
     for (total, reached, count) in [(0, 0, 0), (1, 1, 0), (3, 2, 1), (5, 4, 0), (5, 3, 1)] {
         let voters = Vec::from_iter((0..total).map(|id| (id, id < reached)));
