@@ -62,8 +62,7 @@ pub(super) fn unpack(source: &str) -> Result<(Context, Vec<(&'static str, String
 
 fn parse(bytes: &[u8]) -> Option<(Context, Vec<(&'static str, String)>)> {
     let (mut context, mut files) = (None, Vec::new());
-    // Without the final block of zeros, the archive may have been cut between two files.
-    bytes.ends_with(&[0; 512]).then_some(())?;
+    let mut is_complete = bytes.ends_with(&[0; 512]);
     for entry in tar::Archive::new(bytes).entries().ok()? {
         let mut entry = entry.ok()?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
@@ -77,8 +76,13 @@ fn parse(bytes: &[u8]) -> Option<(Context, Vec<(&'static str, String)>)> {
         } else if path == META {
             context = serde_json::from_slice(&content).ok();
         }
+        // Docker's export ends with the last byte of its last entry, without padding or the final block of zeros.
+        if entry.raw_file_position().checked_add(entry.size()) == Some(bytes.len() as u64) {
+            is_complete = true;
+            break;
+        }
     }
-    Some((context?, files))
+    is_complete.then_some((context?, files))
 }
 
 #[cfg(test)]
@@ -101,6 +105,7 @@ mod tests {
         assert_eq!(context.managers(), Some(managers));
         context.set_endpoint(&Host::parse("tcp://elsewhere:2376").unwrap());
         assert_eq!(context.managers(), Some(Managers::default()));
+        assert_eq!(parse(&bytes[..3587]).unwrap().1, files, "as Docker ends it");
         for length in [0, 100, 1024, 2048, 3072, 3586] {
             assert!(parse(&bytes[..length]).is_none(), "{length}");
         }
