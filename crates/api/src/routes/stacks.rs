@@ -225,7 +225,10 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
         if let Some(later) = later {
             answer.services = shown::revision(&stack, later, true).services;
         }
-        answer.revision = shown::recorded(&find(api, name).await?.0, after);
+        let (stack, _) = find(api, name).await?;
+        answer.revision = shown::recorded(&stack, after);
+        // The repeat of an applied request has found another default.
+        answer.to = stack.revision(answer.revision).map_or(to, |it| it.restores);
     }
     Ok(json(&answer))
 }

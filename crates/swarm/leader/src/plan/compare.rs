@@ -21,6 +21,17 @@ pub(crate) struct Note {
 /// Keyed by name first, so that a plan is sorted as readers expect. IDs distinguish services with the same name.
 type Slots = BTreeMap<(Arc<str>, ServiceId, SlotKey), Arc<Task>>;
 
+/// The tasks of one stack that stay as they are.
+pub(crate) fn unchanged_in(stack: &str, before: &Store, after: &Store) -> u64 {
+    let stays = |task: &Arc<Task>| {
+        model::stack::of(&task.service_labels) == Some(stack)
+            && before
+                .task(&task.id)
+                .is_some_and(|it| it.placed_on().is_some())
+    };
+    slots(after, |_| true).into_values().filter(stays).count() as u64
+}
+
 /// Describes how the slots change from `before` to the converged state `after`.
 pub(crate) fn compare(before: &Store, after: &Store) -> WritePlan {
     let (was, is) = (slots(before, Task::may_run), slots(after, |_| true));

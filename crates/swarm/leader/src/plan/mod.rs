@@ -101,6 +101,9 @@ pub fn plan_as(
             service.is_some_and(|it| grant.owns(&it.spec.labels))
         });
     }
+    if let Subject::Stack(name) = &subject {
+        plan.unchanged = compare::unchanged_in(name, &before, &state);
+    }
     plan.version = subject.version(&before);
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
     plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
@@ -140,6 +143,7 @@ enum Subject {
     /// A new service, identified by its name.
     NewService(String),
     Service(ServiceId),
+    Stack(String),
     Node(NodeId),
     Cluster,
     /// The write affects no task and is only validated.
@@ -155,7 +159,8 @@ impl Subject {
             }
             Write::PromoteService { id, .. } => Ok(Subject::Service(id.clone())),
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
-            Write::Rebalance(_) | Write::Stack(_) => Ok(Subject::Cluster),
+            Write::Stack(write) => Ok(Subject::Stack(write.name.clone())),
+            Write::Rebalance(_) => Ok(Subject::Cluster),
             Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) => {
                 Ok(Subject::NoTask)
             }
@@ -188,7 +193,7 @@ impl Subject {
         let version = match self {
             Subject::Service(id) => before.service(id).map(|s| s.meta.version),
             Subject::Node(id) => before.node(id).map(|n| n.meta.version),
-            Subject::NewService(_) | Subject::Cluster | Subject::NoTask => None,
+            Subject::NewService(_) | Subject::Stack(_) | Subject::Cluster | Subject::NoTask => None,
         };
         version.unwrap_or(0)
     }
@@ -198,7 +203,7 @@ impl Subject {
         match self {
             Subject::NewService(name) => Some(name),
             Subject::Service(id) => before.service(id).map(|s| s.spec.name.as_str()),
-            Subject::Node(_) | Subject::Cluster | Subject::NoTask => None,
+            Subject::Node(_) | Subject::Stack(_) | Subject::Cluster | Subject::NoTask => None,
         }
     }
 }

@@ -182,6 +182,7 @@ fn a_rollback_returns_all_services_together_and_runs_no_job() {
         ],
         &["old", "seed"],
     );
+    h.create(replicated("other", 5));
     let db = id(&h, "db");
     h.update(&db, changed(&app("db", "v1"), |it| it.force_update = 1))
         .unwrap();
@@ -198,6 +199,7 @@ fn a_rollback_returns_all_services_together_and_runs_no_job() {
         (1, 1, 1, false),
         "{plan:?}"
     );
+    assert_eq!(plan.unchanged, 2, "db and migrate");
     h.send(write);
     assert_eq!(h.queue.len(), 1);
     h.commit();
