@@ -100,6 +100,11 @@ fn a_release_is_one_unit() -> Result<()> {
         let said = shop.says(&shop.release("bad0", "--atomic")?, 1, &["has no services"])?;
         ensure!(said.ends_with("| serving bad0"));
         shop.says("stack rm shop", 0, &["Removing secret shop_key"])?;
+        shop.says(
+            "stack deploy --atomic --timeout 25h shop",
+            125,
+            &["1s and 24h"],
+        )?;
         shop.says("stack history shop", 1, &["has no history"])
     })?;
     story.step("three services share one build", || {

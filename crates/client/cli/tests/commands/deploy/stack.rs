@@ -211,10 +211,6 @@ fn atomic_is_refused_before_any_change_where_a_plain_deploy_needs_no_history() {
         assert_eq!(shop.deploy("shop", 0, "").len(), 5);
     }
     let shop = prepared();
-    assert_eq!(
-        shop.deploy("--atomic --timeout 25h shop", 125, "1s and 24h"),
-        NOTHING
-    );
     for verb in ["history", "rollback", "promote"] {
         shop.run(&format!("stack {verb} shop"), 1, "Starling 0.4");
     }
