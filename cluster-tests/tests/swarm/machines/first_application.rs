@@ -171,7 +171,8 @@ impl Reader<'_> {
             cluster.host("w1").address(),
             self.files.path("cert")
         );
-        let slack = format!("--format slack --after 2s {}", self.slack.url());
+        // With a shorter time, passing problems could use up the receiver's rate.
+        let slack = format!("--format slack --after 10s {}", self.slack.url());
         let mut line = line
             .replace("192.0.2.10", &self.browser.address.to_string())
             .replace("--acme-email admin@example.com", &self.pebble.flags())
@@ -286,8 +287,7 @@ impl Reader<'_> {
         let (deploy, edits) = lines.split_last().context("no commands")?;
         self.types_all(edits)?;
         has(&self.types(deploy, 1)?, "can't open '/missing.conf'")?;
-        self.visit("Welcome")?;
-        self.slack.wait_for("stack shop").map(drop)
+        self.visit("Welcome").map(drop)
     }
 
     fn lose_host(&self) -> Result<()> {
@@ -300,11 +300,16 @@ impl Reader<'_> {
         let cut = Instant::now();
         ensure!(self.visit("Welcome")? > visits, "copied rows are lost");
         println!("the site was back after {:.1?}", cut.elapsed());
+        self.slack.wait_for("of stack shop has failed")?;
         has(&self.types_all(&commands("Lose a host")?)?, "Down")?;
         self.visit("Hello")?;
+        let moved = self
+            .operator
+            .says("starling volume ls --cluster", &["shop_data"])?;
+        println!("{moved}");
         for message in self.slack.received() {
             println!("{}", message.body);
         }
-        self.slack.wait_for("m1 is down").map(drop)
+        self.slack.wait_for("ERROR: m1 is down").map(drop)
     }
 }
