@@ -20,8 +20,9 @@ const FIRST_PROBLEMS = 12;
 
 function Row({ problem, cluster }: { problem: Problem; cluster: Cluster }) {
   const [tone, link] = [toneOf(problem), linkOf(problem)];
-  // The text may begin with a name, so it gets no capital.
-  const title = tone === "idle" ? `Note: ${problem.Problem}` : problem.Problem;
+  // The text may begin with a name, so it gets no capital. Only its first clause is bold.
+  const [clause = ""] = problem.Problem.split(/ \(|[:,] /, 1);
+  const title = tone === "idle" ? `Note: ${clause}` : clause;
   const service = problem.Kind.startsWith("update-") && cluster.services.find(({ name }) => name === problem.Service);
   return (
     <li class={tone}>
@@ -34,6 +35,7 @@ function Row({ problem, cluster }: { problem: Problem; cluster: Cluster }) {
         ) : (
           <span class="name">{title}</span>
         )}
+        {problem.Problem.slice(clause.length)}
         <p>
           {capital(problem.Remedy)}
           {problem.Since && (

@@ -169,7 +169,7 @@ export function Volumes({ cluster }: { cluster: Cluster }) {
                         Standby: <Standbys claim={claim} />
                       </div>
                     )}
-                    {claim && troubles.get(name)?.map((it) => <div class="reason">{it.Problem}</div>)}
+                    {claim && troubles.get(name)?.map((it) => <div class="reason slim">{it.Problem}</div>)}
                     {claim?.Move?.Error && <div class="reason">{claim.Move.Error}</div>}
                   </>
                 ),
