@@ -1,5 +1,5 @@
 #!/bin/sh
-# Counts visits in PostgreSQL. Each request connects anew, so it finds the database after a failover.
+# Counts visits in PostgreSQL. Each request opens a connection, so it finds the database after a failover.
 answer() {
     printf 'HTTP/1.0 %s\r\nContent-Type: text/plain\r\n\r\n%s\n' "$1" "$2"
     exit

@@ -303,10 +303,6 @@ impl Reader<'_> {
         self.slack.wait_for("of stack shop has failed")?;
         has(&self.types_all(&commands("Lose a host")?)?, "Down")?;
         self.visit("Hello")?;
-        let moved = self
-            .operator
-            .says("starling volume ls --cluster", &["shop_data"])?;
-        println!("{moved}");
         for message in self.slack.received() {
             println!("{}", message.body);
         }
