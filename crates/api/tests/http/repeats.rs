@@ -8,7 +8,7 @@ const ID: [(&str, &str); 1] = [(REQUEST_ID, "0123456789abcdef0123456789abcdef")]
 
 #[tokio::test]
 async fn a_repeat_gets_the_first_answer_and_changes_nothing() {
-    let (server, _fake) = start();
+    let (server, fake) = start();
     let web = || Some(spec("web", json!({})).to_string());
     server
         .send("POST", "/services/create", &[(REQUEST_ID, "1")], web())
@@ -29,6 +29,8 @@ async fn a_repeat_gets_the_first_answer_and_changes_nothing() {
             .send("DELETE", "/services/web", &ID, None)
             .await
             .expect(200);
+        // The fake only records a removal.
+        fake.state().services.clear();
     }
     server.delete("/services/web").await.expect(404);
     server.create("web").await;
@@ -36,5 +38,9 @@ async fn a_repeat_gets_the_first_answer_and_changes_nothing() {
         .send("DELETE", "/services/web", &ID, None)
         .await
         .expect(200);
-    server.get("/services/web").await.expect(200);
+    assert_eq!(
+        fake.state().writes.len(),
+        4,
+        "two creations, an update and a removal"
+    );
 }
