@@ -11,7 +11,6 @@
 //! A move skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
 //! time, so that a later write through a mapping sets another. Every other file is hashed again.
 
-mod busy;
 pub(super) mod chunk;
 mod clone;
 mod extents;

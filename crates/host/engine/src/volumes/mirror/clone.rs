@@ -1,7 +1,6 @@
 //! Mirrors a tree within one file system by reflinks, which copy no data.
 
-use super::busy::{self, Busy, MAX_BUSY};
-use super::extents::Piece;
+use super::extents::{Piece, Update};
 use super::metadata::Metadata;
 use super::receive::{advance, create, enter, inode_name, link, open, remove};
 use super::send::{Found, LARGE, is_frozen, is_settled, stamp, walk};
@@ -36,8 +35,6 @@ pub(crate) struct Cloner {
     /// Has a hard link to each file that is large or has several names.
     inodes: File,
     files: BTreeMap<Hash, Cloned>,
-    /// Some of `files`. They have the pieces meanwhile.
-    busy: BTreeMap<Hash, Busy>,
     pass: u32,
     pub(super) fill: Fill,
     /// From this size in bytes, only the changed ranges of a file are cloned.
@@ -83,7 +80,6 @@ impl Cloner {
             root,
             inodes,
             files: BTreeMap::new(),
-            busy: BTreeMap::new(),
             pass: 0,
             fill: reflink,
             large: LARGE,
@@ -101,10 +97,9 @@ impl Cloner {
         source: &File,
         settled: Option<SystemTime>,
         is_last: bool,
-        step: &(dyn Fn() -> io::Result<()> + Sync),
+        step: Step<'_>,
     ) -> io::Result<()> {
         self.pass += 1;
-        busy::update_all(self.busy.values_mut().collect(), is_last, step)?;
         let mut stack = Stack::<Metadata>::new();
         let thaws_at = self.thaws_at;
         walk(source, &|| is_last && is_frozen(thaws_at), |found| {
@@ -139,7 +134,6 @@ impl Cloner {
             }
         }
         self.files.retain(|_, cloned| cloned.pass == self.pass);
-        self.busy.retain(|key, _| self.files.contains_key(key));
         Ok(())
     }
 
@@ -184,43 +178,32 @@ impl Cloner {
                 changes(0..u64::MAX);
             }
             let is_still = || is_last && is_frozen(self.thaws_at);
-            let reopen = || {
-                io::Result::Ok((
-                    stack::reopen(found.file, OFlags::RDONLY)?,
-                    stack::reopen(&clone, OFlags::RDWR)?,
-                ))
-            };
-            let (busy, mut is_complete) = (self.busy.remove(&key), true);
-            if is_large {
-                let is_updated = busy
-                    .as_ref()
-                    .is_some_and(|it| !is_last || it.stamp == Some(stamp(stat)));
-                let mut file = match busy {
-                    Some(file) => file,
-                    None => Busy::new(reopen()?, cloned.pieces.take()),
-                };
-                if is_new {
-                    copy_nocow(&file.from, &file.to)?;
+            let mut is_complete = size == 0;
+            if size > 0 {
+                let from = &stack::reopen(found.file, OFlags::RDONLY)?;
+                let to = &stack::reopen(&clone, OFlags::RDWR)?;
+                if is_large {
+                    if is_new {
+                        copy_nocow(from, to)?;
+                    }
+                    let known = &mut cloned.pieces;
+                    is_complete = Update {
+                        from,
+                        to,
+                        size,
+                        known,
+                        is_last,
+                    }
+                    .run(step, &mut changes)?;
                 }
-                if !is_updated {
-                    file.update(is_last, step)?;
-                }
-                file.changes.drain(..).for_each(&mut changes);
-                is_complete = file.stamp == Some(stamp(stat));
-                if !is_complete && is_still() {
-                    changes(0..u64::MAX);
-                    file.to.set_len(0)?;
-                    (self.fill)(&file.from, &file.to)?;
+                if !is_large || !is_complete && is_still() {
+                    if is_large {
+                        changes(0..u64::MAX);
+                        to.set_len(0)?;
+                    }
+                    (self.fill)(from, to)?;
                     is_complete = true;
                 }
-                if is_last || is_settled && is_complete || self.busy.len() >= MAX_BUSY {
-                    cloned.pieces = file.pieces;
-                } else {
-                    self.busy.insert(key, file);
-                }
-            } else if size > 0 {
-                let (from, to) = reopen()?;
-                (self.fill)(&from, &to)?;
             }
             metadata.apply(&clone, is_still())?;
             cloned.stamp = if is_settled && is_complete {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::volumes::mirror::{self, Cloner, Receiver, Sender, Step};
 use rustix::fs::FallocateFlags;
-
+use std::cell::RefCell;
 use std::time::SystemTime;
 
 /// A file system in an image.
@@ -128,8 +128,8 @@ impl Primary {
         self.snapshot_around(|_| {});
     }
 
-    /// Calls `change` before each pass, and during the first passes by reflinks.
-    pub(super) fn snapshot_around(&mut self, change: impl FnMut(&Primary) + Send) {
+    /// Calls `change` before both passes, and during a first pass by reflinks.
+    pub(super) fn snapshot_around(&mut self, change: impl FnMut(&Primary)) {
         let (root, mut cloner, mut sender, mut receiver) =
             self.mirror.take().unwrap_or_else(|| {
                 let paths = [(); 2].map(|()| tempfile::tempdir_in(&self.directory).unwrap().keep());
@@ -141,22 +141,15 @@ impl Primary {
                     Receiver::new(open(0), open(1)),
                 )
             });
-        let (live, change) = (
-            File::open(self.live()).unwrap(),
-            std::sync::Mutex::new((change, 0)),
-        );
+        let (live, change) = (File::open(self.live()).unwrap(), RefCell::new((change, 0)));
         let has_reflinks = mirror::can_clone(&live, &root);
-        // The second pass by reflinks begins with the files that changed during the first.
-        for is_last in [false, false, true]
-            .into_iter()
-            .skip(usize::from(!has_reflinks))
-        {
-            change.lock().unwrap().0(self);
+        for is_last in [false, true] {
+            change.borrow_mut().0(self);
             let settled: Option<SystemTime> = (!is_last)
                 .then(past_tick)
                 .filter(|_| mirror::settle(&live).unwrap().is_some());
             let step = || {
-                let (change, steps) = &mut *change.lock().unwrap();
+                let (change, steps) = &mut *change.borrow_mut();
                 *steps += 1;
                 if !is_last && *steps % 11 == 0 {
                     change(self);
