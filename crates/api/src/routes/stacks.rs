@@ -85,6 +85,7 @@ fn spec_of(
 
 /// Route `stack.deploy`: Removes, creates and updates services of a stack, all or none, and records a revision.
 /// - Query `resolveImage` (`bool`): Looks up again which images the names mean on the manager.
+/// - Query `dryRun` (`bool`): Is refused. The routes of the services have dry runs.
 /// - Body (`stack::StackDeployRequest`)
 /// - Response 200 (`stack::StackDeployResponse`)
 /// - Response 501 (`ErrorResponse`): A manager runs an older version, or the stack is too large for a revision.

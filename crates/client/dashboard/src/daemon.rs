@@ -41,7 +41,7 @@ impl Daemon {
             .map_or_else(|| self.host.clone(), |it| it.current())
     }
 
-    /// Sends a request whose response is no stream, so that another manager can take it over.
+    /// Sends a request whose response is not a stream, so that another manager can take it over.
     pub(crate) async fn call(&self, mut request: Request<Bytes>) -> Result<Answer, Refusal> {
         let Some(failover) = &self.failover else {
             return Ok(self.send(request.map(Full::new)).await?.map(Either::Right));

@@ -277,13 +277,13 @@ impl Stack {
     /// The target of a rollback without a number: the newest earlier revision that did not fail or remain unpromoted.
     pub fn rollback_target(&self) -> Option<&StackRevision> {
         let mut earlier = self.revisions.iter().rev().skip(1).map(AsRef::as_ref);
+        // A return only repeats an earlier revision, which may have failed.
         earlier.find(|it: &&StackRevision| {
             matches!(
                 it.outcome,
                 StackOutcome::Succeeded | StackOutcome::Superseded
             ) && !it.services.is_empty()
-// It only repeats an earlier revision, which may have failed.
-&& it.cause != StackCause::Return
+                && it.cause != StackCause::Return
         })
     }
 

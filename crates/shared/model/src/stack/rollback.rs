@@ -70,7 +70,7 @@ impl Service {
 /// The spec that takes a service from `current` back to `then`.
 fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
     let mut spec = then.clone();
-    // A restart since then is no reason for another one.
+    // A restart since then is not a reason for another one.
     Arc::make_mut(&mut spec.task).force_update = current.task.force_update;
     if spec.task != current.task {
         spec.task = Arc::clone(&then.task);

@@ -231,7 +231,7 @@ fn a_rollback_returns_all_services_together_and_runs_no_job() {
 }
 
 #[test]
-fn a_failed_deploy_leaves_mixed_revisions_and_is_no_target() {
+fn a_failed_deploy_leaves_mixed_revisions_and_is_not_a_target() {
     let mut h = start();
     deploy(&mut h, &[app("web", "v1"), nightly("v1")], &[]);
     let mut web = app("web", "bad");

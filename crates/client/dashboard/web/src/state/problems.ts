@@ -14,7 +14,7 @@ export const problems = cell<Loaded<ProblemList>>({ isLoading: true });
 
 /** Keeps `problems` current. It is a component, so that its reads do not render the page again. */
 export function FollowProblems() {
-  // The leader goes through all tasks for the list, so the event of one task is no reason to ask.
+  // The leader goes through all tasks for the list, so the event of one task is not a reason to ask.
   const troubled = cluster.use()?.services.flatMap(({ id, health }) => (isTrouble(health) ? id + health.label : []));
   const { node, stack, volume } = generations.use();
   const version = [troubled, node, stack, volume, useTicks(INTERVAL)].join();
