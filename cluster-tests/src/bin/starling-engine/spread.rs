@@ -16,23 +16,23 @@ const REGISTRY: &str = "10.211.0.11:5000";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The size of the image's random, incompressible file
-    #[arg(long, default_value_t = 200)]
+    /// The size of the image's files, which are this machine's programs
+    #[arg(long, default_value_t = 50)]
     megabytes: u64,
     /// The number of nodes that get the image
     #[arg(long, default_value_t = 10)]
     nodes: u8,
     /// Limit what each host sends to so many Mbit/s
-    #[arg(long)]
-    mbit: Option<u32>,
+    #[arg(long, default_value_t = 100)]
+    mbit: u32,
     /// How often each way is measured
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     runs: u8,
 }
 
 #[derive(Clone, Copy)]
 enum Way {
-    /// Over plain HTTP. The push is not timed.
+    /// Over plain HTTP. The push, which compresses the layer with gzip, is not timed.
     Registry,
     /// The time includes creating the service and scheduling its tasks, which start while other nodes still fetch.
     Nodes,
@@ -43,13 +43,19 @@ struct Run {
     seconds: f64,
     /// Of the whole machine.
     cpu_seconds: f64,
-    /// What the source has sent, divided by the image's size.
-    copies: f64,
+    /// What the source has sent.
+    megabytes: f64,
 }
 
 /// Runs both ways in turn, so that a change in the machine's speed affects both.
 pub(crate) fn measure(options: &Options) -> Result<()> {
-    println!("{} MB to {} nodes", options.megabytes, options.nodes);
+    let Options {
+        megabytes,
+        nodes,
+        mbit,
+        ..
+    } = options;
+    println!("{megabytes} MB to {nodes} nodes at {mbit} Mbit/s");
     let mut ways = [
         (Way::Registry, "from docker-registry", Vec::new()),
         (Way::Nodes, "between nodes", Vec::new()),
@@ -58,8 +64,8 @@ pub(crate) fn measure(options: &Options) -> Result<()> {
         for (way, name, times) in &mut ways {
             let run = run(options, *way)?;
             println!(
-                "{name}: {:.1} s, {:.1} s of CPU, {:.2} copies left the source",
-                run.seconds, run.cpu_seconds, run.copies
+                "{name}: {:.1} s, {:.1} s of CPU, {:.0} MB left the source",
+                run.seconds, run.cpu_seconds, run.megabytes
             );
             times.push(run.seconds);
         }
@@ -87,15 +93,12 @@ fn run(options: &Options, way: Way) -> Result<Run> {
         Way::Nodes => "built:1".to_owned(),
     };
     let image = format!("/images/{}/json", import(origin, &name, options.megabytes)?);
-    let size = origin.api().get(&image)?["Size"].as_f64();
     if matches!(way, Way::Registry) {
         sh(origin, &format!("starling push {name}"))?;
     }
-    if let Some(mbit) = options.mbit {
-        let limit =
-            format!("tc qdisc add dev eth0 root tbf rate {mbit}mbit burst 256k latency 50ms");
-        (cluster.hosts()).try_for_each(|host| sh(host, &limit).map(drop))?;
-    }
+    let mbit = options.mbit;
+    let limit = format!("tc qdisc add dev eth0 root tbf rate {mbit}mbit burst 256k latency 50ms");
+    (cluster.hosts()).try_for_each(|host| sh(host, &limit).map(drop))?;
     sh(origin, "sync")?;
     let (sent_before, busy_before, began) = (sent(origin)?, busy()?, Instant::now());
     match way {
@@ -118,16 +121,18 @@ fn run(options: &Options, way: Way) -> Result<Run> {
     Ok(Run {
         seconds: began.elapsed().as_secs_f64(),
         cpu_seconds: (busy()? - busy_before) / 1e3,
-        copies: (sent(origin)? - sent_before) / size.unwrap_or(f64::NAN),
+        megabytes: (sent(origin)? - sent_before) / 1e6,
     })
 }
 
-/// Imports busybox with a file of random bytes, and returns the image's ID.
+/// Imports busybox with real files, and returns the image's ID. As after a build, the layer is stored uncompressed.
 fn import(host: &Host, name: &str, megabytes: u64) -> Result<String> {
     std::fs::write(host.dir().join("root.tar"), rootfs_tar()?)?;
     let script = format!(
-        "head -c {megabytes}000000 /dev/urandom >random; tar -rf root.tar random
-         starling import - {name} <root.tar; rm random root.tar"
+        r"find /usr/bin /usr/lib -type f -links 1 -size -10M -printf '%s\t%p\n' | sort -k2 |
+              awk -F'\t' 'sum + $1 <= {megabytes}e6 {{ sum += $1; print $2 }}' |
+              tar -rf root.tar --transform s,usr,opt, -T -
+          starling import - {name} <root.tar; rm root.tar"
     );
     let id = sh(host, &script)?;
     ensure!(id.starts_with("sha256:"), "{id}");
