@@ -134,20 +134,29 @@ impl Connection {
 
     /// Sends a message.
     pub async fn send(&mut self, message: &impl Message) -> io::Result<()> {
-        let body = message.encode_to_vec();
+        self.write_sized(&message.encode_to_vec()).await
+    }
+
+    /// Sends bytes after their length.
+    pub(crate) async fn write_sized(&mut self, body: &[u8]) -> io::Result<()> {
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
-        self.write(&[&length.to_be_bytes()[..], &body[..]].concat())
+        self.write(&[&length.to_be_bytes()[..], body].concat())
             .await
     }
 
     /// Receives a message.
     pub async fn receive<M: Message + Default>(&mut self) -> io::Result<M> {
+        let body = self.read_sized(MAX_MESSAGE).await?;
+        M::decode(&body[..]).map_err(io::Error::other)
+    }
+
+    /// Receives at most `limit` bytes that follow their length.
+    pub(crate) async fn read_sized(&mut self, limit: u32) -> io::Result<Vec<u8>> {
         let length = within(self.stall, self.tls.read_u32()).await?;
-        if length > MAX_MESSAGE {
+        if length > limit {
             return Err(io::Error::other("a message is too large"));
         }
-        let body = self.read_exact(length.into()).await?;
-        M::decode(&body[..]).map_err(io::Error::other)
+        self.read_exact(length.into()).await
     }
 
     /// Sends bulk data, whose length the other side knows.

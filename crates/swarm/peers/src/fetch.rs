@@ -1,9 +1,9 @@
 //! Fetches an image: asks the leader for sources, and tries them in turn. Complete layers are kept between sources.
 
-use crate::Peers;
 use crate::channel::Connection;
 use crate::flights::Stage;
 use crate::serve::RECEIVERS_PER_IMAGE;
+use crate::{Peers, compressed};
 use backoff::Backoff;
 use images::{ImageId, Incoming, LayerSize, ReceiveError};
 use std::collections::BTreeMap;
@@ -321,11 +321,19 @@ impl Fetch {
             let size = offer.layers.get(position);
             let size = size.ok_or_else(|| damaged("a layer is missing"))?;
             let (blob, tar) = (size.blob, size.tar);
-            let request = Asked::Layer(diff_id.to_string());
+            // A blob of another size than its tar is compressed already.
+            let compresses = offer.compresses && blob == tar;
+            let request = match compresses {
+                true => Asked::CompressedLayer(diff_id.to_string()),
+                false => Asked::Layer(diff_id.to_string()),
+            };
             let Answer::Blob(_) = self.request(connection, request).await? else {
                 return Err(unexpected());
             };
-            let pieces = connection.pieces(blob);
+            let pieces = match compresses {
+                true => compressed::pieces(connection, blob),
+                false => connection.pieces(blob),
+            };
             incoming.add(LayerSize { blob, tar }, pieces).await?;
             self.idle_since = Instant::now();
         }

@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 pub mod channel;
+mod compressed;
 mod fetch;
 mod flights;
 mod serve;

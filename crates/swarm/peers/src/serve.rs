@@ -1,7 +1,7 @@
 //! Serves images. A connection reaches the layers of one image, and only if the leader grants it to that node.
 
-use crate::Peers;
 use crate::channel::{Connection, PIECE};
+use crate::{Peers, compressed};
 use images::{ImageId, Outgoing};
 use std::collections::BTreeMap;
 use std::io;
@@ -170,14 +170,16 @@ async fn send(connection: &mut Connection, image: &Outgoing, bytes: &mut u64) ->
     let offer = Offer {
         config_size: image.config.len() as u64,
         layers: sizes.collect(),
+        compresses: true,
     };
     reply(connection, Answer::Offer(offer)).await?;
     connection.write(&image.config).await?;
     let mut piece = vec![0; PIECE];
     loop {
-        let opened = match connection.receive::<Request>().await?.kind {
-            Some(Asked::Layer(diff_id)) => image.open(&diff_id),
-            _ => Ok(None),
+        let (opened, compresses) = match connection.receive::<Request>().await?.kind {
+            Some(Asked::Layer(diff_id)) => (image.open(&diff_id), false),
+            Some(Asked::CompressedLayer(diff_id)) => (image.open(&diff_id), true),
+            _ => (Ok(None), false),
         };
         let (file, mut left) = match opened {
             Ok(Some((file, size))) => (file, size),
@@ -185,6 +187,10 @@ async fn send(connection: &mut Connection, image: &Outgoing, bytes: &mut u64) ->
             Err(error) => return reply(connection, refused(error)).await,
         };
         reply(connection, Answer::Blob(Signal {})).await?;
+        if compresses {
+            compressed::send(connection, file, left, bytes).await?;
+            continue;
+        }
         let mut file = tokio::fs::File::from_std(file);
         while left > 0 {
             let piece = &mut piece[..left.min(PIECE as u64) as usize];

@@ -52,6 +52,10 @@ async fn a_node_gets_only_the_image_that_it_was_granted() {
     for (asked, is_served) in [
         (layer('x'), true),
         (layer('y'), false),
+        (
+            Asked::CompressedLayer(Digest::of(&tar('y')).to_string()),
+            false,
+        ),
         (image(private.as_str()), false),
     ] {
         let mut connection = connect(&b.credentials, &a).await.unwrap();

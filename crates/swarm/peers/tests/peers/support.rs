@@ -7,6 +7,7 @@ use model::{NodeId, Role};
 use peers::{Directory, Limits, Peers};
 use pki::{CertificateAuthority, Credentials, Identity, Issued};
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use wire::pb::image_directory::{Source, Sources};
 
-/// The bytes of the file in each layer.
+/// The bytes of each layer that do not compress, which are half of it.
 pub(crate) const LAYER: usize = 400_000;
 /// Nothing times out on a busy machine, and a fetch ends after one round without a source.
 pub(crate) const LIMITS: Limits = Limits {
@@ -152,15 +153,26 @@ pub(crate) struct Node {
     pub(crate) source: Source,
 }
 
-/// A layer with one file, which is filled with its name.
+/// Random bytes that depend only on the name, and then as many zeros.
+fn content(name: char) -> Vec<u8> {
+    let mut hasher = DefaultHasher::new();
+    let mut bytes = vec![0; 2 * LAYER];
+    for word in bytes[..LAYER].chunks_mut(size_of::<u64>()) {
+        hasher.write_u32(name.into());
+        word.copy_from_slice(&hasher.finish().to_le_bytes());
+    }
+    bytes
+}
+
+/// A layer with one file of this name.
 pub(crate) fn tar(name: char) -> Vec<u8> {
     let mut header = tar::Header::new_ustar();
-    header.set_size(LAYER as u64);
+    header.set_size(2 * LAYER as u64);
     header.set_mode(0o644);
     header.set_uid(rustix::process::getuid().as_raw().into());
     header.set_gid(rustix::process::getgid().as_raw().into());
     header.set_mtime(0);
-    let (mut tar, content) = (tar::Builder::new(Vec::new()), vec![name as u8; LAYER]);
+    let (mut tar, content) = (tar::Builder::new(Vec::new()), content(name));
     tar.append_data(&mut header, name.to_string(), &content[..])
         .unwrap();
     tar.into_inner().unwrap()
@@ -185,8 +197,8 @@ impl Node {
         let lower = self.images.rootfs(id).unwrap().lower;
         assert_eq!(lower.len(), layers.len());
         for (dir, name) in lower.iter().rev().zip(layers.chars()) {
-            let content = std::fs::read(dir.join(name.to_string())).unwrap();
-            assert!(content == vec![name as u8; LAYER], "{name}");
+            let found = std::fs::read(dir.join(name.to_string())).unwrap();
+            assert!(found == content(name), "{name}");
         }
     }
 }
@@ -254,7 +266,7 @@ impl Relay {
         self.released.send_replace(true);
     }
 
-    /// The number of uncompressed layers that the source has sent.
+    /// The number of layers that the source has sent. One that travels uncompressed counts twice.
     pub(crate) fn layers(&self) -> usize {
         self.sent.load(Ordering::Relaxed) / LAYER
     }

@@ -1,16 +1,16 @@
 //! What travels, from where, and what happens when a source fails.
 
-use crate::support::{LAYER, LIMITS, Relay, Swarm, Then, tar};
+use crate::support::{LAYER, LIMITS, Node, Relay, Swarm, Then, tar};
 use bytes::Bytes;
 use futures_util::stream;
-use images::{Commit, Config, Digest, Images, LayerSize, ReceiveError};
+use images::{Commit, Config, Digest, ImageId, Images, LayerSize, ReceiveError};
 use peers::Limits;
 use peers::channel::{Connection, listen};
 use std::io::Write;
 use std::time::Duration;
 use test_support::{eventually, in_time};
 use wire::pb::image_directory::Source;
-use wire::pb::peers::{Reply, Signal, reply};
+use wire::pb::peers::{self as pb, Reply, Request, Signal, reply, request};
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
@@ -19,7 +19,7 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn only_missing_layers_travel_and_the_receiver_becomes_a_source() {
+async fn only_missing_layers_travel_compressed_and_the_receiver_becomes_a_source() {
     let swarm = Swarm::new();
     let [a, b, c] = ["a", "b", "c"].map(|name| swarm.node(name));
     let id = a.build("xyz");
@@ -97,6 +97,49 @@ async fn a_source_that_only_says_wait_is_passed_over() {
     };
     let b = swarm.node_with("b", limits);
     swarm.fetch(&b, &id, &[&source, &a.source]).await.unwrap();
+    b.has(&id, "x");
+}
+
+/// A source that offers the image with the layer `x`, and sends `data` as that layer.
+fn scripted(node: &Node, id: &ImageId, compresses: bool, data: Vec<u8>) -> Source {
+    let listener = listen(([127, 0, 0, 1], 0).into()).unwrap();
+    let source = Source {
+        addr: listener.local_addr().unwrap().to_string(),
+        ..node.source.clone()
+    };
+    let (credentials, config) = (node.credentials.clone(), node.images.document(id).unwrap());
+    let blob = tar('x').len() as u64;
+    let offer = reply::Kind::Offer(pb::Offer {
+        config_size: config.len() as u64,
+        layers: vec![pb::LayerSize { blob, tar: blob }],
+        compresses,
+    });
+    tokio::spawn(async move {
+        let (tcp, _) = listener.accept().await.unwrap();
+        let accepted = Connection::accept(&credentials, tcp, LIMITS.stall).await;
+        let mut connection = accepted.unwrap();
+        for (kind, data) in [(offer, config), (reply::Kind::Blob(Signal {}), data)] {
+            let asked = connection.receive::<Request>().await.unwrap().kind;
+            assert!(compresses || !matches!(asked, Some(request::Kind::CompressedLayer(_))));
+            connection.send(&Reply { kind: Some(kind) }).await.unwrap();
+            connection.write(&data).await.unwrap();
+        }
+    });
+    source
+}
+
+#[tokio::test]
+async fn bad_frames_are_refused_and_an_older_source_is_not_asked_to_compress() {
+    let swarm = Swarm::new();
+    let [a, b] = ["a", "b"].map(|name| swarm.node(name));
+    let id = a.build("x");
+    for (data, why) in [(vec![0xff; 4], "too large"), (vec![0; 4], "is invalid")] {
+        let source = scripted(&a, &id, true, data);
+        let error = swarm.fetch(&b, &id, &[&source]).await.unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
+    let older = scripted(&a, &id, false, tar('x'));
+    swarm.fetch(&b, &id, &[&older]).await.unwrap();
     b.has(&id, "x");
 }
 
