@@ -42,7 +42,7 @@ const MAX_PASSES: usize = 5;
 /// After a pass with fewer bytes, another one would not noticeably shorten the last.
 const FEW_BYTES: u64 = 4 << 20;
 
-/// The first half of a SHA-256.
+/// The first half of a SHA-256 or a BLAKE3.
 pub(super) type Hash = [u8; 16];
 /// Counts a step of work, and fails if the work must end.
 pub(super) type Step<'a> = &'a dyn Fn() -> io::Result<()>;
@@ -85,6 +85,31 @@ pub(super) fn hash(parts: &[&[u8]]) -> Hash {
     let mut context = Context::new(&SHA256);
     parts.iter().for_each(|part| context.update(part));
     shorten(context)
+}
+
+/// BLAKE3, which takes a fraction of SHA-256's time, above all on processors without instructions for that.
+pub(super) fn fast_hash(data: &[u8]) -> Hash {
+    let mut hash = Hash::default();
+    hash.copy_from_slice(&blake3::hash(data).as_bytes()[..size_of::<Hash>()]);
+    hash
+}
+
+/// How a [`Sender`] and its [`Receiver`] hash blocks.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum BlockHash {
+    /// Between hosts, because 0.3.0 uses it.
+    #[default]
+    Sha256,
+    Blake3,
+}
+
+impl BlockHash {
+    fn of(self, data: &[u8]) -> Hash {
+        match self {
+            BlockHash::Sha256 => hash(&[data]),
+            BlockHash::Blake3 => fast_hash(data),
+        }
+    }
 }
 
 /// The hash of a file's content.

@@ -1,7 +1,7 @@
 //! The two levels of hashes by which a standby finds what it lacks: a file has chunks, and a chunk has pages.
 
 use super::send::{read, seek};
-use super::{Hash, hash};
+use super::{Hash, fast_hash};
 use rustix::fs::SeekFrom;
 use std::fs::File;
 use std::io;
@@ -35,7 +35,7 @@ pub(crate) fn pad(trimmed: &[Hash]) -> Hashes {
 }
 
 pub(crate) fn digest(hashes: &[Hash]) -> Hash {
-    hash(&[trim(hashes).as_flattened()])
+    fast_hash(trim(hashes).as_flattened())
 }
 
 /// The offset and the length of a page in a file of `size` bytes.
@@ -59,7 +59,7 @@ pub(crate) fn rehash(
             next_data = seek(file, SeekFrom::Data(offset))?.unwrap_or(u64::MAX);
         }
         hashes[page] = match length > 0 && next_data < offset + length {
-            true => hash(&[&read(file, offset, length)?]),
+            true => fast_hash(&read(file, offset, length)?),
             false => HOLE,
         };
     }

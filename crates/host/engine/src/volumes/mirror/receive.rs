@@ -3,7 +3,7 @@
 use super::frame::invalid;
 use super::metadata::Metadata;
 use super::stack::{self, Level, Stack, identity};
-use super::{BLOCK, Blocks, Frame, Hash, Transfer, Written, digest, hash};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Transfer, Written, digest};
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -35,12 +35,14 @@ pub(crate) struct Receiver {
     files: BTreeMap<Hash, Held>,
     pass: u32,
     pub(crate) written: Written,
+    pub(crate) block_hash: BlockHash,
 }
 
 /// The frames of one pass.
 struct Input<'a, R> {
     stream: &'a mut R,
     transfer: &'a Transfer,
+    block_hash: BlockHash,
     /// Before the last pass, a file's metadata may have been read in the middle of a change.
     is_last: bool,
 }
@@ -105,6 +107,7 @@ impl Receiver {
             files: BTreeMap::new(),
             pass: 0,
             written: Written::default(),
+            block_hash: BlockHash::default(),
         }
     }
 
@@ -119,6 +122,7 @@ impl Receiver {
         let mut input = Input {
             stream,
             transfer,
+            block_hash: self.block_hash,
             is_last,
         };
         let mut stack = Stack::new();
@@ -300,7 +304,7 @@ fn receive_blocks(
                 }
                 write(file, offset, &data, is_sparse)?;
                 file.read_exact_at(&mut data, offset)?;
-                blocks.insert(number, hash(&[&data]));
+                blocks.insert(number, input.block_hash.of(&data));
                 input.transfer.bytes.fetch_add(length, Relaxed);
                 written += 1;
                 if written.is_multiple_of(BLOCKS_PER_WRITEBACK) {

@@ -2,7 +2,7 @@
 
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
-use super::{BLOCK, Blocks, Frame, Hash, digest, hash};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, digest, hash};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -36,6 +36,7 @@ pub(crate) struct Sender {
     pass: u32,
     /// See [`is_frozen`].
     pub(crate) thaws_at: Option<Instant>,
+    pub(crate) block_hash: BlockHash,
 }
 
 /// An entry of a directory.
@@ -196,7 +197,7 @@ impl Sender {
         }
         if sent.stamp != stamp(stat) {
             let file = stack::reopen(found.file, OFlags::RDONLY)?;
-            sent.blocks = send_blocks(&file, stat.len(), &sent.blocks, out)?;
+            sent.blocks = send_blocks(&file, stat.len(), &sent.blocks, self.block_hash, out)?;
             sent.stamp = if is_settled { stamp(stat) } else { 0 };
         }
         Frame::End(digest(&sent.blocks)).write(out)
@@ -228,6 +229,7 @@ fn send_blocks(
     file: &File,
     size: u64,
     old: &[(u64, Hash)],
+    block_hash: BlockHash,
     out: &mut impl Write,
 ) -> io::Result<Blocks> {
     let (mut blocks, mut old) = (Vec::new(), old.iter().peekable());
@@ -243,7 +245,7 @@ fn send_blocks(
         }
         let (number, end) = (offset / BLOCK, size.min(offset + BLOCK));
         let data = read(file, offset, end - offset)?;
-        let block = (number, hash(&[&data]));
+        let block = (number, block_hash.of(&data));
         while let Some((gone, _)) = old.next_if(|it| it.0 < number) {
             Frame::Hole(*gone).write(out)?;
         }

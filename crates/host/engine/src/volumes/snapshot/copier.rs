@@ -2,7 +2,7 @@
 
 use super::area::{Area, Space, size};
 use crate::contents::FilesError;
-use crate::volumes::mirror::{self, Cloner, Receiver, Sender, Transfer, Written};
+use crate::volumes::mirror::{self, BlockHash, Cloner, Receiver, Sender, Transfer, Written};
 use crate::volumes::transfer::{BUFFER, INODES};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read};
@@ -56,7 +56,11 @@ impl Copier {
         let source = File::open(&live).map_err(|error| explain(name, error))?;
         let method = match mirror::can_clone(&source, &root) {
             true => Method::Reflinks(Cloner::new(root, inodes)),
-            false => Method::Blocks(Sender::default(), Receiver::new(root, inodes)),
+            false => {
+                let (mut sender, mut receiver) = (Sender::default(), Receiver::new(root, inodes));
+                (sender.block_hash, receiver.block_hash) = (BlockHash::Blake3, BlockHash::Blake3);
+                Method::Blocks(sender, receiver)
+            }
         };
         let name = name.to_owned();
         Ok(Copier {

@@ -9,7 +9,7 @@ use super::record::{FILES, SUMS, file_name, parse_name};
 use super::wire::Request;
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, PAGE, PAGES};
 use crate::volumes::mirror::listing::Listed;
-use crate::volumes::mirror::{Frame, Hash, hash, invalid, measure};
+use crate::volumes::mirror::{Frame, Hash, fast_hash, invalid, measure};
 use crate::volumes::snapshot::Space;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -211,7 +211,7 @@ impl<'a> Staging<'a> {
                     self.writeback.write(&file, &data, offset)?;
                     self.round.transfer.bytes.fetch_add(length, Relaxed);
                     patch.data |= 1 << page;
-                    hash(&[&data])
+                    fast_hash(&data)
                 }
                 None => {
                     journal::punch(&file, offset..offset + PAGE, size)?;
