@@ -26,7 +26,7 @@ struct Options {
     #[arg(value_name = "HOSTS/TASKS", value_parser = size)]
     #[arg(default_values = ["200/5000", "1000/50000", "2000/200000", "5000/500000"])]
     sizes: Vec<Size>,
-    /// Attaches each service to an overlay network of its own.
+    /// Attaches each service to an overlay network of its own, and publishes a port of each tenth.
     #[arg(long)]
     networks: bool,
     /// The longest wait for one phase.

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 
 /// The replicas of ten services in turn: most services are small, and most tasks belong to large ones.
 const REPLICAS: [usize; 10] = [200, 2, 3, 5, 10, 10, 20, 50, 200, 500];
+/// With networks, one in so many services publishes a port. These have a fifth of all tasks, which every host must know.
+const PUBLISHING_EVERY: usize = 10;
 /// The clients that create services at the same time.
 const CLIENTS: usize = 100;
 /// Docker's status for a name that is in use.
@@ -77,6 +79,9 @@ pub(crate) fn deploy(api: &Api, replicas: &[usize], networks: bool, limit: Durat
             if networks {
                 create(api, "networks", &network(&name, number), limit)?;
                 service["TaskTemplate"]["Networks"] = json!([{"Target": name}]);
+                if number % PUBLISHING_EVERY == 0 {
+                    service["EndpointSpec"] = json!({"Ports": [{"TargetPort": 8080}]});
+                }
             }
             create(api, "services", &service, limit)?;
         }
