@@ -245,7 +245,7 @@ pub fn endpoint_mac_text(addresses: &[IpAddr]) -> String {
 }
 
 /// One fact that a host needs to route its tasks' traffic. A host receives the networks of its tasks and the ingress
-/// network, each with all of its services and members. Copies share their content, because the leader has one for each host.
+/// network, each with all of its services and members. Copies share their content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// A network.
@@ -332,6 +332,38 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// One message with the effect of all these, and at most one fact per key. Removals are applied first, so a network
+    /// may be in both `removed` and `put`.
+    pub fn merged(messages: Vec<Facts>) -> Facts {
+        let mut all = Facts::default();
+        let (mut put, mut removed) = (BTreeMap::<FactKey, Fact>::new(), BTreeSet::new());
+        for facts in messages {
+            if facts.complete {
+                (all.complete, all.index) = (true, 0);
+                put.clear();
+                removed.clear();
+            }
+            all.index = all.index.max(facts.index);
+            for key in facts.removed {
+                match &key {
+                    FactKey::Network(network) => put.retain(|key, _| key.network() != network),
+                    _ => _ = put.remove(&key),
+                }
+                removed.insert(key);
+            }
+            for fact in facts.put {
+                let key = fact.key();
+                if !matches!(key, FactKey::Network(_)) {
+                    removed.remove(&key);
+                }
+                put.insert(key, fact);
+            }
+        }
+        all.put.extend(put.into_values());
+        all.removed.extend(removed);
+        all
+    }
+
     /// Applies this message to `known`. Returns the old value of each changed fact, or `None` for a new one.
     pub fn update(self, known: &mut BTreeMap<FactKey, Fact>) -> BTreeMap<FactKey, Option<Fact>> {
         let put: BTreeSet<FactKey> = match self.complete {
