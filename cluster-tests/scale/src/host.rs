@@ -26,6 +26,8 @@ const RESOURCES: Resources = Resources {
     memory_bytes: 256 << 30,
 };
 const ZONES: usize = 3;
+/// All hosts receive their network facts, and one in so many decodes and keeps them. Real hosts have their own processors.
+const READING_EVERY: usize = 100;
 
 /// A host whose containers start at once, and run until they are stopped.
 pub(crate) struct Host {
@@ -147,6 +149,10 @@ impl agent::Executor for Host {
         facts.update(known);
         self.informed.fetch_add(1, Relaxed);
         self.follows.send_replace(*index);
+    }
+
+    fn reads_facts(&self) -> bool {
+        self.number.is_multiple_of(READING_EVERY)
     }
 
     fn facts(&self) -> Option<Facts> {

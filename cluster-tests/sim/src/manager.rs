@@ -4,6 +4,7 @@ use super::checks::Applied;
 use super::events::{DownMessage, Event, Id};
 use super::log::Entry;
 use super::world::World;
+use leader::feed::Feed;
 use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::snapshot::Snapshot;
 use model::{Proposal, Timestamp};
@@ -22,6 +23,7 @@ pub(super) struct Manager {
     pub(super) life: u64,
     pub(super) store: Store,
     leader: Leader,
+    feed: Feed,
     /// The term in which it considers itself the leader.
     pub(super) leading: Option<u64>,
     /// Proposals that wait for the next entry.
@@ -44,6 +46,7 @@ impl Manager {
             life: 0,
             store: Store::new(),
             leader: Leader::new(Limits::default()),
+            feed: Feed::default(),
             leading: None,
             queue: Vec::new(),
             checkpoint: Snapshot::default(),
@@ -70,6 +73,12 @@ impl World {
         }
         let wall = Timestamp(now.0 + state.wall_step * 1_000_000_000);
         state.leader.follow_wall_clock(now, wall, &state.store);
+        match &input {
+            Input::BecameLeader => state.feed = Feed::default(),
+            Input::SessionOpened { session, .. } => state.feed.open(*session, None),
+            Input::SessionClosed { session, .. } => state.feed.close(*session),
+            _ => {}
+        }
         let outputs = state.leader.step(now, input, &state.store, &mut self.ids);
         for output in outputs {
             self.do_for_leader(manager, output);
@@ -109,13 +118,20 @@ impl World {
                 self.send_down(manager, &node, session, DownMessage::Reported { sequence });
             }
             Output::CloseSession { session, .. } | Output::Left { session, .. } => {
+                self.managers[manager].feed.close(session);
                 self.close_from_leader(manager, session);
             }
-            Output::Inform {
-                node,
-                session,
-                facts,
-            } => self.send_down(manager, &node, session, DownMessage::Facts(facts)),
+            Output::Inform(update) => {
+                self.managers[manager].feed.update(update);
+                for session in self.managers[manager].feed.due().clone() {
+                    let got = self.managers[manager]
+                        .feed
+                        .read(session)
+                        .expect("it is due");
+                    let node = self.sessions[session.0 as usize - 1].node.clone();
+                    self.send_down(manager, &node, session, DownMessage::Facts(got.to_facts()));
+                }
+            }
             Output::Route {
                 node,
                 session,

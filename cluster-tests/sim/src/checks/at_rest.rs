@@ -84,6 +84,7 @@ impl World {
         let mut leader = Leader::new(Limits::default());
         let view = &self.checker.reference;
         leader.step(self.now, Input::BecameLeader, view, &mut self.ids);
+        let mut feed = leader::feed::Feed::default();
         let hosts = self.hosts.iter().enumerate();
         for (number, host) in hosts.filter(|(_, host)| view.node(&host.node).is_some()) {
             let opened = Input::SessionOpened {
@@ -95,11 +96,14 @@ impl World {
                 presence_port: None,
                 held: None,
             };
-            let sent = leader.step(self.now, opened, view, &mut self.ids);
-            let sent = sent.into_iter().find_map(|output| match output {
-                Output::Inform { node, facts, .. } if node == host.node => Some(facts),
-                _ => None,
-            });
+            let session = SessionId(number as u64 + 1);
+            feed.open(session, None);
+            for output in leader.step(self.now, opened, view, &mut self.ids) {
+                if let Output::Inform(update) = output {
+                    feed.update(update);
+                }
+            }
+            let sent = feed.read(session).map(|it| it.to_facts());
             let sent = sent.ok_or_else(|| format!("host {number} was sent no network facts"))?;
             let sent = sent.put.into_iter().map(|fact| (fact.key(), fact));
             let sent: BTreeMap<FactKey, Fact> = sent.collect();

@@ -5,10 +5,11 @@
 
 use crate::rng::Rng;
 use leader::SessionId;
+use leader::feed::{Changes, Delivery, Update};
 use leader::pacing::{self, Input, Output, Pacer};
-use model::TaskId;
 use model::assignment::{AssignmentChange, Assignments};
-use model::network::{Fact, FactKey, Facts, ServiceFact};
+use model::network::{Fact, FactKey, ServiceFact};
+use model::{NetworkId, TaskId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,8 +35,7 @@ struct Agent {
     /// The indexes of the last facts that the leader had for it, and that it received.
     informed: u64,
     received: u64,
-    /// Its facts if no message had been merged, and as they are.
-    expected: BTreeMap<FactKey, Fact>,
+    network: Option<NetworkId>,
     facts: BTreeMap<FactKey, Fact>,
     waits_since: Option<Duration>,
 }
@@ -45,6 +45,7 @@ struct World {
     seed: u64,
     now: Duration,
     pacer: Pacer,
+    networks: BTreeMap<NetworkId, Changes>,
     /// By the number of their session.
     agents: Vec<Agent>,
     /// When the facts of rounds and the held messages so far would have been sent at the promised rates.
@@ -52,10 +53,10 @@ struct World {
     messages_until: Duration,
 }
 
-fn fact(rng: &mut Rng) -> Fact {
+fn fact(rng: &mut Rng, network: &NetworkId) -> Fact {
     Fact::Service(Arc::new(ServiceFact {
         service: format!("service{}", rng.below(30)).into(),
-        network: format!("net{}", rng.below(3)).into(),
+        network: network.clone(),
         names: vec![format!("name{}", rng.below(1000))],
         mode: Default::default(),
         addresses: Vec::new(),
@@ -64,18 +65,8 @@ fn fact(rng: &mut Rng) -> Fact {
     }))
 }
 
-fn facts(rng: &mut Rng, index: u64) -> Facts {
-    let (put, removed) = (rng.below(20), rng.below(4));
-    let key = |rng: &mut Rng| match fact(rng).key() {
-        key if rng.chance(20) => FactKey::Network(key.network().clone()),
-        key => key,
-    };
-    Facts {
-        index,
-        complete: rng.chance(5),
-        put: (0..put).map(|_| fact(rng)).collect(),
-        removed: (0..removed).map(|_| key(rng)).collect(),
-    }
+fn count(facts: &Delivery) -> usize {
+    facts.batches.iter().map(|it| it.changes()).sum()
 }
 
 impl World {
@@ -90,6 +81,7 @@ impl World {
             session,
             index.to_string().into(),
             pacing::Agent::Current,
+            None,
         ));
         let slowest = *rng.pick(&[0, 0, 5, 500]);
         self.agents[index] = Agent {
@@ -99,21 +91,41 @@ impl World {
     }
 
     fn burst(&mut self, rng: &mut Rng, number: u64) {
-        let (facts, task) = (facts(rng, number), TaskId::generate(rng));
-        let (informs, assigns) = (*rng.pick(&[0, 10, 100]), *rng.pick(&[0, 10, 100, 100]));
+        let (network, task) = (
+            NetworkId::from(format!("net{}", rng.below(3))),
+            TaskId::generate(rng),
+        );
+        let changes = Changes::from_iter((0..rng.below(20)).map(|_| {
+            let fact = fact(rng, &network);
+            (fact.key(), rng.chance(80).then_some(fact))
+        }));
+        self.networks
+            .entry(network.clone())
+            .or_default()
+            .extend(changes.clone());
+        self.step(Input::Inform(Update {
+            index: number,
+            changes: [(network.clone(), changes)].into(),
+            ..Update::default()
+        }));
+        let (joins, assigns) = (*rng.pick(&[0, 10, 100]), *rng.pick(&[0, 10, 100, 100]));
         for index in 0..self.agents.len() {
             let session = SessionId(index as u64);
             if rng.below(500) == 0 {
                 self.open(index, rng);
             }
-            if rng.chance(informs) {
-                let agent = &mut self.agents[index];
+            if rng.chance(joins) {
+                self.agents[index].network = Some(network.clone());
+                let sessions = vec![(session, Arc::new([network.clone()].into()))];
+                self.step(Input::Inform(Update {
+                    sessions,
+                    ..Update::default()
+                }));
+            }
+            let agent = &mut self.agents[index];
+            if agent.network.as_ref() == Some(&network) {
                 agent.waits_since.get_or_insert(self.now);
                 agent.informed = number;
-                if index < COMPARED {
-                    facts.clone().update(&mut agent.expected);
-                }
-                self.step(Input::Inform(session, facts.clone()));
             }
             if rng.chance(assigns) {
                 let (agent, change) = (
@@ -143,15 +155,19 @@ impl World {
         for output in outputs {
             let index = match output {
                 Output::Facts(session, facts) => {
-                    self.step(Input::FactsSent(facts.put.len() + facts.removed.len()));
+                    self.step(Input::FactsSent(count(&facts)));
                     let index = session.0 as usize;
                     let agent = &mut self.agents[index];
                     agent.received = facts.index;
+                    let mut is_current = agent.received >= agent.informed;
                     if index < COMPARED {
-                        facts.update(&mut agent.facts);
+                        facts.to_facts().update(&mut agent.facts);
+                        let expected = agent
+                            .network
+                            .iter()
+                            .flat_map(|id| self.networks[id].values().flatten());
+                        is_current &= agent.facts.values().eq(expected);
                     }
-                    let is_current =
-                        agent.received == agent.informed && agent.facts == agent.expected;
                     self.check(is_current, "merged facts differ from their parts");
                     index
                 }
@@ -172,7 +188,7 @@ impl World {
             };
             let agent = &mut self.agents[index];
             agent.reads_until = self.now + agent.lag;
-            let is_served = agent.assigned.is_empty() && agent.received == agent.informed;
+            let is_served = agent.assigned.is_empty() && agent.received >= agent.informed;
             let since = agent.waits_since.take_if(|_| is_served).unwrap_or(self.now);
             let limit = MAX_WAIT + TIME_PER_MESSAGE * self.agents.len() as u32;
             self.check(
@@ -192,7 +208,7 @@ impl World {
                 self.facts_until <= now + TIME_PER_FACT * FACTS_AT_ONCE,
                 "facts exceed their rate",
             );
-            let count = (facts.put.len() + facts.removed.len()) as u32;
+            let count = count(facts) as u32;
             self.facts_until = self.facts_until.max(now) + TIME_PER_FACT * count;
         }
         self.deliver(outputs)

@@ -36,7 +36,11 @@ pub trait Executor: Send + Sync + 'static {
     }
     /// Delivers network facts, in the order received and before the tasks that need them.
     fn inform(&self, _facts: Facts) {}
-    /// All facts delivered by [`Executor::inform`] so far, if they are kept. A new leader then sends only changes.
+    /// If not, [`Executor::inform`] gets only their index. One machine cannot decode those of thousands of simulated hosts.
+    fn reads_facts(&self) -> bool {
+        true
+    }
+    /// All facts delivered by [`Executor::inform`] so far, if they are kept.
     fn facts(&self) -> Option<Facts> {
         None
     }

@@ -15,6 +15,7 @@ mod actions;
 mod driver;
 mod examining;
 mod executor;
+mod facts;
 mod heartbeats;
 mod journal;
 mod link;

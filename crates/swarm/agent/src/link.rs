@@ -3,6 +3,7 @@
 use crate::driver::Event;
 use crate::examining::Examining;
 use crate::executor::Executor;
+use crate::facts;
 use crate::heartbeats::Heartbeats;
 use crate::logs::{Subscriptions, kept};
 use crate::routing::Routing;
@@ -18,7 +19,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
-use wire::facts::Summary;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_agent::Message as ToAgent;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
@@ -46,8 +46,7 @@ struct LeaderRequests {
     logs: Subscriptions,
     examining: Examining,
     routing: Routing,
-    /// The summary of network facts that was sent to the leader, kept until the leader responds.
-    known: Option<Summary>,
+    facts: facts::Receiver,
     period: watch::Sender<Duration>,
     /// The delay of this node's turn at the next leader, and the window of all turns.
     turn: (Duration, Duration),
@@ -71,18 +70,15 @@ impl Link {
         let origin = Instant::now();
         let mut hint: Hint = None;
         let mut search = Search::default();
-        // Facts change only in a session, so one summary serves all attempts to open the next.
-        let summary = || self.executor.facts().map(|facts| Summary::of(&facts));
-        let mut known = summary();
+        let mut held = pb::HeldFacts::default();
         // After leaving, another session would mark this node as up again.
         while !self.events.is_closed() && !self.status.borrow().left {
             let found = self
-                .find_leader(&mut search, origin, hint.take(), known.as_ref())
+                .find_leader(&mut search, origin, hint.take(), &held)
                 .await;
             match found {
                 Ok(session) => {
-                    (hint, search) = self.keep(session, known, origin).await;
-                    known = summary();
+                    (hint, search) = self.keep(session, &mut held, origin).await;
                 }
                 Err(next_at) => sleep_until(next_at).await,
             }
@@ -95,7 +91,7 @@ impl Link {
         search: &mut Search,
         origin: Instant,
         hint: Hint,
-        facts: Option<&Summary>,
+        facts: &pb::HeldFacts,
     ) -> Result<Session, Instant> {
         let mut attempts = FuturesUnordered::new();
         let known = self.status.borrow().managers.clone();
@@ -143,13 +139,13 @@ impl Link {
 
     fn ask(
         &self,
-        facts: Option<&Summary>,
+        facts: &pb::HeldFacts,
         addr: String,
         timeout: Duration,
     ) -> BoxFuture<'_, (String, Result<Session, SessionError>)> {
         let mut resume = self.resume.borrow().clone();
         resume.epoch = self.status.borrow().epoch;
-        let facts = facts.map(Summary::message);
+        let facts = facts.clone();
         Box::pin(async move {
             let (connector, executor) = (&*self.connector, &*self.executor);
             let attempt = session::open(connector, executor, resume, facts, addr.clone(), timeout);
@@ -161,7 +157,7 @@ impl Link {
     async fn keep(
         &self,
         session: Session,
-        known: Option<Summary>,
+        held: &mut pb::HeldFacts,
         origin: Instant,
     ) -> (Hint, Search) {
         let Session {
@@ -195,7 +191,7 @@ impl Link {
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
             routing: Routing::new(Arc::clone(&self.executor), outbound.clone()),
-            known,
+            facts: facts::Receiver::new(std::mem::take(held)),
             period: watch::Sender::new(period(welcome.heartbeat_period)),
             turn: self.learn_turn(welcome.reconnect_delay, welcome.reconnect_window),
         };
@@ -245,6 +241,7 @@ impl Link {
         });
         // The receiver is only dropped at shutdown.
         let _ = self.events.send(Event::Down).await;
+        *held = asked.facts.into_held();
         let (delay, window) = asked.turn;
         let search = Search::after_session(origin.elapsed(), asked.leader, delay, window);
         (hint.filter(|leader| !leader.is_empty()), search)
@@ -285,7 +282,14 @@ impl Link {
             }
             ToAgent::Assignments(assignments) => Event::Assignments(assignments),
             ToAgent::Facts(facts) => {
-                self.inform(facts, asked.known.take());
+                self.inform(asked.facts.take_plain(facts));
+                return None;
+            }
+            ToAgent::FactBatches(mut part) => {
+                if !self.executor.reads_facts() {
+                    part.chunks.clear();
+                }
+                self.inform(asked.facts.take(part, &|| self.executor.facts()));
                 return None;
             }
             ToAgent::Routing(part) => {
@@ -304,14 +308,11 @@ impl Link {
         None
     }
 
-    /// Bypasses the driver's queue: facts must not wait for the journal, nor be missing from the next summary.
-    fn inform(&self, facts: pb::Facts, known: Option<Summary>) {
-        let facts = match known {
-            Some(known) => known.read(facts),
-            None => Facts::try_from(facts),
-        };
+    /// Bypasses the driver's queue: facts must not wait for the journal.
+    fn inform(&self, facts: std::io::Result<Option<Facts>>) {
         match facts {
-            Ok(facts) => self.executor.inform(facts),
+            Ok(Some(facts)) => self.executor.inform(facts),
+            Ok(None) => {}
             Err(error) => tracing::error!(%error, "cannot decode network facts"),
         }
     }

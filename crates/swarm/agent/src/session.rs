@@ -186,7 +186,7 @@ pub(crate) async fn open(
     connector: &dyn Connector,
     executor: &dyn Executor,
     resume: Resume,
-    facts: Option<pb::FactsSummary>,
+    facts: pb::HeldFacts,
     addr: String,
     limit: Duration,
 ) -> Result<Session, SessionError> {
@@ -209,7 +209,7 @@ async fn handshake(
     connector: &dyn Connector,
     executor: &dyn Executor,
     resume: &Resume,
-    facts: Option<pb::FactsSummary>,
+    facts: pb::HeldFacts,
     inventory: Option<&Inventory>,
     addr: &str,
 ) -> Result<Session, SessionError> {
@@ -235,7 +235,8 @@ async fn handshake(
         examines: true,
         tunnels: true,
         follows_pace: true,
-        facts,
+        facts: None,
+        held_facts: Some(facts),
     }));
     outbound
         .try_send(hello)

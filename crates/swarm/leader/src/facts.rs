@@ -1,11 +1,12 @@
 //! The network facts for each host: the complete set first, then incremental changes. A host gets the facts of the
 //! ingress network and of the networks of its tasks and standalone containers.
 
+use super::feed::Update;
 use super::io::Output;
 use super::members::{names, sends_from_host};
 use super::{Leader, Step, recovery};
 use model::network::{
-    Fact, FactKey, Facts, HostEndpoint, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
+    Fact, FactKey, HostEndpoint, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
     TunnelKey,
 };
 use model::node::Away;
@@ -14,35 +15,10 @@ use model::{
     Meta, Network, NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use store::{Changed, Event, Holder, Store};
-
-/// All facts of the networks that were needed since the state last changed. Many hosts join a network together, and all
-/// come to a new leader together.
-#[derive(Default)]
-pub(super) struct NetworkCache {
-    index: u64,
-    quiet: BTreeSet<NodeId>,
-    facts: BTreeMap<NetworkId, Vec<Fact>>,
-}
-
-impl NetworkCache {
-    fn of(&mut self, source: &FactSource<'_>, id: &NetworkId) -> &[Fact] {
-        let all = self.facts.entry(id.clone());
-        all.or_insert_with(|| source.of_network(id))
-    }
-
-    /// Forgets the facts if their source has changed.
-    fn follow(&mut self, source: &FactSource<'_>) {
-        if self.index != source.view.index() || self.quiet != *source.quiet {
-            self.index = source.view.index();
-            self.quiet.clone_from(source.quiet);
-            self.facts.clear();
-        }
-    }
-}
 
 impl Leader {
     /// Sends a node all of its facts. They precede its assignments, because a task needs its networks, and
@@ -56,28 +32,24 @@ impl Leader {
         if session.awaits_facts {
             return;
         }
-        let wanted = wanted(step.view, node);
-        let seen = FactSource {
-            view: step.view,
-            quiet: self.liveness.quiet(),
+        session.networks = wanted(step.view, node);
+        let update = Update {
+            index: self.leaving.seen,
+            sessions: vec![(session.id, Arc::clone(&session.networks))],
+            ..Update::default()
         };
-        self.networks.follow(&seen);
-        let mut put = Vec::new();
-        for id in &wanted {
-            put.extend_from_slice(self.networks.of(&seen, id));
+        // Its assignments come from the state, which may be ahead of the feed.
+        let mut touched = BTreeSet::new();
+        for task in step
+            .view
+            .tasks_on_node(node)
+            .filter(|it| it.meta.changed > update.index)
+        {
+            note_task(&mut touched, task);
+            let networks = task.attachments.iter().map(|it| it.network.clone());
+            touched.extend(networks.map(|it| FactKey::Service(it, task.service.clone())));
         }
-        let facts = Facts {
-            index: step.view.index(),
-            complete: true,
-            put,
-            removed: Vec::new(),
-        };
-        session.networks = wanted;
-        step.out.push(Output::Inform {
-            node: node.clone(),
-            session: session.id,
-            facts,
-        });
+        self.inform(step, update, touched);
         self.send_all_routing(step, node);
     }
 
@@ -101,17 +73,37 @@ impl Leader {
                 }
                 Event::Network(Changed { old, new, .. }) => {
                     concerns_any_host |=
-                        old.iter().chain(new).any(|it| is_wanted_without_tasks(it));
+                        old.as_deref().is_some_and(routes) != new.as_deref().is_some_and(routes);
+                    let containers = old
+                        .iter()
+                        .chain(new)
+                        .flat_map(|it| it.standalone_containers.values());
+                    moved.extend(containers.map(|it| &it.node));
                 }
                 _ => {}
             }
         }
-        // Most entries concern no network, and then no session needs a look.
-        if concerns_any_host || !moved.is_empty() || !touched.is_empty() {
-            self.inform(step, index, &touched, |node| {
-                concerns_any_host || moved.contains(node)
-            });
+        if concerns_any_host {
+            moved.extend(step.view.nodes().map(|node| &node.id));
         }
+        let (view, mut update) = (
+            step.view,
+            Update {
+                index,
+                ..Update::default()
+            },
+        );
+        let common = LazyCell::new(|| wanted_without_tasks(view));
+        for node in moved {
+            if let Some(session) = self.sessions.get_mut(node).filter(|it| !it.awaits_facts) {
+                let wanted = wanted_with(&common, view, node);
+                if wanted != session.networks {
+                    session.networks = Arc::clone(&wanted);
+                    update.sessions.push((session.id, wanted));
+                }
+            }
+        }
+        self.inform(step, update, touched);
         if step.view.recovery().is_some_and(|it| it.awaited.is_empty()) {
             let waiting = self.sessions.iter().filter(|(_, it)| it.awaits_facts);
             for node in Vec::from_iter(waiting.map(|(node, _)| node.clone())) {
@@ -126,72 +118,56 @@ impl Leader {
         let tasks = step.view.tasks_on_node(node);
         tasks.for_each(|task| note_task(&mut touched, task));
         // Use the last seen index: the state may contain later changes that hosts have not received yet.
-        if !touched.is_empty() {
-            self.inform(step, self.leaving.seen, &touched, |_| false);
-        }
+        let update = Update {
+            index: self.leaving.seen,
+            ..Update::default()
+        };
+        self.inform(step, update, touched);
     }
 
-    /// Sends nodes the `touched` facts of their networks. Recomputes a node's set of networks if it `may_differ`.
-    fn inform(
-        &mut self,
-        step: &mut Step<'_>,
-        index: u64,
-        touched: &BTreeSet<FactKey>,
-        may_differ: impl Fn(&NodeId) -> bool,
-    ) {
-        if self.sessions.is_empty() {
-            return;
-        }
+    /// Sends an update with the `touched` facts of the feed's networks, and all facts of those that it lacks.
+    fn inform(&mut self, step: &mut Step<'_>, mut update: Update, touched: BTreeSet<FactKey>) {
         let seen = FactSource {
             view: step.view,
             quiet: self.liveness.quiet(),
         };
-        let mut by_network: BTreeMap<&NetworkId, Vec<(&FactKey, Option<Fact>)>> = BTreeMap::new();
         for key in touched {
-            let of_network = by_network.entry(key.network()).or_default();
-            of_network.push((key, seen.find(key)));
+            let id = key.network().clone();
+            if seen.view.network(&id).is_none() {
+                update.removed.extend(self.networks.take(&id));
+            } else if self.networks.contains(&id) {
+                let fact = seen.find(&key);
+                update.changes.entry(id).or_default().insert(key, fact);
+            }
         }
-        let common = LazyCell::new(|| wanted_without_tasks(seen.view));
-        self.networks.follow(&seen);
-        for (node, session) in &mut self.sessions {
-            if session.awaits_facts || (touched.is_empty() && !may_differ(node)) {
-                continue;
+        for id in update.sessions.iter().flat_map(|it| &*it.1) {
+            if !self.networks.contains(id) {
+                self.networks.insert(id.clone());
+                let all = seen
+                    .of_network(id)
+                    .into_iter()
+                    .map(|it| (it.key(), Some(it)));
+                update.changes.insert(id.clone(), all.collect());
             }
-            let mut facts = Facts {
-                index,
-                ..Facts::default()
-            };
-            let next = may_differ(node).then(|| wanted_with(&common, step.view, node));
-            let before = next.map(|next| std::mem::replace(&mut session.networks, next));
-            let known = before.as_ref().unwrap_or(&session.networks);
-            if before.is_some() {
-                let gone = known.difference(&session.networks);
-                facts.removed.extend(gone.cloned().map(FactKey::Network));
-                for id in session.networks.difference(known) {
-                    facts.put.extend_from_slice(self.networks.of(&seen, id));
-                }
+        }
+        // No stop may wait for a host to confirm a network of which it gets no more facts.
+        for id in &update.removed {
+            for session in self
+                .sessions
+                .values_mut()
+                .filter(|it| it.networks.contains(id))
+            {
+                Arc::make_mut(&mut session.networks).remove(id);
             }
-            let stay = known.intersection(&session.networks);
-            for (key, fact) in stay.filter_map(|id| by_network.get(id)).flatten() {
-                match fact {
-                    Some(fact) => facts.put.push(fact.clone()),
-                    None => facts.removed.push((*key).clone()),
-                }
-            }
-            if facts.put.is_empty() && facts.removed.is_empty() {
-                continue;
-            }
-            step.out.push(Output::Inform {
-                node: node.clone(),
-                session: session.id,
-                facts,
-            });
+        }
+        if !(update.changes.is_empty() && update.sessions.is_empty() && update.removed.is_empty()) {
+            step.out.push(Output::Inform(update));
         }
     }
 }
 
 /// The networks whose facts a host needs.
-pub(super) fn wanted(view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
+pub(super) fn wanted(view: &Store, node: &NodeId) -> Arc<BTreeSet<NetworkId>> {
     wanted_with(&wanted_without_tasks(view), view, node)
 }
 
@@ -211,7 +187,7 @@ fn wanted_without_tasks(view: &Store) -> Vec<&Network> {
 }
 
 /// As [`wanted`], given the result of [`wanted_without_tasks`].
-fn wanted_with(common: &[&Network], view: &Store, node: &NodeId) -> BTreeSet<NetworkId> {
+fn wanted_with(common: &[&Network], view: &Store, node: &NodeId) -> Arc<BTreeSet<NetworkId>> {
     let visits = |network: &Network| {
         network
             .standalone_containers
@@ -222,7 +198,8 @@ fn wanted_with(common: &[&Network], view: &Store, node: &NodeId) -> BTreeSet<Net
     let others = others.map(|network| network.id.clone());
     let tasks = view.tasks_on_node(node).filter(|task| task.may_run());
     let own = tasks.flat_map(|task| &task.attachments);
-    others.chain(own.map(|own| own.network.clone())).collect()
+    let own = own.filter(|own| view.network(&own.network).is_some());
+    Arc::new(others.chain(own.map(|own| own.network.clone())).collect())
 }
 
 /// The source of facts: the replicated state and the set of quiet nodes.
@@ -404,19 +381,11 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     new.as_deref(),
                     old.as_deref(),
                 ));
-                let host_endpoints = |network: &Option<Arc<Network>>| {
-                    let network = network.as_ref();
-                    network.map(|n| n.hosts.clone()).unwrap_or_default()
-                };
-                let (old, new) = (host_endpoints(old), host_endpoints(new));
-                let changed = old
-                    .iter()
-                    .filter(|host_endpoint| !new.contains(host_endpoint));
-                let changed = changed.chain(
-                    new.iter()
-                        .filter(|host_endpoint| !old.contains(host_endpoint)),
-                );
-                networks.extend(changed.map(|host_endpoint| host_key(id, &host_endpoint.node)));
+                let [old, new] = [old, new].map(|network| {
+                    let hosts = network.iter().flat_map(|it| &it.hosts);
+                    BTreeSet::from_iter(hosts.map(|it| (&it.node, &it.addresses)))
+                });
+                networks.extend(old.symmetric_difference(&new).map(|it| host_key(id, it.0)));
             }
             Event::Node(Changed { id, old, new, .. }) => {
                 let shown = |node: &Option<Arc<Node>>| {

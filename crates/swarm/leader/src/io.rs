@@ -2,7 +2,6 @@
 
 use model::assignment::{Assignments, HeldAssignments};
 use model::control::{ControlError, WriteRequest, Written};
-use model::network::Facts;
 use model::node::Away;
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::{NodeDescription, NodeId, Proposal, Refusal, TaskId, TaskStatus, Timestamp};
@@ -174,15 +173,8 @@ pub enum Output {
         /// The assignments.
         assignments: Assignments,
     },
-    /// Send a node its network facts, in order with the session's assignments.
-    Inform {
-        /// The recipient.
-        node: NodeId,
-        /// The session to send on.
-        session: SessionId,
-        /// The facts.
-        facts: Facts,
-    },
+    /// Update the [feed](crate::feed) of network facts. No later assignment or route may overtake these.
+    Inform(crate::feed::Update),
     /// Send a node what its router serves and the addresses that it holds, in order with the session's facts. The first
     /// update of a session is complete.
     Route {

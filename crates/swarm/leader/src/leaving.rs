@@ -5,6 +5,7 @@ use super::{Leader, Step};
 use model::node::Away;
 use model::{DesiredState, NetworkId, Node, NodeId, NodeState, Task, TaskId, TaskState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use store::{Changed, Event};
 
@@ -27,7 +28,7 @@ pub(super) struct Leaving {
 /// Tasks to stop, grouped by their networks.
 type Stops<'a> = BTreeMap<BTreeSet<&'a NetworkId>, Vec<TaskId>>;
 /// Hosts, each with the networks that it has facts for.
-type Hosts<'a> = Vec<(&'a NodeId, BTreeSet<NetworkId>)>;
+type Hosts<'a> = Vec<(&'a NodeId, Arc<BTreeSet<NetworkId>>)>;
 
 struct Group {
     tasks: Vec<TaskId>,
@@ -67,7 +68,7 @@ impl Leaving {
 
     fn hold_all(&mut self, stops: Stops<'_>, index: u64, now: Timestamp, hosts: &Hosts<'_>) {
         for (networks, tasks) in stops {
-            let knows = |known: &BTreeSet<NetworkId>| known.iter().any(|id| networks.contains(id));
+            let knows = |known: &BTreeSet<NetworkId>| networks.iter().any(|id| known.contains(*id));
             let hosts = hosts.iter().filter(|(_, known)| knows(known));
             let hosts = hosts.map(|(host, _)| (*host).clone()).collect();
             self.hold(tasks, index, now, hosts);

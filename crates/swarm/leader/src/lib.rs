@@ -23,6 +23,7 @@ pub mod certificates;
 pub mod copies;
 mod disks;
 mod facts;
+pub mod feed;
 pub mod images;
 mod io;
 mod leaving;
@@ -87,7 +88,8 @@ pub struct Leader {
     /// Whether the log format has room for full disks.
     records_disks: bool,
     leaving: leaving::Leaving,
-    networks: facts::NetworkCache,
+    /// The networks that the feed has.
+    networks: BTreeSet<model::NetworkId>,
     routing: routing::Routing,
     addresses: addresses::Addresses,
 }
@@ -125,7 +127,7 @@ impl Leader {
             liveness: liveness::Liveness::default(),
             records_disks: false,
             leaving: leaving::Leaving::default(),
-            networks: facts::NetworkCache::default(),
+            networks: BTreeSet::new(),
             routing: routing::Routing::default(),
             addresses: addresses::Addresses::default(),
         }
@@ -192,7 +194,7 @@ impl Leader {
             } => {
                 // An input without events may carry only outcomes, with the current index of the state.
                 if !events.is_empty() {
-                    self.leaving.seen = index;
+                    self.leaving.seen = self.leaving.seen.max(index);
                 }
                 self.mark_dirty(step, &events);
                 self.rebalance
@@ -285,6 +287,7 @@ impl Leader {
         self.due = Agenda::default();
         self.rebalance.wait(step.now, self.limits.rebalance_quiet);
         self.sessions.clear();
+        self.networks.clear();
         self.reports = reports::Reports::default();
         self.liveness.start(step.now, step.view, &self.limits);
         self.hold_all_stops(step);
@@ -295,6 +298,7 @@ impl Leader {
     /// Fails pending requests and drops the proposals in flight, which may or may not have been committed.
     fn lose_leadership(&mut self, step: &mut Step<'_>) {
         self.leading = false;
+        self.networks.clear();
         self.loop_state = loops::LoopState::default();
         self.deciding.clear();
         self.routing = routing::Routing::default();

@@ -276,7 +276,7 @@ impl Driver {
                 assignments,
                 ..
             } => self.sessions.assign(session, assignments),
-            Output::Inform { session, facts, .. } => self.sessions.inform(session, facts),
+            Output::Inform(update) => self.sessions.inform(update),
             Output::Route {
                 session, update, ..
             } => self.sessions.route(session, update),

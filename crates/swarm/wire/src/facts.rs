@@ -1,8 +1,9 @@
 //! The network facts that hosts receive.
 
+pub mod batches;
 mod summary;
 
-pub use summary::{Summary, resume};
+pub use summary::resume;
 
 use crate::DecodeError;
 use crate::convert::Wire;

@@ -30,7 +30,7 @@ pub(super) struct Session {
     sent_states: BTreeMap<TaskId, DesiredState>,
     secrets_and_configs: SecretsAndConfigs,
     /// The networks whose facts the node has received.
-    pub(super) networks: BTreeSet<NetworkId>,
+    pub(super) networks: Arc<BTreeSet<NetworkId>>,
     /// Whether its facts are held back until a recovery has heard the other nodes.
     pub(super) awaits_facts: bool,
     /// What it was told about routes and addresses; `None` before its first update.
@@ -61,7 +61,7 @@ impl Leader {
                 description: hello.description.clone(),
                 sent_states: BTreeMap::new(),
                 secrets_and_configs: SecretsAndConfigs::default(),
-                networks: BTreeSet::new(),
+                networks: Arc::default(),
                 awaits_facts: false,
                 routing: None,
                 router_status: None,

@@ -3,19 +3,19 @@
 //!
 //! [`Pacer::step`] is the same code in production and in the simulator. Times count from any fixed moment.
 
+mod facts_budget;
 mod held;
 mod pace;
-mod unsent;
 
 pub use pace::{Agent, Pace, Swarm, window};
 
 use crate::SessionId;
+use crate::feed::{Delivery, Feed, Held, Update};
+use facts_budget::FactsBudget;
 use model::NodeId;
 use model::assignment::Assignments;
-use model::network::Facts;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use unsent::{FactsBudget, UnsentFacts};
 
 /// The pause between rounds of facts per open session, and its maximum. A change affects all hosts, and this limits the
 /// leader to 500 such messages a second. Changes during a pause are merged; an isolated change is sent immediately.
@@ -27,15 +27,15 @@ const HELD_PERIOD: Duration = Duration::from_millis(20);
 /// An event that the pacer handles.
 pub enum Input<'a> {
     /// A session was opened, and its welcome had the pace of the last [`Input::Swarm`].
-    Opened(SessionId, NodeId, Agent),
+    Opened(SessionId, NodeId, Agent, Option<Held>),
     /// A session was closed. Its waiting messages are dropped.
     Closed(SessionId),
     /// The current state of the swarm.
     Swarm(Swarm),
     /// The leader has assignments for a session.
     Assign(SessionId, Assignments),
-    /// The leader has facts for a session.
-    Inform(SessionId, Facts),
+    /// The leader has facts.
+    Inform(Update),
     /// Send all that waits for a session, whatever the budget is.
     Flush(SessionId),
     /// Serve the next session of a round of facts, if one is due. The function tells whether an agent has read all of its
@@ -43,7 +43,7 @@ pub enum Input<'a> {
     SendFacts(&'a dyn Fn(SessionId) -> bool),
     /// Serve the next session with held assignments, if the budget allows it.
     SendHeld,
-    /// An [`Output::Facts`] was sent with this many facts, not counting those that the agent already had.
+    /// An [`Output::Facts`] was sent, at the cost of encoding this many facts.
     FactsSent(usize),
 }
 
@@ -55,7 +55,7 @@ pub enum Output {
     /// Send assignments.
     Assignments(SessionId, Assignments),
     /// Send facts, and answer with [`Input::FactsSent`].
-    Facts(SessionId, Facts),
+    Facts(SessionId, Delivery),
     /// Repeat the input at this time, which may be the time of the step.
     RepeatAt(Duration),
 }
@@ -64,8 +64,7 @@ pub enum Output {
 #[derive(Default)]
 pub struct Pacer {
     open: BTreeMap<SessionId, Open>,
-    /// Whether any session may have unsent facts.
-    has_unsent: bool,
+    feed: Feed,
     /// The earliest start of the next round of facts.
     next_round: Duration,
     /// The sessions that the current round has not reached yet.
@@ -80,7 +79,6 @@ pub struct Pacer {
 struct Open {
     node: NodeId,
     agent: Agent,
-    unsent: Option<UnsentFacts>,
     held: Option<Assignments>,
 }
 
@@ -89,28 +87,26 @@ impl Pacer {
     pub fn step(&mut self, now: Duration, input: Input<'_>) -> Vec<Output> {
         let mut out = Vec::new();
         match input {
-            Input::Opened(session, node, agent) => {
+            Input::Opened(session, node, agent, held) => {
+                self.feed.open(session, held);
                 let open = Open {
                     node,
                     agent,
-                    unsent: None,
                     held: None,
                 };
                 self.open.insert(session, open);
             }
-            Input::Closed(session) => _ = self.open.remove(&session),
+            Input::Closed(session) => {
+                self.open.remove(&session);
+                self.feed.close(session);
+            }
             Input::Swarm(swarm) => self.follow(swarm, &mut out),
             Input::Assign(session, assignments) if assignments.complete => {
                 self.flush(session, &mut out);
                 out.push(Output::Assignments(session, assignments));
             }
             Input::Assign(session, assignments) => self.hold(session, assignments, &mut out),
-            Input::Inform(session, facts) => {
-                if let Some(open) = self.open.get_mut(&session) {
-                    open.unsent.get_or_insert_default().add(facts);
-                    self.has_unsent = true;
-                }
-            }
+            Input::Inform(update) => self.feed.update(update),
             Input::Flush(session) => self.flush(session, &mut out),
             Input::SendFacts(has_read) => {
                 let again = self.send_facts(now, has_read, &mut out);
@@ -157,9 +153,9 @@ impl Pacer {
     fn send_held(&mut self, now: Duration, out: &mut Vec<Output>) -> Option<Duration> {
         // Assignments whose facts must wait are left to the round that sends those.
         let may_send_facts = self.facts_budget.used_up(now).is_none();
-        let is_ready = |it: &Open| it.held.is_some() && (may_send_facts || it.unsent.is_none());
         while let Some(session) = self.holding.pop_front() {
-            if !self.open.get(&session).is_some_and(is_ready) {
+            let is_held = self.open.get(&session).is_some_and(|it| it.held.is_some());
+            if !is_held || (!may_send_facts && self.feed.due().contains(&session)) {
                 continue;
             }
             if !self.budget.take(now, self.open.len()) {
@@ -178,13 +174,15 @@ impl Pacer {
         has_read: &dyn Fn(SessionId) -> bool,
         out: &mut Vec<Output>,
     ) -> Option<Duration> {
-        if !self.has_unsent || now < self.next_round {
-            return self.has_unsent.then_some(self.next_round);
+        if self.feed.due().is_empty() {
+            self.round.clear();
+            return None;
+        } else if now < self.next_round {
+            return Some(self.next_round);
         }
         if self.round.is_empty() {
             // An agent that is behind gets one message once it has caught up, not one per round.
-            let waiting = self.open.iter().filter(|(_, it)| it.unsent.is_some());
-            let waiting = waiting.rev().map(|(id, _)| *id);
+            let waiting = self.feed.due().iter().rev().copied();
             self.round = waiting.filter(|id| has_read(*id)).collect();
         }
         if let Some(&session) = self.round.last() {
@@ -198,17 +196,16 @@ impl Pacer {
         if !self.round.is_empty() {
             return Some(now);
         }
-        self.has_unsent = self.open.values().any(|open| open.unsent.is_some());
         let pause = FACTS_PAUSE * u32::try_from(self.open.len()).unwrap_or(u32::MAX);
         self.next_round = now + pause.min(MAX_FACTS_PAUSE);
-        self.has_unsent.then_some(self.next_round)
+        (!self.feed.due().is_empty()).then_some(self.next_round)
     }
 
     /// The facts come first, because a task needs its networks.
     fn flush(&mut self, session: SessionId, out: &mut Vec<Output>) {
         if let Some(open) = self.open.get_mut(&session) {
-            let (facts, held) = (open.unsent.take(), open.held.take());
-            out.extend(facts.map(|it| Output::Facts(session, it.into_facts())));
+            let (facts, held) = (self.feed.read(session), open.held.take());
+            out.extend(facts.map(|it| Output::Facts(session, it)));
             out.extend(held.map(|it| Output::Assignments(session, it)));
         }
     }

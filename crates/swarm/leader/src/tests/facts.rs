@@ -56,8 +56,10 @@ fn serving(harness: &Harness, node: &str) -> usize {
     facts.filter(serves).count()
 }
 
-/// Checks that each node's accumulated facts equal a fresh complete set.
+/// Checks that each node's accumulated facts equal those from a new leader.
 fn check_all(harness: &mut Harness) {
+    harness.step(Input::LostLeadership);
+    harness.step(Input::BecameLeader);
     for id in ["a", "b", "c"].map(NodeId::from) {
         let received = harness.agents[&id].facts.clone();
         harness.connect(&id);
@@ -509,7 +511,7 @@ fn a_quiet_host_stops_serving_before_its_tasks_move() {
     harness.advance(Duration::from_secs(5));
     harness.agents.get_mut("a").expect("it exists").silent = true;
     harness.advance(Duration::from_millis(900));
-    // New sessions get their facts from a cache, and no log entry marks the change.
+    // New sessions get their facts from the feed, and no log entry marks the change.
     harness.connect(&"b".into());
     assert_eq!(serving(&harness, "b"), 2);
     harness.advance(Duration::from_millis(200));

@@ -219,6 +219,7 @@ struct Harness {
     probes_hang: bool,
     store: Store,
     leader: Leader,
+    feed: crate::feed::Feed,
     now: Timestamp,
     ids: CountingIds,
     agents: BTreeMap<NodeId, Agent>,
@@ -354,6 +355,7 @@ impl Harness {
         let mut harness = Harness {
             store: Store::new(),
             leader: Leader::new(Limits::default()),
+            feed: Default::default(),
             now: Timestamp(1_000_000_000_000),
             ids: CountingIds::default(),
             agents: BTreeMap::new(),
@@ -414,6 +416,11 @@ impl Harness {
 
     fn step(&mut self, input: Input) {
         let mut answers = Vec::new();
+        match &input {
+            Input::BecameLeader => self.feed = Default::default(),
+            Input::SessionOpened { session, .. } => self.feed.open(*session, None),
+            _ => {}
+        }
         let (now, ids) = (self.now, &mut self.ids);
         for output in self.leader.step(now, input, &self.store, ids) {
             match output {
@@ -433,21 +440,19 @@ impl Harness {
                     }
                 }
                 Output::Reported { .. } => {}
-                Output::Inform {
-                    node,
-                    session,
-                    facts,
-                } => {
-                    let agent = self.agents.get_mut(&node).expect("a node with an agent");
-                    if agent.session == Some(session) && !agent.silent {
-                        let index = facts.index;
-                        agent.apply_facts(facts);
-                        if !agent.stuck {
-                            answers.push(Input::Follows {
+                Output::Inform(update) => {
+                    self.feed.update(update);
+                    for (node, agent) in &mut self.agents {
+                        if let Some(session) = agent.session.filter(|_| !agent.silent)
+                            && let Some(got) = self.feed.read(session)
+                        {
+                            agent.apply_facts(got.to_facts());
+                            let (node, index) = (node.clone(), got.index);
+                            answers.extend((!agent.stuck).then_some(Input::Follows {
                                 node,
                                 session,
                                 index,
-                            });
+                            }));
                         }
                     }
                 }

@@ -1,9 +1,9 @@
 //! How messages to agents are merged and spread over time.
 
+use crate::feed::Update;
 use crate::pacing::{Agent, Input, Output, Pacer, Swarm};
 use crate::{HEARTBEAT_PERIOD, SessionId};
 use model::assignment::{AssignmentChange, Assignments};
-use model::network::{Fact, FactKey, Facts, ServiceFact};
 use std::time::Duration;
 
 struct Case(Pacer);
@@ -14,7 +14,7 @@ impl Case {
         for n in 0..sessions {
             case.at(
                 0,
-                Input::Opened(SessionId(n), n.to_string().into(), Agent::Current),
+                Input::Opened(SessionId(n), n.to_string().into(), Agent::Current, None),
             );
         }
         case
@@ -57,13 +57,11 @@ fn removals(count: usize) -> Vec<AssignmentChange> {
 }
 
 fn inform(session: u64, index: u64) -> Input<'static> {
-    Input::Inform(
-        SessionId(session),
-        Facts {
-            index,
-            ..Facts::default()
-        },
-    )
+    Input::Inform(Update {
+        index,
+        sessions: vec![(SessionId(session), Default::default())],
+        ..Update::default()
+    })
 }
 
 const SEND_FACTS: Input<'static> = Input::SendFacts(&|_| true);
@@ -169,60 +167,16 @@ fn many_facts_delay_further_ones_and_only_the_assignments_that_need_them() {
 #[test]
 fn agents_that_understand_it_are_told_of_a_new_pace_once() {
     let mut case = Case::new(1);
-    case.at(0, Input::Opened(SessionId(1), "old".into(), Agent::Older));
+    case.at(
+        0,
+        Input::Opened(SessionId(1), "old".into(), Agent::Older, None),
+    );
     let swarm = Swarm {
         period: 2 * HEARTBEAT_PERIOD,
         window: Duration::ZERO,
     };
     assert_eq!(case.at(0, Input::Swarm(swarm)), "pace 0 1s");
     assert_eq!(case.at(0, Input::Swarm(swarm)), "");
-}
-
-#[test]
-fn merged_facts_have_the_effect_of_all_their_messages() {
-    let fact = |service: &str| {
-        let fact = ServiceFact {
-            service: service.into(),
-            network: "n".into(),
-            names: vec![],
-            mode: Default::default(),
-            addresses: vec![],
-            ports: vec![],
-            routed_ports: vec![],
-        };
-        Fact::Service(fact.into())
-    };
-    let network = FactKey::Network("n".into());
-    let messages = [
-        Facts {
-            complete: true,
-            put: vec![fact("old")],
-            ..Facts::default()
-        },
-        Facts {
-            removed: vec![network.clone(), fact("new").key()],
-            ..Facts::default()
-        },
-        Facts {
-            put: vec![fact("new")],
-            ..Facts::default()
-        },
-    ];
-    let mut case = Case::new(1);
-    messages
-        .into_iter()
-        .for_each(|it| drop(case.at(0, Input::Inform(SessionId(0), it))));
-    let Output::Facts(_, merged) = case
-        .0
-        .step(Duration::ZERO, Input::Flush(SessionId(0)))
-        .remove(0)
-    else {
-        panic!("no facts")
-    };
-    assert_eq!(
-        (merged.complete, merged.put, merged.removed),
-        (true, vec![fact("new")], vec![network])
-    );
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Sessions between agents and the leader. Passes agent messages to the driver, and the leader's decisions to agents.
 
 mod claims;
+mod facts;
 mod images;
 mod kept_logs;
 mod probe;

@@ -1,5 +1,6 @@
 //! The gRPC side of sessions.
 
+use super::facts::{FactsEncoder, split};
 use super::sessions::{Capabilities, Opened, Sessions, message};
 use crate::auth::{Authorizer, Caller, unknown_node};
 use crate::doctor::Doctor;
@@ -7,6 +8,7 @@ use crate::driver::DriverHandle;
 use crate::logs::{KeptLogs, LogBroker};
 use crate::machine::Machine;
 use consensus::Raft;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use leader::pacing::{Agent, Swarm};
 use leader::{Input, SessionId};
 use model::assignment::{HeldAssignments, Inventory};
@@ -21,9 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
-use wire::pb::dispatcher::{
-    Alive, FactsSummary, ImageNames, Pace, VolumeNames, WhichImages, WhichVolumes,
-};
+use wire::pb::dispatcher::{Alive, ImageNames, Pace, VolumeNames, WhichImages, WhichVolumes};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
 /// The timeout for an agent's Hello, which it sends immediately.
@@ -43,7 +43,7 @@ pub(crate) struct DispatcherService {
     pub(crate) doctor: Arc<Doctor>,
 }
 
-type Outgoing = ReceiverStream<Result<ToAgent, Status>>;
+type Outgoing = BoxStream<'static, Result<ToAgent, Status>>;
 
 #[tonic::async_trait]
 impl Dispatcher for DispatcherService {
@@ -154,7 +154,8 @@ impl Dispatcher for DispatcherService {
             })
             .await;
         isolation::plain::spawn(self.clone().serve(node, id, incoming, closed));
-        Ok(Response::new(ReceiverStream::new(outbound)))
+        let outbound = ReceiverStream::new(outbound).flat_map(|it| stream::iter(split(it)));
+        Ok(Response::new(outbound.boxed()))
     }
 
     async fn service_images(
@@ -205,12 +206,7 @@ fn not_leader(leader: String) -> Outgoing {
 
 /// A stream that ends after one message.
 fn only(answer: ToAgentMessage) -> Outgoing {
-    let (sender, receiver) = tokio::sync::mpsc::channel(1);
-    let answer = message(answer);
-    sender
-        .try_send(Ok(answer))
-        .expect("an empty queue has room for one message");
-    ReceiverStream::new(receiver)
+    stream::iter([Ok(message(answer))]).boxed()
 }
 
 struct Hello {
@@ -223,7 +219,7 @@ struct Hello {
     examines: bool,
     tunnels: bool,
     follows_pace: bool,
-    facts: Option<FactsSummary>,
+    facts: FactsEncoder,
     held: Option<HeldAssignments>,
 }
 
@@ -246,7 +242,9 @@ async fn hello(incoming: &mut Streaming<ToManager>) -> Result<Hello, Status> {
         examines: hello.examines,
         tunnels: hello.tunnels,
         follows_pace: hello.follows_pace,
-        facts: hello.facts,
+        facts: hello
+            .held_facts
+            .map_or(FactsEncoder::Plain(hello.facts), FactsEncoder::Batches),
         // A newer agent may hold a state that this version does not know; it then gets the complete set.
         held: hello.held.and_then(|held| held.try_into().ok()),
     })

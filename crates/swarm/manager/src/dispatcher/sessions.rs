@@ -1,11 +1,12 @@
 //! The sessions that are open on this manager. [`Pacer`] decides when their assignments and facts are sent.
 //! Updates of routes never overtake those, and are merged while they wait.
 
+use super::facts::FactsEncoder;
 use super::routing::UnsentRouting;
 use leader::SessionId;
+use leader::feed::{Delivery, Update};
 use leader::pacing::{self, Agent, Input, Output, Pacer, Swarm};
 use model::assignment::Assignments;
-use model::network::Facts;
 use model::routing::RoutingUpdate;
 use model::{NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::pb::dispatcher::to_agent::Message;
-use wire::pb::dispatcher::{FactsSummary, Left, Managers, Pace, Reported, RoleChanged, ToAgent};
+use wire::pb::dispatcher::{Left, Managers, Pace, Reported, RoleChanged, ToAgent};
 
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
@@ -79,8 +80,7 @@ struct Open {
     capabilities: Capabilities,
     outbound: mpsc::Sender<Result<ToAgent, Status>>,
     closed: CancellationToken,
-    /// A summary of the facts that the agent already had. Cleared when the first facts are sent.
-    known: Option<FactsSummary>,
+    facts: FactsEncoder,
     routing: Option<UnsentRouting>,
 }
 
@@ -115,7 +115,7 @@ impl Sessions {
         &self,
         node: &NodeId,
         capabilities: Capabilities,
-        known: Option<FactsSummary>,
+        mut facts: FactsEncoder,
         (agent, swarm): (Agent, Swarm),
         welcome: impl FnOnce(&[String], Pace) -> Message,
     ) -> Opened {
@@ -131,7 +131,7 @@ impl Sessions {
         outbound
             .try_send(Ok(first))
             .expect("an empty queue has room for one message");
-        let closed = CancellationToken::new();
+        let (closed, held) = (CancellationToken::new(), facts.take_held());
         inner.open.insert(
             id,
             Open {
@@ -139,11 +139,11 @@ impl Sessions {
                 capabilities,
                 outbound,
                 closed: closed.clone(),
-                known,
+                facts,
                 routing: None,
             },
         );
-        inner.step(Input::Opened(id, node.clone(), agent));
+        inner.step(Input::Opened(id, node.clone(), agent, held));
         Opened {
             id,
             outbound: receiver,
@@ -180,8 +180,8 @@ impl Sessions {
             .repeat(now, |inner, now| inner.pacer.step(now, Input::SendHeld))
     }
 
-    pub(crate) fn inform(&self, session: SessionId, facts: Facts) {
-        self.lock().step(Input::Inform(session, facts));
+    pub(crate) fn inform(&self, update: Update) {
+        self.lock().step(Input::Inform(update));
     }
 
     /// Sends pending facts if a round is due. Returns when to call again if some are still pending.
@@ -257,11 +257,13 @@ impl Sessions {
         self.lock().close(session);
     }
 
+    /// Also drops the facts of this leadership.
     pub(crate) fn close_all(&self) {
         let mut inner = self.lock();
         for session in Vec::from_iter(inner.open.keys().copied()) {
             inner.close(session);
         }
+        inner.pacer = Pacer::default();
     }
 
     /// Sends the new list of managers to all agents.
@@ -318,7 +320,7 @@ impl Inner {
                     self.send(session, Message::Assignments((&assignments).into()));
                 }
                 Output::Facts(session, facts) => {
-                    self.send_facts(session, facts);
+                    self.send_facts(session, &facts);
                     // The facts may list a task as ready that the routes mark as a canary. A full set waits for its
                     // round, because all sessions need one after an election.
                     let unsent = self.open.get(&session).and_then(|it| it.routing.as_ref());
@@ -347,17 +349,13 @@ impl Inner {
         false
     }
 
-    fn send_facts(&mut self, session: SessionId, facts: Facts) {
+    fn send_facts(&mut self, session: SessionId, facts: &Delivery) {
         let Some(open) = self.open.get_mut(&session) else {
             return;
         };
-        let facts = match open.known.take() {
-            Some(known) => wire::facts::resume(&facts, &known),
-            None => (&facts).into(),
-        };
-        let count = facts.put.len() + facts.removed.len();
-        self.step(Input::FactsSent(count));
-        self.send(session, Message::Facts(facts));
+        let (facts, cost) = open.facts.encode(facts);
+        self.step(Input::FactsSent(cost));
+        self.send(session, facts);
     }
 
     fn routing_round(&mut self) {
@@ -412,11 +410,27 @@ impl Inner {
 mod tests {
     use super::*;
     use model::assignment::AssignmentChange;
+    use model::network::{Fact, ServiceFact};
+    use std::sync::Arc;
 
     fn open(sessions: &Sessions, swarm: Swarm) -> Opened {
         let welcome = |_: &[String], _| Message::Welcome(Default::default());
         let pace = (Agent::Current, swarm);
-        sessions.open(&"a".into(), Capabilities::default(), None, pace, welcome)
+        sessions.open(
+            &"a".into(),
+            Capabilities::default(),
+            FactsEncoder::Plain(None),
+            pace,
+            welcome,
+        )
+    }
+
+    fn facts(session: SessionId, index: u64) -> Update {
+        Update {
+            index,
+            sessions: vec![(session, Arc::new(["net".into()].into()))],
+            ..Update::default()
+        }
     }
 
     #[test]
@@ -450,14 +464,10 @@ mod tests {
     fn facts_for_a_slow_agent_are_merged_and_sent_before_assignments() {
         let sessions = Sessions::default();
         let mut agent = open(&sessions, Swarm::default());
-        let facts = |index| Facts {
-            index,
-            ..Facts::default()
-        };
         let mut now = Instant::now();
         let last = 10 * OUTBOUND_QUEUE as u64;
         for index in 1..=last {
-            sessions.inform(agent.id, facts(index));
+            sessions.inform(facts(agent.id, index));
             now = sessions.send_facts(now).expect("they wait");
         }
         let assignments = Assignments {
@@ -480,7 +490,7 @@ mod tests {
         };
         assert_eq!(folded.index, last);
 
-        sessions.inform(agent.id, facts(last + 1));
+        sessions.inform(facts(agent.id, last + 1));
         assert_eq!(sessions.send_facts(now), None, "alone they do not wait");
         assert!(agent.outbound.try_recv().is_ok());
     }
@@ -489,16 +499,27 @@ mod tests {
     async fn many_facts_are_sent_at_a_limited_rate_and_reach_every_agent() {
         let sessions = Sessions::default();
         let mut agents = [(); 4].map(|()| open(&sessions, Swarm::default()));
-        let key = |n: usize| model::network::FactKey::Member("net".into(), n.to_string().into());
-        let facts = Facts {
-            removed: (0..10_000).map(key).collect(),
-            ..Facts::default()
+        let change = |number: usize| {
+            let fact = Fact::Service(Arc::new(ServiceFact {
+                service: number.to_string().into(),
+                network: "net".into(),
+                names: Vec::new(),
+                mode: Default::default(),
+                addresses: Vec::new(),
+                ports: Vec::new(),
+                routed_ports: Vec::new(),
+            }));
+            (fact.key(), Some(fact))
         };
+        sessions.inform(Update {
+            changes: [("net".into(), (0..10_000).map(change).collect())].into(),
+            ..Update::default()
+        });
         for agent in &mut agents {
             agent.outbound.try_recv().unwrap().unwrap();
         }
         for agent in &agents[..3] {
-            sessions.inform(agent.id, facts.clone());
+            sessions.inform(facts(agent.id, 0));
         }
         let assignments = Assignments {
             index: 1,
@@ -516,7 +537,7 @@ mod tests {
             assert_eq!(agents.each_ref().map(|it| it.outbound.len()), expected);
             assert_eq!(sessions.are_facts_queued(), expected[2] == 0);
             // More facts for the first agent do not make the others wait.
-            sessions.inform(agents[0].id, facts.clone());
+            sessions.inform(facts(agents[0].id, 0));
             tokio::time::sleep_until(later.unwrap()).await;
         }
         assert!(began.elapsed() >= Duration::from_millis(140));
@@ -532,7 +553,7 @@ mod tests {
             ..RoutingUpdate::default()
         };
         let mut now = Instant::now();
-        sessions.inform(agent.id, Facts::default());
+        sessions.inform(facts(agent.id, 0));
         let last = 10 * OUTBOUND_QUEUE as u64;
         for index in 1..=last {
             sessions.route(agent.id, update(index));
@@ -559,7 +580,7 @@ mod tests {
             ..RoutingUpdate::default()
         };
         sessions.route(agent.id, update);
-        sessions.inform(agent.id, Facts::default());
+        sessions.inform(facts(agent.id, 0));
         sessions.lock().step(Input::Flush(agent.id));
         assert_eq!(agent.outbound.len(), 2, "the welcome and the facts");
         sessions.send_routes(Instant::now());

@@ -1,62 +1,13 @@
-//! Lets a new session start with only the facts that differ.
+//! Lets an agent of 0.3 start a session with only the facts that differ.
 //!
 //! The agent sorts its facts into buckets and sends a digest of each. The leader sends the buckets whose digests differ
 //! from its own. This needs no history, so any leader can do it. Versions that hash a fact differently just send
 //! more.
 
-use crate::DecodeError;
 use crate::pb::dispatcher as pb;
 use model::network::{Fact, FactKey, Facts};
 use prost::Message as _;
-use std::collections::BTreeSet;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-
-/// The average number of facts that are sent again for each changed one. The summary takes one byte per fact.
-const FACTS_PER_BUCKET: usize = 8;
-
-/// A summary of the facts that an agent has when it connects to a leader.
-#[derive(Debug)]
-pub struct Summary {
-    message: pb::FactsSummary,
-    /// The keys in each bucket.
-    keys: Vec<Vec<FactKey>>,
-}
-
-impl Summary {
-    /// Summarizes all facts that a host knows.
-    pub fn of(known: &Facts) -> Summary {
-        let buckets = known.put.len() / FACTS_PER_BUCKET + 1;
-        let (mut digests, mut keys) = (vec![0_u64; buckets], vec![Vec::new(); buckets]);
-        for fact in &known.put {
-            let key = fact.key();
-            let bucket = bucket(&key, buckets);
-            digests[bucket] ^= digest(fact);
-            keys[bucket].push(key);
-        }
-        let index = known.index;
-        let message = pb::FactsSummary { index, digests };
-        Summary { message, keys }
-    }
-
-    /// The summary to send in the agent's first message.
-    pub fn message(&self) -> pb::FactsSummary {
-        self.message.clone()
-    }
-
-    /// Decodes the first facts of a session. A reply to this summary becomes a change to the known facts.
-    ///
-    /// # Errors
-    /// Fails if they contain a value that this version does not understand.
-    pub fn read(&self, mut facts: pb::Facts) -> Result<Facts, DecodeError> {
-        let replaced = facts.replaced.take().unwrap_or_default().numbers;
-        let mut facts = Facts::try_from(facts)?;
-        let put: BTreeSet<FactKey> = facts.put.iter().map(Fact::key).collect();
-        let old = replaced.iter().filter_map(|n| self.keys.get(*n as usize));
-        let gone = old.flatten().filter(|key| !put.contains(key));
-        facts.removed.extend(gone.cloned());
-        Ok(facts)
-    }
-}
 
 /// The part of the complete `facts` that an agent with the summary `known` lacks.
 pub fn resume(facts: &Facts, known: &pb::FactsSummary) -> pb::Facts {
@@ -122,6 +73,9 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
+    /// As in those agents.
+    const FACTS_PER_BUCKET: usize = 8;
+
     fn facts(index: u64, tasks: std::ops::Range<u16>, idle: u16) -> Facts {
         let member = |task: u16| {
             Fact::Member(Arc::new(MemberFact {
@@ -146,16 +100,24 @@ mod tests {
     }
 
     /// Checks that an agent that knew `old` ends up with `new`. Returns the message that it received.
-    fn sent(
-        old: Facts,
-        new: Facts,
-        leader: fn(&Facts, &pb::FactsSummary) -> pb::Facts,
-    ) -> pb::Facts {
-        let summary = Summary::of(&old);
-        let message = leader(&new, &summary.message());
+    fn sent(old: Facts, new: Facts) -> pb::Facts {
+        let buckets = old.put.len() / FACTS_PER_BUCKET + 1;
+        let mut digests = vec![0; buckets];
+        for fact in &old.put {
+            digests[bucket(&fact.key(), buckets)] ^= digest(fact);
+        }
+        let message = resume(
+            &new,
+            &pb::FactsSummary {
+                index: old.index,
+                digests,
+            },
+        );
         let (mut known, mut wanted) = (BTreeMap::new(), BTreeMap::new());
         old.update(&mut known);
-        summary.read(message.clone()).unwrap().update(&mut known);
+        let replaced = message.replaced.clone().unwrap_or_default().numbers;
+        known.retain(|key, _| !replaced.contains(&(bucket(key, buckets) as u32)));
+        Facts::try_from(message.clone()).unwrap().update(&mut known);
         new.update(&mut wanted);
         assert_eq!(known, wanted);
         message
@@ -164,18 +126,17 @@ mod tests {
     #[test]
     fn a_new_leader_sends_about_as_much_as_has_changed() {
         let old = || facts(5, 0..2000, 7);
-        assert!(sent(old(), facts(9, 0..2000, 7), resume).put.is_empty());
+        assert!(sent(old(), facts(9, 0..2000, 7)).put.is_empty());
         // One is gone, one is new, and two have changed.
-        let message = sent(old(), facts(9, 1..2001, 8), resume);
+        let message = sent(old(), facts(9, 1..2001, 8));
         assert!(message.put.len() <= 8 * FACTS_PER_BUCKET, "{message:?}");
-        sent(old(), facts(9, 0..0, 0), resume);
-        sent(facts(5, 0..0, 0), old(), resume);
+        sent(old(), facts(9, 0..0, 0));
+        sent(facts(5, 0..0, 0), old());
     }
 
     #[test]
-    fn an_older_state_and_an_older_manager_send_everything() {
-        assert!(sent(facts(9, 0..50, 7), facts(5, 1..50, 7), resume).complete);
-        assert!(sent(facts(5, 0..50, 7), facts(9, 1..50, 7), |all, _| all.into()).complete);
+    fn an_older_state_is_sent_completely() {
+        assert!(sent(facts(9, 0..50, 7), facts(5, 1..50, 7)).complete);
     }
 
     #[test]
