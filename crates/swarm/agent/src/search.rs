@@ -145,7 +145,7 @@ impl Search {
         let mut out = Vec::new();
         for attempt in &mut self.round.attempts {
             if attempt.starts_at.take_if(|at| *at <= now).is_some() {
-                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + self.window);
+                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + 2 * self.window);
                 out.push(Output::Ask { addr, timeout });
             }
         }

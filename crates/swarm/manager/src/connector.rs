@@ -229,7 +229,7 @@ impl Connector {
     fn in_turn(&self, alive: KeepAlive) -> KeepAlive {
         let (_, window) = self.turn();
         KeepAlive {
-            queued: window,
+            queued: 2 * window,
             unacknowledged: alive.unacknowledged.map(|it| it + window / ACK_FRACTION),
             ..alive
         }

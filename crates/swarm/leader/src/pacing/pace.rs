@@ -6,13 +6,15 @@ use model::NodeId;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// The time between the turns of two agents at a new leader: a few times the cost of a handshake and of comparing the
+/// Each agent's share of the window of turns at a new leader: a few times the cost of a handshake and of comparing the
 /// node's tasks. If all came at once, the leader would serve nothing else for a while.
 const TURN: Duration = Duration::from_millis(4);
 const _: () = assert!(
     2 * TURN.as_micros() <= TIME_PER_SESSION.as_micros(),
     "the leader must wait for a second attempt"
 );
+/// The turns take up this first part of the window. The rest lets a slow leader catch up before any attempt is repeated.
+const BUSY_PART: f64 = 0.25;
 /// Until the log has this format, the next leader may be one that waits neither for turns nor for rarer heartbeats.
 const FORMAT_WITH_TURNS: u32 = model::Feature::Turns.format();
 /// The interval for the leader's own agent, whose silence the leader tolerates for much longer. These heartbeats are most
@@ -75,7 +77,7 @@ impl Swarm {
         };
         Pace {
             period,
-            delay: self.window.mul_f64(place),
+            delay: self.window.mul_f64(place * BUSY_PART),
             window: self.window,
         }
     }
@@ -107,7 +109,7 @@ mod tests {
         for node in 0..1000 {
             let pace = swarm.pace(Agent::Older, &node.to_string().into());
             assert_eq!(pace.period, HEARTBEAT_PERIOD);
-            quarters[(pace.delay.div_duration_f64(swarm.window) * 4.0) as usize] += 1;
+            quarters[(pace.delay.div_duration_f64(swarm.window) / BUSY_PART * 4.0) as usize] += 1;
         }
         assert!(quarters.iter().all(|it| *it > 150), "{quarters:?}");
     }
