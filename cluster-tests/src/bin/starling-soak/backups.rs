@@ -18,7 +18,7 @@ pub(crate) const RESTORED: &str = "backups, each inspected and restored";
 pub(crate) fn take(run: &Run, spare: &Host, mut random: Random) -> Result<()> {
     let make_identity = "age-keygen -o ../identity; age-keygen -y ../identity";
     let recipient = shell(run.cluster.host("m1"), make_identity)?;
-    while run.pause(PAUSE) {
+    while run.pause(PAUSE * run.pace.slow_operator) {
         let manager = run.any_manager(&mut random);
         let start = run.history.now();
         let backup = format!("swarm backup --output backup --recipient {recipient}");

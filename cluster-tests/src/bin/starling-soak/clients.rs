@@ -32,8 +32,6 @@ const NAMES: [&str; 6] = [
 const DATA_LENGTH: usize = 16 << 10;
 /// Shorter than most faults, so that clients give up on writes that may still take effect.
 const REQUEST_LIMIT: Duration = Duration::from_secs(3);
-/// Between two writes of a client, so that the clients leave CPU time to the daemons.
-const PAUSE: Duration = Duration::from_millis(25);
 
 const READS: &str = "reads";
 const CREATIONS: &str = "acknowledged creations";
@@ -125,7 +123,7 @@ fn line(entry: &Entry) -> String {
 /// Reads and writes through one manager until the run ends.
 pub(crate) fn work(run: &Run, manager: &Host, mut random: Random) -> Result<()> {
     let api = manager.api().within(REQUEST_LIMIT);
-    while run.pause(PAUSE) {
+    while run.pause(Duration::from_millis(run.pace.client_pause)) {
         let name = *random.pick(&NAMES);
         let start = run.history.now();
         let Ok(config) = read(&api, name) else {

@@ -82,7 +82,7 @@ impl Values {
 /// Rotates until the run ends. A rotation counts when its result is read.
 pub(crate) fn rotate(run: &Run, mut random: Random) -> Result<()> {
     let mut secrets: BTreeMap<&str, Values> = BTreeMap::new();
-    while run.pause(PAUSE) {
+    while run.pause(PAUSE * run.pace.slow_operator) {
         let api = run.any_manager(&mut random).api().within(REQUEST_LIMIT);
         let kind = *random.pick(&REQUIRED);
         // The key is read after the version that the rotation requires, so no key is replaced before it is known.

@@ -11,15 +11,22 @@
 //! - A host's own ext4 on a loop device is limited to 10 writes per second, or filled.
 //! - One daemon's wall clock moves by up to 50 minutes, and back. This works only on x86-64.
 //!
+//! The service has an HTTPS route and a floating address. Another writes numbered rows to a volume with backups and a
+//! standby. Whenever all kinds of faults have had a turn, that volume's host is cut off until the standby takes over.
+//!
 //! The run fails unless all of this holds:
 //!
 //! - The history is linearizable. It includes reads after the last restart, and the content of each backup, which a
 //!   spare host restores.
 //! - No daemon exits or panics, the swarm recovers within 90 s after each fault, and no replaced key or token returns.
+//! - After each recovery, every host serves the route, and the volume has one writer and a current standby. Only a failover
+//!   loses rows, and none that the standby had. The volume's backups can be restored.
 //! - Each kind of fault took effect, and each kind of operation succeeded.
 //! - Memory, descriptors and disk stay flat: the median of the last quarter exceeds that of the second by at most 10%
 //!   plus 8 MiB or 16 descriptors. Memory counts on the manager and the worker that are not killed before the end. Runs
 //!   under 10 minutes only print this.
+//!
+//! Each minute, a line with the word `usage` shows that manager's memory, beside the sizes of its state.
 #![forbid(unsafe_code)]
 
 mod backups;
@@ -31,6 +38,8 @@ mod keys;
 mod resources;
 mod rounds;
 mod run;
+mod site;
+mod volume;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,19 +47,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use clap::Parser;
-use cluster_tests::hosts::service::{Service, force_update, settled, update_over};
-use cluster_tests::hosts::{Cluster, Host};
+use cluster_tests::hosts::web::Browser;
+use cluster_tests::hosts::{Cluster, Host, scrape};
 use cluster_tests::random::Random;
-use test_support::DEADLINE;
 
-use crate::run::{Run, logged};
+use crate::run::{Pace, Run, logged};
+use crate::volume::Writer;
 
-/// A service that is updated all the time, so that the workers have work too.
-const SERVICE: &str = "web";
-const REPLICAS: usize = 5;
-/// Between two updates of the service: longer than an update takes without faults.
-const UPDATE_PAUSE: Duration = Duration::from_secs(8);
-const UPDATES: &str = "service updates";
 /// Two clients for each manager, so that they compete on each one.
 const CLIENTS_PER_MANAGER: usize = 2;
 
@@ -63,22 +66,29 @@ struct Arguments {
     /// Decides the faults and the clients' choices, but not the timing
     #[arg(long)]
     seed: u64,
+    #[command(flatten)]
+    pace: Pace,
 }
 
 fn main() {
-    let Arguments { minutes, seed } = Arguments::parse();
+    let Arguments {
+        minutes,
+        seed,
+        pace,
+    } = Arguments::parse();
     println!("seed {seed}, {minutes} min");
-    if let Err(error) = soak(Duration::from_secs(60 * minutes), seed) {
+    if let Err(error) = soak(Duration::from_secs(60 * minutes), seed, pace) {
         eprintln!("starling-soak: {error:#}\nthe same faults again: STARLING_SEED={seed}");
         std::process::exit(1);
     }
     println!("all is well");
 }
 
-fn soak(length: Duration, seed: u64) -> Result<()> {
+fn soak(length: Duration, seed: u64, pace: Pace) -> Result<()> {
     let hosts = Cluster::builder().managers(3).workers(2);
     let hosts = hosts.daemon_args(&["--unlock-key-file", keys::KEY_FILE]);
-    let run = Run::new(hosts.without_start().start()?);
+    let hosts = hosts.daemon_args(&scrape::FLAGS);
+    let run = Run::new(hosts.without_start().start()?, pace);
     // It has a switch of its own, so a restored backup cannot reach the swarm.
     let spare = Cluster::builder().without_swarm().without_image().start()?;
     let verdict =
@@ -105,15 +115,14 @@ fn prepare(run: &Run) -> Result<()> {
     run.cluster.load_image()?;
     run.cluster.form_swarm()?;
     let api = run.cluster.leader()?.api();
-    keys::prepare(run, &api)?;
-    Service::named(SERVICE)
-        .replicas(REPLICAS as u64)
-        .updates("start-first", 2)
-        .create(&api)?;
-    settled(&api, SERVICE, REPLICAS, DEADLINE).map(drop)
+    keys::prepare(run, &api)
 }
 
 fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Result<()> {
+    let browser = site::prepare(run)?;
+    let mut writer = Writer::start(run)?;
+    site::check(run, &browser)?;
+    writer.check()?;
     let mut usage = resources::Usage::default();
     let mut verdicts = std::thread::scope(|scope| {
         let mut threads = Vec::new();
@@ -128,11 +137,19 @@ fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Re
         threads.extend([
             scope.spawn(move || run.stop_after(backups::take(run, spare, for_backups))),
             scope.spawn(move || run.stop_after(keys::rotate(run, for_keys))),
-            scope.spawn(move || run.stop_after(update_service(run, for_updates))),
-            scope.spawn(move || run.stop_after(rounds::inject(run, length, for_faults))),
+            scope.spawn(move || run.stop_after(site::update(run, for_updates))),
+            scope.spawn(|| {
+                run.stop_after(rounds::inject(
+                    run,
+                    &browser,
+                    &mut writer,
+                    length,
+                    for_faults,
+                ))
+            }),
         ]);
         while run.pause(resources::SAMPLE_EVERY) {
-            usage.sample(&run.cluster);
+            usage.sample(run);
         }
         let ended = threads.into_iter().map(|thread| thread.join());
         ended
@@ -140,11 +157,13 @@ fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Re
             .collect::<Vec<_>>()
     });
     if verdicts.iter().all(Result::is_ok) {
-        verdicts.push(finish(run));
+        verdicts.push(finish(run, &browser, &mut writer));
     }
     let required = faults::Kind::ALL.map(faults::Kind::name).into_iter();
     let required = required.chain(clients::REQUIRED).chain(keys::REQUIRED);
-    verdicts.push(run.report(required.chain([backups::RESTORED, UPDATES])));
+    let required = required.chain(site::REQUIRED).chain(volume::REQUIRED);
+    verdicts.push(run.deferred());
+    verdicts.push(run.report(required.chain([backups::RESTORED])));
     verdicts.push(usage.report(length));
     verdicts.push(run.history.check());
     verdicts.extend(run.cluster.hosts().chain([spare]).map(never_panicked));
@@ -161,17 +180,8 @@ fn never_panicked(host: &Host) -> Result<()> {
     Ok(())
 }
 
-fn update_service(run: &Run, mut random: Random) -> Result<()> {
-    while run.pause(UPDATE_PAUSE) {
-        if force_update(&run.any_manager(&mut random).api(), SERVICE).is_ok() {
-            run.count(UPDATES);
-        }
-    }
-    Ok(())
-}
-
 /// Kills all daemons at once, so that the last reads show what is on the disks.
-fn finish(run: &Run) -> Result<()> {
+fn finish(run: &Run, browser: &Browser<'_>, writer: &mut Writer<'_>) -> Result<()> {
     run.say("kill -9 of all daemons");
     keys::settle(run)?;
     run.cluster.hosts().try_for_each(Host::kill_daemon)?;
@@ -180,14 +190,10 @@ fn finish(run: &Run) -> Result<()> {
     for manager in run.cluster.managers() {
         clients::read_all(run, manager, None)?;
     }
-    let api = run.cluster.leader()?.api();
-    force_update(&api, SERVICE)?;
-    let state = update_over(&api, SERVICE, DEADLINE)?;
-    anyhow::ensure!(
-        state == "completed",
-        "the last update of {SERVICE}: {state}"
-    );
-    settled(&api, SERVICE, REPLICAS, DEADLINE).map(drop)
+    site::finish(run)?;
+    site::check(run, browser)?;
+    writer.check()?;
+    writer.back_up_and_restore()
 }
 
 fn keep_evidence(run: &Run, spare: &Cluster) -> Result<PathBuf> {

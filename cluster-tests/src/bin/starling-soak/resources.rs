@@ -6,12 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::checks::growth::Growth;
-use cluster_tests::hosts::{Cluster, Host};
+use cluster_tests::hosts::Host;
+use cluster_tests::hosts::scrape::Scrape;
 use nix::sys::statvfs::statvfs;
 
 use crate::rounds::NEVER_KILLED;
+use crate::run::Run;
 
 pub(crate) const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+/// The samples that one line of the time series sums up: those of a minute.
+const SAMPLES_PER_LINE: usize = 60;
 /// In a shorter run, the bounded logs are still filling after the first quarter, so growth is only printed.
 const MIN_LENGTH: Duration = Duration::from_secs(10 * 60);
 const MEMORY: &str = "memory, KiB";
@@ -28,11 +32,22 @@ const RESOURCES: [(&str, u64); 3] = [
 pub(crate) struct Usage(BTreeMap<String, Vec<[u64; 3]>>);
 
 impl Usage {
-    pub(crate) fn sample(&mut self, cluster: &Cluster) {
-        for host in cluster.hosts() {
+    pub(crate) fn sample(&mut self, run: &Run) {
+        for host in run.cluster.hosts() {
             // A killed daemon has no sample. A host that never has one fails the report.
             let samples = self.0.entry(host.name().to_owned()).or_default();
             samples.extend(measure(host).ok());
+            if host.name() == NEVER_KILLED[0]
+                && samples.len().is_multiple_of(SAMPLES_PER_LINE)
+                && let Some(recent) = samples.last_chunk()
+            {
+                let state = state(host).unwrap_or_else(|error| format!("({error:#})"));
+                run.say(&format!(
+                    "usage of {}: {} {state}",
+                    host.name(),
+                    summary(recent)
+                ));
+            }
         }
     }
 
@@ -69,18 +84,62 @@ impl Usage {
     }
 }
 
+/// The medians, and the range of the memory.
+fn summary(samples: &[[u64; 3]; SAMPLES_PER_LINE]) -> String {
+    let [memory, files, disk] = [0_usize, 1, 2].map(|index| {
+        let mut values = samples.map(|sample| sample[index]);
+        values.sort_unstable();
+        values
+    });
+    let middle = SAMPLES_PER_LINE / 2;
+    format!(
+        "anon_kib={} min={} max={} files={} disk_kib={}",
+        memory[middle],
+        memory[0],
+        memory[SAMPLES_PER_LINE - 1],
+        files[middle],
+        disk[middle]
+    )
+}
+
+/// What explains a manager's memory. The snapshot grows until the audit log and the table of applied requests are full.
+fn state(host: &Host) -> Result<String> {
+    let process = process_dir(host)?;
+    let mut snapshot = 0_u64;
+    for file in fs::read_dir(format!(
+        "{process}/root{}/data/swarm/raft",
+        host.dir().display()
+    ))? {
+        let file = file?;
+        if file.file_name().to_string_lossy().starts_with("snapshot-") {
+            snapshot = snapshot.max(file.metadata()?.len() >> 10);
+        }
+    }
+    let threads = status(&process, "Threads:")?;
+    let scrape = Scrape::of(host)?;
+    let index = scrape.value("starling_raft_applied_index", "")?;
+    let leader = scrape.value("swarm_manager_leader", "")?;
+    let events = scrape.value("engine_daemon_events_total", "")?;
+    Ok(format!(
+        "threads={threads} snapshot_kib={snapshot} index={index} host_events={events} leader={leader}"
+    ))
+}
+
+fn process_dir(host: &Host) -> Result<String> {
+    Ok(format!("/proc/{}", host.daemon().context("no daemon")?.pid))
+}
+
+fn status(process: &str, field: &str) -> Result<u64> {
+    let text = fs::read_to_string(format!("{process}/status"))?;
+    let value = text.lines().find_map(|line| line.strip_prefix(field));
+    let value = value.with_context(|| format!("no {field}"))?;
+    Ok(value.trim_end_matches("kB").trim().parse()?)
+}
+
 fn measure(host: &Host) -> Result<[u64; 3]> {
-    let process = format!("/proc/{}", host.daemon().context("no daemon")?.pid);
-    let status = fs::read_to_string(format!("{process}/status"))?;
+    let process = process_dir(host)?;
     // Without the pages of the binary, which the kernel loads and drops as it likes.
-    let memory = status
-        .lines()
-        .find_map(|line| line.strip_prefix("RssAnon:"));
-    let memory = memory
-        .context("no RssAnon")?
-        .trim_end_matches("kB")
-        .trim()
-        .parse()?;
+    let memory = status(&process, "RssAnon:")?;
     let descriptors = fs::read_dir(format!("{process}/fd"))?.count() as u64;
     let disk = statvfs(format!("{process}/root{}/data", host.dir().display()).as_str())?;
     let used = (disk.blocks() - disk.blocks_free()) * disk.fragment_size();

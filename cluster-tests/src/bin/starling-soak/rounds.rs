@@ -3,50 +3,65 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::web::Browser;
 use cluster_tests::hosts::{Host, eventually};
 use cluster_tests::random::Random;
 use test_support::DEADLINE;
 
 use crate::faults::{Fault, Kind};
-use crate::keys;
 use crate::run::Run;
+use crate::volume::Writer;
+use crate::{keys, site};
 
 /// A round lasts 1 to 8 s: from barely an election to well beyond the time after which a node is declared down.
 const MAX_SECONDS: u64 = 8;
-/// After a recovery, so that rotations can end.
-const CALM: Duration = Duration::from_secs(2);
 /// A manager and a worker that are never killed, because a restart would hide a leak of memory.
 pub(crate) const NEVER_KILLED: [&str; 2] = ["m3", "w2"];
 
-pub(crate) fn inject(run: &Run, length: Duration, mut random: Random) -> Result<()> {
+pub(crate) fn inject(
+    run: &Run,
+    browser: &Browser<'_>,
+    writer: &mut Writer<'_>,
+    length: Duration,
+    mut random: Random,
+) -> Result<()> {
     let began = Instant::now();
     // Each kind has its turn before any has another, so that even a short run has them all.
-    let mut due = Vec::new();
-    while began.elapsed() < length && run.pause(CALM) {
+    let mut due = Kind::ALL.to_vec();
+    while began.elapsed() < length && run.pause(Duration::from_secs(run.pace.fault_pause)) {
         if due.is_empty() {
             due = Kind::ALL.to_vec();
+            run.defer(writer.back_up_and_restore());
+            run.defer(writer.fail_over());
+        } else {
+            round(run, &mut due, &mut random)?;
         }
-        let leader = run.cluster.leader()?;
-        let mut faults: Vec<Fault<'_>> = Vec::new();
-        for _ in 0..due.len().min(1 + random.below(2) as usize) {
-            let kind = due.swap_remove(random.below(due.len() as u64) as usize);
-            let host = victim(run, kind, leader, &faults, random.fork());
-            let fault = Fault::begin(run, kind, host, random.fork())?;
-            let role = if host.name() == leader.name() {
-                " (leader)"
-            } else {
-                ""
-            };
-            run.say(&format!("{}{role}: {}", host.name(), fault.description));
-            faults.push(fault);
-        }
-        std::thread::sleep(Duration::from_secs(1 + random.below(MAX_SECONDS)));
-        faults.into_iter().try_for_each(|fault| fault.end(run))?;
         let healed = Instant::now();
         recover(run).context("the swarm did not recover")?;
         run.say(&format!("recovered in {:.1?}", healed.elapsed()));
+        run.defer(site::check(run, browser));
+        run.defer(writer.check());
     }
     Ok(())
+}
+
+fn round(run: &Run, due: &mut Vec<Kind>, random: &mut Random) -> Result<()> {
+    let leader = run.cluster.leader()?;
+    let mut faults: Vec<Fault<'_>> = Vec::new();
+    for _ in 0..due.len().min(1 + random.below(2) as usize) {
+        let kind = due.swap_remove(random.below(due.len() as u64) as usize);
+        let host = victim(run, kind, leader, &faults, random.fork());
+        let fault = Fault::begin(run, kind, host, random.fork())?;
+        let role = if host.name() == leader.name() {
+            " (leader)"
+        } else {
+            ""
+        };
+        run.say(&format!("{}{role}: {}", host.name(), fault.description));
+        faults.push(fault);
+    }
+    std::thread::sleep(Duration::from_secs(1 + random.below(MAX_SECONDS)));
+    faults.into_iter().try_for_each(|fault| fault.end(run))
 }
 
 /// The leader in half of the cases, if it is eligible. A host has one fault at a time.

@@ -13,22 +13,40 @@ use test_support::DEADLINE;
 
 use crate::clients::History;
 
+/// The load of a run.
+#[derive(clap::Args)]
+pub(crate) struct Pace {
+    /// Milliseconds between two writes of a client, which leave CPU time to the daemons
+    #[arg(long, default_value_t = 25)]
+    pub(crate) client_pause: u64,
+    /// Seconds between a recovery and the next faults, in which rotations can end
+    #[arg(long, default_value_t = 2)]
+    pub(crate) fault_pause: u64,
+    /// Makes service updates, rotations and the swarm's backups this many times rarer
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) slow_operator: u32,
+}
+
 pub(crate) struct Run {
+    pub(crate) pace: Pace,
     pub(crate) cluster: Cluster,
     pub(crate) history: History,
     /// All unlock keys that the swarm has had, oldest first.
     pub(crate) unlock_keys: Mutex<Vec<String>>,
     counts: Mutex<BTreeMap<&'static str, u64>>,
+    failures: Mutex<Vec<String>>,
     stopped: AtomicBool,
 }
 
 impl Run {
-    pub(crate) fn new(cluster: Cluster) -> Run {
+    pub(crate) fn new(cluster: Cluster, pace: Pace) -> Run {
         Run {
+            pace,
             cluster,
             history: History::new(),
             unlock_keys: Mutex::default(),
             counts: Mutex::default(),
+            failures: Mutex::default(),
             stopped: AtomicBool::new(false),
         }
     }
@@ -54,6 +72,20 @@ impl Run {
     pub(crate) fn stop_after(&self, result: Result<()>) -> Result<()> {
         self.stopped.store(true, Ordering::Relaxed);
         result
+    }
+
+    /// An error fails the run only at its end, so that a long run still measures growth.
+    pub(crate) fn defer<T>(&self, result: Result<T>) {
+        if let Err(error) = result {
+            self.say(&format!("FAILED: {error:#}"));
+            lock(&self.failures).push(format!("{error:#}"));
+        }
+    }
+
+    pub(crate) fn deferred(&self) -> Result<()> {
+        let failures = lock(&self.failures);
+        ensure!(failures.is_empty(), "{}", failures.join("\n"));
+        Ok(())
     }
 
     pub(crate) fn any_manager(&self, random: &mut Random) -> &Host {
