@@ -5,7 +5,6 @@ use crate::pins;
 use api_types::stack as json;
 use api_types::starling::Difference;
 use model::stack::{RollbackStep, Stack, StackCause, StackRevision};
-use model::task::RestartCondition;
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,18 +49,15 @@ pub(crate) fn notes(steps: &[RollbackStep<'_>]) -> Vec<String> {
         let name = &step.spec().name;
         match step {
             RollbackStep::Stay(_) => {
-                notes.push(format!("job {name} has finished, and does not run again"))
+                notes.push(format!("job {name} has ended, and does not run again"))
             }
             RollbackStep::Create(spec) | RollbackStep::Update(_, spec) if spec.is_one_off() => {
                 notes.push(format!("job {name} gets its earlier spec without a run: 'service restart {name}' runs it"));
             }
             RollbackStep::Create(spec) | RollbackStep::Update(_, spec)
-                if !spec.mode.is_job()
-                    && spec.task.restart_policy().condition == RestartCondition::None =>
+                if spec.runs_once() && spec.stopped.is_some() =>
             {
-                notes.push(format!(
-                    "service {name} is not a job, so its earlier version starts again"
-                ));
+                notes.push(format!("service {name} may be a migration, so it returns stopped: 'service start {name}' runs it"));
             }
             _ => {}
         }

@@ -198,18 +198,14 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
         .query(Query::Tasks(TaskSelector::Services(ids)))
         .await?
         .tasks;
-    let has_finished = |service: &Service| {
-        service.has_finished(
-            tasks
-                .iter()
-                .map(|it| &it.task)
-                .filter(|it| it.service == service.id),
-        )
+    let tasks_of = |service: &Service| {
+        let all = tasks.iter().map(|it| &it.task);
+        Vec::from_iter(all.filter(|it| it.service == service.id))
     };
     // The leader refuses a revision that does not exist.
     let steps = stack
         .revision(to)
-        .map(|it| it.steps_from(services.iter(), has_finished));
+        .map(|it| it.steps_from(services.iter(), tasks_of));
     let steps = steps.unwrap_or_default();
     let mut answer = sent::StackRollbackResponse {
         to,

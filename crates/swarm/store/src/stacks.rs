@@ -53,8 +53,8 @@ impl Store {
 
     /// The steps that take a stack to `target`.
     pub fn rollback_steps(&self, stack: &str, target: &StackRevision) -> Vec<RollbackStep<'_>> {
-        let has_finished = |it: &Service| it.has_finished(self.tasks_of_service(&it.id));
-        target.steps_from(self.services_in(stack), has_finished)
+        let tasks_of = |it: &Service| Vec::from_iter(self.tasks_of_service(&it.id));
+        target.steps_from(self.services_in(stack), tasks_of)
     }
 
     /// The services that have not reached the stack's failed last revision, if others have.

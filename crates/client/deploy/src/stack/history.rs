@@ -159,7 +159,7 @@ pub(super) fn changes(services: &[StackService], in_full: bool) -> String {
         let name = &service.name;
         text += &match service.action.as_str() {
             "keep" => continue,
-            "stay" => format!("  keep service {name}: the job has finished\n"),
+            "stay" => format!("  keep service {name}: the job has ended\n"),
             "create" => format!("  create service {name}: {}\n", versions::image(service)),
             action => format!("  {action} service {name}\n"),
         };

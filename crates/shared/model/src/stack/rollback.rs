@@ -1,6 +1,7 @@
 //! What a rollback of a stack does with each service. The leader, the check of rights and the dry run share this.
 
 use super::StackRevision;
+use crate::service::Mode;
 use crate::task::RestartCondition;
 use crate::{Service, ServiceSpec, Task, TaskState};
 use notation::reference::split_domain;
@@ -18,7 +19,7 @@ pub enum RollbackStep<'a> {
     Update(&'a Service, Arc<ServiceSpec>),
     /// It has the spec of the revision.
     Keep(&'a Service),
-    /// It differs, but it has done its work, which a rollback can neither undo nor repeat.
+    /// It differs, but its only run has ended, which a rollback can neither undo nor repeat.
     Stay(&'a Service),
 }
 
@@ -36,6 +37,14 @@ impl ServiceSpec {
     /// Whether it is a job without a schedule, which runs whenever it is written.
     pub fn is_one_off(&self) -> bool {
         self.mode.is_job() && self.schedule.is_none()
+    }
+
+    /// Whether each write starts its tasks only once, as that of a migration does.
+    pub fn runs_once(&self) -> bool {
+        match self.mode.is_job() {
+            true => self.is_one_off(),
+            false => self.task.restart_policy().condition == RestartCondition::None,
+        }
     }
 }
 
@@ -83,35 +92,70 @@ fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
     spec
 }
 
+/// `spec` in a form that repeats no migration. A job needs none, because the leader skips its run.
+fn without_run(mut spec: Arc<ServiceSpec>) -> Arc<ServiceSpec> {
+    if spec.runs_once() && !spec.mode.is_job() && spec.stopped.is_none() {
+        let spec = Arc::make_mut(&mut spec);
+        spec.stopped = Some(spec.replicas());
+        if let Mode::Replicated { replicas } = &mut spec.mode {
+            *replicas = Some(0);
+        }
+    }
+    spec
+}
+
+/// Whether the tasks of a service run until they are stopped. Its spec does not tell it from a migration.
+fn is_server(service: &Service, tasks: &[&Arc<Task>]) -> bool {
+    let earlier = tasks.iter().filter(|it| {
+        let has_served = it.status.state == TaskState::Shutdown && it.running_at.is_some();
+        it.spec != service.spec.task && (has_served || it.status.state == TaskState::Complete)
+    });
+    match earlier.max_by_key(|it| it.spec_version) {
+        Some(last) => last.status.state == TaskState::Shutdown,
+        None => tasks.iter().any(|it| it.status.state == TaskState::Running),
+    }
+}
+
+/// The step that takes `current`, which has these tasks, back to `then`.
+fn step<'a>(current: &'a Service, tasks: &[&Arc<Task>], then: &ServiceSpec) -> RollbackStep<'a> {
+    let mut spec = Arc::new(back(&current.spec, then));
+    if spec != current.spec && spec.runs_once() {
+        if current.has_finished(tasks.iter().copied()) {
+            return RollbackStep::Stay(current);
+        }
+        if !spec.mode.is_job() && !is_server(current, tasks) {
+            // A stop would remove the task that says why it has failed.
+            let was_tried = tasks.iter().any(|it| it.spec == current.spec.task);
+            if was_tried && tasks.iter().all(|it| it.status.state.is_terminal()) {
+                return RollbackStep::Stay(current);
+            }
+            spec = without_run(spec);
+        }
+    }
+    match spec == current.spec {
+        true => RollbackStep::Keep(current),
+        false => RollbackStep::Update(current, spec),
+    }
+}
+
 impl StackRevision {
     /// The steps from the stack's current `services` to this revision, removals first.
-    pub fn steps_from<'a>(
+    pub fn steps_from<'a, 't>(
         &self,
         services: impl Iterator<Item = &'a Arc<Service>>,
-        has_finished: impl Fn(&Service) -> bool,
+        tasks_of: impl Fn(&Service) -> Vec<&'t Arc<Task>>,
     ) -> Vec<RollbackStep<'a>> {
         let mut left = BTreeMap::from_iter(services.map(|it| (it.spec.name.as_str(), &**it)));
-        let runs_once = |it: &ServiceSpec| match it.mode.is_job() {
-            true => it.is_one_off(),
-            false => it.task.restart_policy().condition == RestartCondition::None,
-        };
         let mut steps = Vec::new();
         for then in self.services.iter().map(|it| &it.spec) {
             let current = left.get(then.name.as_str()).copied();
             // No update changes the kind of mode.
             let Some(current) = current.filter(|it| it.spec.mode.is_same_kind(&then.mode)) else {
-                steps.push(RollbackStep::Create(Arc::clone(then)));
+                steps.push(RollbackStep::Create(without_run(Arc::clone(then))));
                 continue;
             };
             left.remove(then.name.as_str());
-            let spec = back(&current.spec, then);
-            steps.push(if spec == *current.spec {
-                RollbackStep::Keep(current)
-            } else if runs_once(then) && has_finished(current) {
-                RollbackStep::Stay(current)
-            } else {
-                RollbackStep::Update(current, Arc::new(spec))
-            });
+            steps.push(step(current, &tasks_of(current), then));
         }
         let removals = left.into_values().map(RollbackStep::Remove);
         removals.chain(steps).collect()

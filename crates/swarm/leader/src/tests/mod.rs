@@ -197,6 +197,12 @@ impl Agent {
                     TaskState::Rejected
                 }
                 DesiredState::Ready => TaskState::Ready,
+                DesiredState::Running
+                    if state == TaskState::Running
+                        && task.spec.container.image.starts_with("exits") =>
+                {
+                    TaskState::Complete
+                }
                 DesiredState::Running if self.fails => TaskState::Failed,
                 DesiredState::Running => TaskState::Running,
                 DesiredState::Complete if state == TaskState::Running => TaskState::Complete,

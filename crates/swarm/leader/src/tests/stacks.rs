@@ -364,3 +364,36 @@ fn the_image_of_a_pruned_service_is_kept_until_the_last_service_goes() {
     assert_eq!(h.store.stack("shop"), None);
     assert!(directory.orders(&h.store).pinned.is_empty());
 }
+
+#[test]
+fn a_rollback_repeats_no_migration_that_is_not_a_job() {
+    let once = |name: &str, image: &str| ServiceSpec {
+        mode: Mode::Replicated { replicas: Some(1) },
+        ..job(name, image)
+    };
+    let mut h = start();
+    let migrations = ["failed", "pruned", "slow"];
+    deploy(&mut h, &[once("server", "v1")], &[]);
+    deploy(&mut h, &migrations.map(|it| once(it, "exits")), &[]);
+    let release = [
+        once("failed", "bad"),
+        once("slow", "v2"),
+        once("server", "v2"),
+    ];
+    deploy(&mut h, &release, &["pruned"]);
+    let before = BTreeSet::from_iter(h.store.tasks().map(|it| it.id.clone()));
+    for _ in 0..2 {
+        roll_back(&mut h, 2);
+        assert_eq!(images(&h), "failed=bad pruned=exits server=v1 slow=exits");
+        let new = h.store.tasks().filter(|it| !before.contains(&it.id));
+        assert_eq!(
+            Vec::from_iter(new.map(|it| &*it.service_name)),
+            ["shop_server"]
+        );
+        assert!(
+            history(&h).ends_with("rollback succeeded"),
+            "{}",
+            history(&h)
+        );
+    }
+}
