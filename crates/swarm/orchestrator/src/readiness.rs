@@ -90,11 +90,26 @@ fn keeps_failing(view: &Store, service: &Service) -> Option<String> {
         return None;
     }
     let mut failures = BTreeMap::new();
-    let task = failed_tasks(view, service, service.spec_version).find(|task| {
+    let failed = || failed_tasks(view, service, service.spec_version);
+    let has_kept_enough = failed().any(|task| {
         let count = failures.entry(task.slot_key()).or_insert(0);
         *count += 1;
         *count == MAX_FAILURES
-    })?;
-    let error = without_task_prefix(&task.status.error);
-    Some(format!("its task has failed {MAX_FAILURES} times: {error}"))
+    });
+    // A short task history has fewer tasks, but each carries the restarts of its slot.
+    let has_restarted_enough = view.tasks_of_service(&service.id).any(|task| {
+        let restarts = task
+            .restarts
+            .iter()
+            .filter(|at| **at >= service.meta.updated_at);
+        task.spec_version >= service.spec_version && restarts.count() >= MAX_FAILURES
+    });
+    (has_kept_enough || has_restarted_enough).then(|| {
+        let last = failed().max_by_key(|it| it.meta.version);
+        let error = last.map(|it| format!(": {}", without_task_prefix(&it.status.error)));
+        format!(
+            "its task has failed {MAX_FAILURES} times{}",
+            error.unwrap_or_default()
+        )
+    })
 }

@@ -106,21 +106,32 @@ fn the_deadline_returns_to_what_was_found_and_late_writes_are_refused() {
 
 #[test]
 fn a_first_deploy_that_keeps_failing_leaves_only_its_history() {
-    let mut h = start();
-    h.execute(deployment(
-        &h,
-        &[app("web", "bad"), app("db", "v1")],
-        &[],
-        Some(LONG * 100),
-    ))
-    .unwrap();
-    h.advance(LONG);
-    assert_eq!(
-        (history(&h).as_str(), images(&h).as_str()),
-        ("deploy returned, return succeeded", "")
-    );
-    h.execute(request(&h, StackAction::Forget)).unwrap();
-    assert_eq!(h.store.stack("shop"), None);
+    for task_history_limit in [1, 2, 5] {
+        let mut h = start();
+        let cluster = h.store.cluster().unwrap();
+        let (if_version, mut spec) = (cluster.meta.version, cluster.spec.clone());
+        spec.task_history_limit = task_history_limit;
+        h.write(vec![Change::UpdateCluster {
+            if_version,
+            spec,
+            worker_token: None,
+            manager_token: None,
+        }]);
+        h.execute(deployment(
+            &h,
+            &[app("web", "bad"), app("db", "v1")],
+            &[],
+            Some(LONG * 100),
+        ))
+        .unwrap();
+        h.advance(LONG);
+        assert_eq!(
+            (history(&h).as_str(), images(&h).as_str()),
+            ("deploy returned, return succeeded", "")
+        );
+        h.execute(request(&h, StackAction::Forget)).unwrap();
+        assert_eq!(h.store.stack("shop"), None);
+    }
 }
 
 #[test]
