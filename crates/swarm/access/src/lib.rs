@@ -33,6 +33,7 @@ use store::Store;
 
 pub use routes::resolve_routes;
 pub use service::{back_to, same_registry};
+pub use stacks::rollback_steps;
 
 const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";
 

@@ -75,16 +75,15 @@ pub(crate) fn earlier<'a>(
     for since in later {
         volumes::were_kept(stack, &target.task, since).map_err(in_target)?;
     }
-    let current = old.map(|it| Arc::clone(&it.spec.task)).unwrap_or_default();
+    let current: Arc<TaskSpec> = old.map(|it| Arc::clone(&it.spec.task)).unwrap_or_default();
     volumes::were_kept(stack, &target.task, &current).map_err(in_target)?;
     backups::command(view, grant, stack, old, target).map_err(in_target)?;
+    let mut added = volumes::named(&target.task)
+        .filter(|it| !volumes::named(&current).any(|known| known == *it));
+    added.try_for_each(|it| volumes::new(view, grant, stack, &target.name, it))?;
     match old {
         Some(old) => credentials(old, target),
-        None => {
-            names::new(view, grant, stack, &target.name)?;
-            volumes::named(&target.task)
-                .try_for_each(|it| volumes::new(view, grant, stack, &target.name, it))
-        }
+        None => names::new(view, grant, stack, &target.name),
     }
 }
 

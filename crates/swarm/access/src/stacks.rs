@@ -1,9 +1,10 @@
 //! Writes of whole stacks. Each service passes the rules of the write that would change it alone.
 
-use crate::{Verdict, require, service, stacks};
-use model::TaskSpec;
-use model::actor::Grant;
-use model::stack::{RollbackStep, StackAction, StackDeploy, StackWrite};
+use crate::{Verdict, require, service, stacks, volumes};
+use model::actor::{Grant, UserRole};
+use model::stack::{RollbackStep, StackAction, StackDeploy, StackRevision, StackWrite};
+use model::{Service, ServiceSpec, TaskSpec};
+use std::sync::Arc;
 use store::Store;
 
 pub(crate) fn write(view: &Store, grant: &Grant, write: &mut StackWrite) -> Verdict {
@@ -42,25 +43,50 @@ fn deploy(view: &Store, grant: &Grant, stack: &str, plan: &mut StackDeploy) -> V
     Ok(())
 }
 
+/// The templates that `old` has had since that of `spec`, if its own history reaches back so far.
+fn templates_since<'a>(old: &'a Service, spec: &ServiceSpec) -> Option<Vec<&'a TaskSpec>> {
+    let specs = old.history.iter().map(|it| &it.spec).chain([&old.spec]);
+    let mut all = Vec::from_iter(specs.map(|it| &*it.task));
+    let at = all.iter().rposition(|it| **it == *spec.task)?;
+    Some(all.split_off(at))
+}
+
+/// The steps of a requested rollback. A deployer's marks the templates whose volumes may have been dropped since, so that
+/// nodes check those as for a new service.
+pub fn rollback_steps<'a>(
+    view: &'a Store,
+    grant: &Grant,
+    stack: &str,
+    target: &StackRevision,
+) -> Vec<RollbackStep<'a>> {
+    let mut steps = view.rollback_steps(stack, target);
+    for step in &mut steps {
+        let (is_known, spec) = match step {
+            RollbackStep::Create(spec) => (false, spec),
+            RollbackStep::Update(old, spec) => (templates_since(old, spec).is_some(), spec),
+            RollbackStep::Remove(_) | RollbackStep::Keep(_) | RollbackStep::Stay(_) => continue,
+        };
+        if grant.role != UserRole::Admin && !is_known && volumes::named(&spec.task).next().is_some()
+        {
+            Arc::make_mut(&mut Arc::make_mut(spec).task).volumes_of = Some(stack.to_owned());
+        }
+    }
+    steps
+}
+
 fn rollback(view: &Store, grant: &Grant, name: &str, to: u64) -> Verdict {
     let Some(target) = view.stack(name).and_then(|it| it.revision(to)) else {
         return Ok(());
     };
-    let absent = TaskSpec::default();
-    for step in view.rollback_steps(name, target) {
+    for step in rollback_steps(view, grant, name, target) {
         let (old, spec) = match &step {
             RollbackStep::Create(spec) => (None, spec),
             RollbackStep::Update(old, spec) => (Some(*old), spec),
             RollbackStep::Remove(_) | RollbackStep::Keep(_) | RollbackStep::Stay(_) => continue,
         };
-        // Only the service's own history has every template since. Where it does not reach, a volume may have been dropped.
-        let history = old.map_or(&[][..], |it| &it.history);
-        let later = match history.iter().rposition(|it| it.spec.task == spec.task) {
-            Some(at) => Vec::from_iter(history[at..].iter().map(|it| &*it.spec.task)),
-            None => vec![&absent],
-        };
+        let later = old.and_then(|old| templates_since(old, spec));
         old.map_or(Ok(()), |old| service::existing(view, grant, old))?;
-        service::earlier(view, grant, old, spec, later.into_iter())
+        service::earlier(view, grant, old, spec, later.into_iter().flatten())
             .map_err(|why| format!("service {}: {why}", spec.name))?;
     }
     Ok(())

@@ -222,7 +222,7 @@ fn rollback(
             "revision {to} of stack {name} has no services: use 'starling stack rm {name}'"
         ));
     }
-    let steps = context.view.rollback_steps(name, target);
+    let steps = access::rollback_steps(context.view, context.grant, name, target);
     let mut draft = begin(context, stack, false)?;
     let message = format!("rollback of stack {name} to revision {to}");
     if let Some((service, why)) = draft.go_back(steps, &message) {

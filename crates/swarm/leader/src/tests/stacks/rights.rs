@@ -85,19 +85,51 @@ fn no_rollback_brings_back_or_changes_a_refused_spec() {
     }
 }
 
+fn db(image: &str) -> ServiceSpec {
+    changed(&app("db", image), |it| {
+        it.container.mounts.push(Mount {
+            kind: MountKind::Volume(None),
+            source: "shop_data".into(),
+            target: "/data".into(),
+            read_only: false,
+            consistency: String::new(),
+        })
+    })
+}
+
+#[test]
+fn the_node_checks_the_volume_of_a_pruned_service_that_a_deployer_brings_back() {
+    let mut h = start();
+    deploy(&mut h, &[db("v1")], &[]);
+    deploy(&mut h, &[app("web", "v1")], &["db"]);
+    let mark = |h: &Harness| h.service(&id(h, "db")).spec.task.volumes_of.clone();
+    for _ in 0..2 {
+        let write = request(&h, StackAction::Rollback(1));
+        ask(&mut h, write).unwrap();
+        assert_eq!(mark(&h).as_deref(), Some("shop"));
+    }
+    roll_back(&mut h, 1);
+    assert_eq!(mark(&h), None);
+}
+
+#[test]
+fn only_an_admin_promotes_a_refused_spec() {
+    let mut h = start();
+    for spec in [app("a", "v1"), privileged("a")] {
+        let spec = ServiceSpec {
+            update_canary: 1,
+            mode: Mode::Replicated { replicas: Some(2) },
+            ..spec
+        };
+        deploy(&mut h, &[spec], &[]);
+    }
+    let promote = request(&h, StackAction::Promote);
+    denied(&mut h, promote.clone());
+    h.execute(promote).unwrap();
+}
+
 #[test]
 fn no_rollback_brings_back_an_unchecked_volume_that_was_dropped() {
-    let db = |image| {
-        changed(&app("db", image), |it| {
-            it.container.mounts.push(Mount {
-                kind: MountKind::Volume(None),
-                source: "shop_data".into(),
-                target: "/data".into(),
-                read_only: false,
-                consistency: String::new(),
-            })
-        })
-    };
     for was_dropped in [false, true] {
         let mut h = start();
         deploy(&mut h, &[db("v1")], &[]);
