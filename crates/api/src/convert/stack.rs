@@ -124,6 +124,31 @@ fn runs(stack: &Stack, service: &Service) -> Option<u64> {
     found.map(|it| it.number)
 }
 
+/// The revision for a rollback that names none, or why there is none. After a return, its sender may mean the deploy that
+/// is undone already, so no earlier revision is chosen.
+pub(crate) fn default_target(stack: &Stack, services: &[Arc<Service>]) -> Result<u64, String> {
+    let target = stack
+        .rollback_target()
+        .ok_or("has no earlier revision that succeeded")?;
+    let is_reached =
+        |it: &RollbackStep<'_>| matches!(it, RollbackStep::Keep(_)) || it.spec().runs_once();
+    let has_returned = stack
+        .last()
+        .is_some_and(|it| it.cause == StackCause::Return);
+    if has_returned
+        && target
+            .steps_from(services.iter(), |_| Vec::new())
+            .iter()
+            .all(is_reached)
+    {
+        return Err(format!(
+            "has returned to revision {} already, so a rollback needs --to",
+            target.number
+        ));
+    }
+    Ok(target.number)
+}
+
 /// All revisions with their differences, or the `last` ones without.
 pub(crate) fn history(
     stack: &Stack,
@@ -147,7 +172,7 @@ pub(crate) fn history(
         .flat_map(|it| it.secrets_and_configs());
     json::StackHistory {
         revisions,
-        rollback_to: stack.rollback_target().map_or(0, |it| it.number),
+        rollback_to: default_target(stack, services).unwrap_or(0),
         kept: Vec::from_iter(BTreeSet::from_iter(kept.map(|id| id.to_string()))),
     }
 }

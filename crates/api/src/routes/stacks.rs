@@ -188,9 +188,11 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
     let later = after.filter(|it| *it < stack.number());
     let later = later.and_then(|it| stack.revision(shown::recorded(&stack, it)));
     let to = to.or(later.map(|it| it.restores));
-    let to = to.or(stack.rollback_target().map(|it| it.number));
-    let to = to.ok_or_else(|| {
-        ApiError::bad_request(format!("stack {name} has no earlier revision that succeeded: see 'starling stack history {name}'"))
+    let to = to.map_or_else(|| shown::default_target(&stack, &services), Ok);
+    let to = to.map_err(|why| {
+        ApiError::bad_request(format!(
+            "stack {name} {why}: see 'starling stack history {name}'"
+        ))
     })?;
     let ids = services.iter().map(|it| it.id.clone()).collect();
     let tasks = api

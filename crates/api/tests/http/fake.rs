@@ -458,11 +458,11 @@ impl FakeState {
                     |p| p.spec.name.clone(),
                 );
             }
-            // As a leader of 0.3.0 does.
             Query::Stack(_) => {
                 found.stack.clone_from(&self.stack);
                 found.services.clone_from(&self.services);
             }
+            // As a leader of 0.3.0 does.
             Query::HeldBack => found.services.clone_from(&self.services),
             Query::Claims => {
                 found.claims.clone_from(&self.claims);

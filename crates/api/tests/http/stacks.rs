@@ -3,7 +3,9 @@
 use crate::fake::Fake;
 use crate::{spec, start};
 use model::control::Write;
-use model::stack::{DEFAULT_TIMEOUT, Stack, StackAction, StackMember, StackOutcome, StackRevision};
+use model::stack::{
+    DEFAULT_TIMEOUT, Stack, StackAction, StackCause, StackMember, StackOutcome, StackRevision,
+};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -113,4 +115,30 @@ async fn a_deployer_sees_only_the_history_of_its_stacks() {
             .expect(200);
         assert_eq!(history.text().contains("busybox"), is_shown);
     }
+}
+
+#[tokio::test]
+async fn the_revision_to_which_a_stack_has_returned_is_no_default_target() {
+    let (server, fake) = start();
+    server.create("web").await;
+    record(&fake, "shop", "web");
+    let mut stack = Arc::unwrap_or_clone(fake.state().stack.take().unwrap());
+    let back = StackRevision {
+        number: 4,
+        cause: StackCause::Return,
+        ..stack.last().unwrap().clone()
+    };
+    stack.revisions.push(Arc::new(back));
+    fake.state().stack = Some(Arc::new(stack));
+    let refusal = server
+        .post("/stacks/shop/rollback", json!({}))
+        .await
+        .expect(400);
+    assert!(refusal.text().contains("returned to revision 2 already"));
+    fake.state().services.clear();
+    server
+        .post("/stacks/shop/rollback", json!({}))
+        .await
+        .expect(200);
+    assert_eq!(last_action(&fake), StackAction::Rollback(2));
 }
