@@ -85,16 +85,12 @@ fn spec_of(
 
 /// Route `stack.deploy`: Removes, creates and updates services of a stack, all or none, and records a revision.
 /// - Query `resolveImage` (`bool`): Looks up again which images the names mean on the manager.
-/// - Query `dryRun` (`bool`): Is refused. The routes of the services have dry runs.
+/// - Query `dryRun` (`bool`): Only checks the request. The routes of the services predict the effects.
 /// - Body (`stack::StackDeployRequest`)
 /// - Response 200 (`stack::StackDeployResponse`)
 /// - Response 501 (`ErrorResponse`): A manager runs an older version, or the stack is too large for a revision.
 pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    if call.query.boolean("dryRun")? {
-        return Err(ApiError::bad_request(
-            "this route has no dry run: use those of the services",
-        ));
-    }
+    let dry_run = call.query.boolean("dryRun")?;
     let (resolves, version) = (
         call.query.boolean(RESOLVE_IMAGE)?,
         service_update::api_version(&call),
@@ -157,8 +153,12 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
         services,
         timeout,
     };
-    api.write(write(name, request.after, StackAction::Deploy(plan)))
-        .await?;
+    let write = write(name, request.after, StackAction::Deploy(plan));
+    if dry_run {
+        planned(api, write).await?;
+        return Ok(json(&sent::StackDeployResponse::default()));
+    }
+    api.write(write).await?;
     let (stack, after) = find(api, name).await?;
     for (result, old, spec) in &mut results {
         if let Some(service) = after.iter().find(|it| it.spec.name == result.name) {

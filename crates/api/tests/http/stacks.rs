@@ -91,7 +91,7 @@ async fn a_deploy_is_one_write_and_bad_input_is_none() {
     server
         .post("/stacks/shop/deploy?dryRun=1", json!({}))
         .await
-        .expect(400);
+        .expect(200);
     assert_eq!(fake.state().writes.len(), 1);
     for (sent, written) in [(version, version), (version + 1, u64::MAX)] {
         let body = json!({"Atomic": true, "Services": [{"Spec": web, "Version": sent}, {"Spec": spec("db", json!({}))}]});

@@ -44,6 +44,11 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     let mut survey = survey(session, args, &stack, &built).await?;
     let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
+    // Without an earlier write, the deploy itself is refused soon enough.
+    let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
+    if let Some(after) = after.filter(|_| args.atomic && writes_first && !args.dry_run) {
+        write::try_atomic(session, args, &survey, &plan, &outcomes, after).await?;
+    }
     crate::project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
         session.console.line_err(format!(

@@ -6,7 +6,7 @@ use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
 use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite};
 use api_types::starling::DryRunPlan;
 use api_types::swarm_images::{IMAGE_ID, ImageNote, RESOLVE_IMAGE};
-use compose::stack::{self, IMAGE, Stack, Step};
+use compose::stack::{self, DeployPlan, IMAGE, Stack, Step};
 use notation::reason::ImageReason;
 use serde::de::DeserializeOwned;
 
@@ -14,7 +14,7 @@ use super::survey::Survey;
 use super::trial::Outcomes;
 use super::{DeployArgs, about, history, remove};
 use crate::project::invalid;
-use client::{Error, Result};
+use client::{DRY_RUN, Error, Result};
 use console::session::{Session, object};
 
 /// The largest body that the daemon reads, in bytes. It may close the connection on a larger one.
@@ -53,25 +53,18 @@ pub(super) async fn services(
 ) -> Result<Option<u64>> {
     // Plan again, now that all IDs are known.
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
-    let orphans = if args.prune { plan.orphans } else { Vec::new() };
     let mut recorded = None;
     if let Some(after) = after {
         let changed = plan
             .steps
             .iter()
-            .filter(|it| outcomes.contains_key(&it.spec.name));
-        let request = StackDeployRequest {
-            after,
-            services: changed
-                .map(|it| entry(session, args, survey, &it.spec))
-                .collect::<Result<_>>()?,
-            remove: orphans.clone(),
-            atomic: args.atomic,
-            timeout: args.timeout.unwrap_or(0),
-        };
-        recorded = record(session, args, &request).await?;
+            .map(|it| &it.spec)
+            .filter(|it| outcomes.contains_key(&it.name));
+        let request = request(session, args, survey, &plan, changed, after)?;
+        recorded = record(session, args, &request, &[]).await?;
     }
-    for orphan in orphans.iter().filter_map(|it| survey.found.service(it)) {
+    let orphans = plan.orphans.iter().filter(|_| args.prune);
+    for orphan in orphans.filter_map(|it| survey.found.service(it)) {
         let name = &orphan.spec.name;
         match recorded {
             Some(_) => session.console.line(format!("Removing service {name}"))?,
@@ -117,6 +110,46 @@ pub(super) async fn services(
     Ok(revision)
 }
 
+/// Fails if an atomic deploy is too large or not allowed, which the dry runs of its single services do not show.
+pub(super) async fn try_atomic(
+    session: &Session,
+    args: &DeployArgs,
+    survey: &Survey,
+    plan: &DeployPlan,
+    outcomes: &Outcomes,
+    after: u64,
+) -> Result<()> {
+    let changed = plan
+        .steps
+        .iter()
+        .map(|it| &it.trial)
+        .filter(|it| outcomes.contains_key(&it.name));
+    let request = request(session, args, survey, plan, changed, after)?;
+    record(session, args, &request, &[DRY_RUN]).await.map(drop)
+}
+
+fn request<'a>(
+    session: &Session,
+    args: &DeployArgs,
+    survey: &Survey,
+    plan: &DeployPlan,
+    specs: impl Iterator<Item = &'a ServiceSpec>,
+    after: u64,
+) -> Result<StackDeployRequest> {
+    let services = specs.map(|it| entry(session, args, survey, it));
+    Ok(StackDeployRequest {
+        after,
+        services: services.collect::<Result<_>>()?,
+        remove: if args.prune {
+            plan.orphans.clone()
+        } else {
+            Vec::new()
+        },
+        atomic: args.atomic,
+        timeout: args.timeout.unwrap_or(0),
+    })
+}
+
 fn entry(
     session: &Session,
     args: &DeployArgs,
@@ -139,22 +172,20 @@ async fn record(
     session: &Session,
     args: &DeployArgs,
     request: &StackDeployRequest,
+    query: &[(&str, &str)],
 ) -> Result<Option<StackDeployResponse>> {
     let why = if serde_json::to_vec(request).is_ok_and(|it| it.len() > MAX_BODY) {
         "the stack is too large for a revision".to_owned()
     } else {
         let path = history::path(&args.stack, "/deploy")?;
         let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
-        match session
-            .client
-            .post_json(&path, resolves.as_slice(), Some(request))
-            .await
-        {
+        let query: &[(&str, &str)] = &[query, resolves.as_slice()].concat();
+        match session.client.post_json(&path, query, Some(request)).await {
             Err(Error::Api {
                 status: 501,
                 message,
                 ..
-            }) => message,
+            }) => notation::reason::released::without_rpc_prefix(&message).to_owned(),
             answer => return answer.map(Some).map_err(about("stack", &args.stack)),
         }
     };

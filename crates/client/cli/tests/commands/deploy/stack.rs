@@ -253,3 +253,13 @@ fn an_old_secret_stays_as_long_as_a_revision_has_it() {
     shop.fake().history = Some(json!({}));
     assert_eq!(shop.deploy("shop", 0, ""), [RECORD, "remove shop_key"]);
 }
+
+#[test]
+fn an_atomic_deploy_that_is_refused_as_a_whole_creates_nothing() {
+    let shop = prepared();
+    shop.fake().history = Some(json!({}));
+    for status in [403, 501] {
+        shop.fake().fail(RECORD, status);
+        assert_eq!(shop.deploy("--atomic shop", 1, "injected failure"), NOTHING);
+    }
+}
