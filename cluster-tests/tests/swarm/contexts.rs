@@ -47,6 +47,9 @@ fn a_context_goes_on_with_another_manager() -> Result<()> {
     let session = browse(m3, "POST /session", "", &json!({"Code": code}))?;
     let token = session["Token"].as_str().context("no token")?;
     browse(m3, "GET /api/nodes", token, &json!({}))?;
+    story.step("a deploy outlives the manager that builds", || {
+        lose_a_builder(&clients, m1)
+    })?;
     story.step("the power is cut between a write and its answer", || {
         lose_an_answer(&clients, m1, m2)
     })?;
@@ -59,23 +62,6 @@ fn a_context_goes_on_with_another_manager() -> Result<()> {
         );
         Ok(())
     })?;
-    story.step("a stack is built and deployed", || {
-        fs::create_dir(format!("{dir}/shop"))?;
-        fs::write(
-            format!("{dir}/shop/Dockerfile"),
-            format!("FROM {IMAGE}\nCOPY Dockerfile /\n"),
-        )?;
-        // The leader may not have declared m1 down yet.
-        let deploy = json!({"placement": {"constraints": ["node.hostname!=m1"]}});
-        let web = json!({"build": ".", "command": ["sleep", "600"], "deploy": deploy});
-        fs::write(
-            format!("{dir}/shop/compose.yml"),
-            json!({"services": {"web": web}}).to_string(),
-        )?;
-        clients.ok(&format!(
-            "starling -c copy stack deploy --build --detach=false -c {dir}/shop/compose.yml shop"
-        ))
-    })?;
     story.step("no other host stands in for m1 itself", || {
         clients.refused(
             "starling -c copy node update --availability drain self",
@@ -84,6 +70,37 @@ fn a_context_goes_on_with_another_manager() -> Result<()> {
     })?;
     story.end("a context outlives its manager");
     Ok(())
+}
+
+fn lose_a_builder(clients: &Clients<'_>, builder: &Host) -> Result<()> {
+    let dir = format!("{}/shop", clients.dir);
+    fs::create_dir(&dir)?;
+    let dockerfile = |step: &str| {
+        fs::write(
+            format!("{dir}/Dockerfile"),
+            format!("FROM {IMAGE}\n{step}\n"),
+        )
+    };
+    dockerfile("RUN --network=none echo step-$((1+1)) && sleep 600")?;
+    // The leader may not have declared m1 down yet.
+    let deploy = json!({"placement": {"constraints": ["node.hostname!=m1"]}, "update_config": {"monitor": "200ms"}});
+    let web = json!({"build": ".", "command": ["sleep", "600"], "deploy": deploy});
+    fs::write(
+        format!("{dir}/compose.yml"),
+        json!({"services": {"web": web}}).to_string(),
+    )?;
+    let line = format!("starling -c copy stack deploy --build --atomic -c {dir}/compose.yml shop");
+    let mut client = clients.follow("deploy", &line, "step-2")?;
+    dockerfile("COPY Dockerfile /")?;
+    builder.kill_daemon()?;
+    let (status, said) = (client.ended(DEADLINE)?, client.output());
+    println!("{said}");
+    ensure!(status.success() && said.contains("building again"));
+    builder.start()?;
+    eventually("m1 serves again", DEADLINE, || {
+        clients.ok("docker -c boss node ls")
+    })
+    .map(drop)
 }
 
 /// Sends a request to the dashboard on `host`, as its page would.

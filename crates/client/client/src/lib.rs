@@ -129,6 +129,14 @@ impl Client {
         }
     }
 
+    /// Returns whether the manager that has built is lost, and another can serve. Its images must then be built again.
+    pub async fn leave_lost_builder(&self) -> bool {
+        match &self.failover {
+            Some((failover, _)) => failover.leave_lost_builder().await,
+            None => false,
+        }
+    }
+
     fn report_failover(&self) {
         if let Some((failover, notify)) = &self.failover
             && let Some(notice) = failover.take_notice()

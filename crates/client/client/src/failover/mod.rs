@@ -106,6 +106,18 @@ impl Failover {
         )))
     }
 
+    /// Lets the next build choose its manager, if another has taken over from that of the last one.
+    pub(crate) async fn leave_lost_builder(&self) -> bool {
+        if lock(&self.state).builder.is_none() || !self.has_others() {
+            return false;
+        }
+        let Some(next) = self.search().await else {
+            return false;
+        };
+        let mut state = lock(&self.state);
+        state.builder.take_if(|it| it.host != next.host).is_some()
+    }
+
     /// Chooses the daemon for a request, and tells whether no other may get it.
     async fn target(
         &self,

@@ -199,6 +199,7 @@ async fn an_image_is_used_only_where_it_was_built() {
             .await
             .unwrap(),
     );
+    assert!(!failover.leave_lost_builder().await);
     *lock(&own.mode) = Mode::Closes;
     assert_eq!(send(&failover, "GET /tasks").await, Ok(200));
     assert!(
@@ -208,6 +209,8 @@ async fn an_image_is_used_only_where_it_was_built() {
             .contains("was built at")
     );
     assert_eq!(lock(&other.seen).len(), 1);
+    assert!(failover.leave_lost_builder().await);
+    assert_eq!(send(&failover, "POST /stacks/shop/deploy").await, Ok(200));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use api_types::network::CreateResponse;
 use api_types::routing::{UNHEALTHY_LABEL, route_name};
 use api_types::service::{Service, ServiceSpec};
+use compose::Project;
 use compose::stack::{self, Stack};
 
 use super::survey::{Survey, survey};
@@ -10,6 +11,9 @@ use super::{DeployArgs, about, history, label, outcome, trial, write};
 use crate::project::{self, Disk, invalid};
 use client::{Error, Result};
 use console::session::{Session, object};
+
+/// How many managers build in turn. A build that ends its host must not reach all of them.
+const MAX_BUILDS: usize = 2;
 
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
@@ -33,40 +37,26 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     if let Some(label) = stack.services.iter().find_map(routing_label) {
         commands::route::require(session, &format!("the label {label}")).await?;
     }
-    let mut after = last_revision(session, args).await?;
-    if args.build {
-        // A build on a worker would be wasted.
-        super::parts::<Service>(session, "/services", &stack.name).await?;
-        crate::compose::build_for_stack(session, &project, built.clone(), args.quiet).await?;
-        after = last_revision(session, args).await?;
-    }
-    let built: Vec<String> = built.iter().map(|it| project.image_of(it)).collect();
-    let mut survey = survey(session, args, &stack, &built).await?;
-    let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
-    let outcomes = trial::try_all(session, args, &survey, &plan).await?;
-    // Without an earlier write, the deploy itself is refused soon enough.
-    let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
-    if let Some(after) = after.filter(|_| args.atomic && writes_first && !args.dry_run) {
-        write::try_atomic(session, args, &survey, &plan, &outcomes, after).await?;
-    }
-    crate::project::warn(session, &plan.warnings);
-    if !args.prune && !plan.orphans.is_empty() {
-        session.console.line_err(format!(
-            "WARNING: not in the files, and left running without --prune: {}",
-            plan.orphans.join(", ")
-        ));
-    }
-    project::warn(session, &trial::waits(&plan, &outcomes));
-    if args.dry_run {
-        return trial::show(session, args, &survey, &plan, &outcomes).await;
-    }
-    for task in outcomes.values().filter_map(|it| it.unplaced.first()) {
-        session.console.line_err(format!(
-            "WARNING: service {}: {}",
-            task.service_name, task.reason
-        ));
-    }
-    create_shared(session, &mut survey).await?;
+    let mut builds = 1;
+    let (survey, outcomes, after) = loop {
+        match prepare(session, args, &project, &stack, &built).await {
+            Ok(Some(prepared)) => break prepared,
+            Ok(None) => return Ok(()),
+            Err(err) => {
+                let is_interrupted = matches!(err, Error::Exit(_));
+                if is_interrupted
+                    || builds == MAX_BUILDS
+                    || !session.client.leave_lost_builder().await
+                {
+                    return Err(err);
+                }
+            }
+        }
+        builds += 1;
+        session
+            .console
+            .line_err("The manager of the build is lost: building again.");
+    };
     let revision = write::services(session, args, &stack, &survey, &outcomes, after).await?;
     ensure_none_is_held_back(session, &stack, &survey).await?;
     // A deploy that changes nothing has nothing to return.
@@ -91,6 +81,54 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         (None, true) => {}
     }
     survey.secrets_and_configs.sweep(session, &stack.name).await
+}
+
+/// Does all that precedes the write of the services, which is safe to repeat. Also returns the last revision. A dry run
+/// ends here, with `None`.
+async fn prepare(
+    session: &mut Session,
+    args: &DeployArgs,
+    project: &Project,
+    stack: &Stack,
+    built: &[String],
+) -> Result<Option<(Survey, trial::Outcomes, Option<u64>)>> {
+    let mut after = last_revision(session, args).await?;
+    if args.build {
+        // A build on a worker would be wasted.
+        super::parts::<Service>(session, "/services", &stack.name).await?;
+        crate::compose::build_for_stack(session, project, built.to_vec(), args.quiet).await?;
+        after = last_revision(session, args).await?;
+    }
+    let built: Vec<String> = built.iter().map(|it| project.image_of(it)).collect();
+    let mut survey = survey(session, args, stack, &built).await?;
+    let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
+    let outcomes = trial::try_all(session, args, &survey, &plan).await?;
+    // Without an earlier write, the deploy itself is refused soon enough.
+    let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
+    if let Some(after) = after.filter(|_| args.atomic && writes_first && !args.dry_run) {
+        write::try_atomic(session, args, &survey, &plan, &outcomes, after).await?;
+    }
+    crate::project::warn(session, &plan.warnings);
+    if !args.prune && !plan.orphans.is_empty() {
+        session.console.line_err(format!(
+            "WARNING: not in the files, and left running without --prune: {}",
+            plan.orphans.join(", ")
+        ));
+    }
+    project::warn(session, &trial::waits(&plan, &outcomes));
+    if args.dry_run {
+        return trial::show(session, args, &survey, &plan, &outcomes)
+            .await
+            .map(|()| None);
+    }
+    for task in outcomes.values().filter_map(|it| it.unplaced.first()) {
+        session.console.line_err(format!(
+            "WARNING: service {}: {}",
+            task.service_name, task.reason
+        ));
+    }
+    create_shared(session, &mut survey).await?;
+    Ok(Some((survey, outcomes, after)))
 }
 
 /// Returns the number of the last revision, or `None` if the swarm keeps none. Fails if it would refuse the deploy.
