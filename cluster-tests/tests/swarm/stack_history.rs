@@ -63,6 +63,7 @@ impl Shop<'_> {
             parts.iter().all(|it| words.contains(it)),
             "{line}: not all of {parts:?}"
         );
+        ensure!(!words.contains("rpc error"), "{line}");
         ensure!(!words.contains("+password"), "{line} shows a secret");
         Ok(words)
     }
@@ -138,6 +139,8 @@ fn a_release_is_one_unit() -> Result<()> {
             &["is back at revision"],
         )?;
         ensure!(said.ends_with("| serving bad2"));
+        shop.says("stack rollback shop", 1, &["revision 4 already"])?;
+        shop.says("stack promote shop", 1, &["no canaries"])?;
         shop.runs("one")
     })?;
     story.step("also without its client and its leader", || {
@@ -201,7 +204,7 @@ fn abandoned(cluster: &Cluster) -> Result<()> {
     let mut client = shop.0.follow("deploy", &Vec::from_iter(line.split(' ')))?;
     eventually("the client waits", DEADLINE, || {
         ensure!(
-            client.output().contains("shop_report: scheduled"),
+            client.output().contains("shop_web: 0 of 1 new tasks run"),
             "{}",
             client.output()
         );

@@ -177,10 +177,7 @@ async fn wait_for_return(
     number: u64,
     quiet: bool,
 ) -> Result<()> {
-    let mut begun = read_patiently(session, stack, number).await?;
-    if begun.cause == "found" {
-        begun = read_patiently(session, stack, number + 1).await?;
-    }
+    let begun = read_patiently(session, stack, number).await?;
     let ended = follow(session, stack, &begun, quiet).await?;
     if ended.outcome != SUCCEEDED {
         versions::print(session, stack).await;

@@ -3,6 +3,7 @@
 use api_types::stack::{StackPromoteResponse, StackRevision, StackRollbackResponse};
 use api_types::starling::DryRunPlan;
 use clap::Args;
+use notation::reason::released::without_rpc_prefix;
 use serde::de::DeserializeOwned;
 
 use super::{history, outcome};
@@ -58,10 +59,12 @@ impl SwitchArgs {
         query.extend((last.number != 0).then_some(("after", after.as_str())));
         query.extend(self.dry_run.then_some(DRY_RUN));
         let path = history::path(&self.stack, rest)?;
-        Ok((
-            session.client.post_json(&path, &query, None::<&()>).await?,
-            last,
-        ))
+        match session.client.post_json(&path, &query, None::<&()>).await {
+            Err(Error::Api { message, .. }) => {
+                Err(Error::Failed(without_rpc_prefix(&message).to_owned()))
+            }
+            answer => Ok((answer?, last)),
+        }
     }
 }
 

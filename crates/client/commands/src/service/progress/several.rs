@@ -315,8 +315,13 @@ impl Member {
             .replicated
             .as_ref()
             .and_then(|it| it.replicas);
+        // The tasks of the old spec are not counted, but may still serve.
+        let status = snapshot.service.update_status.as_ref();
+        let is_replacing =
+            status.is_some_and(|it| matches!(it.state.as_str(), "updating" | "rollback_started"));
+        let tasks = if is_replacing { "new tasks" } else { "tasks" };
         let count = format!(
-            "{running} of {} tasks run",
+            "{running} of {} {tasks} run",
             replicas.unwrap_or(wanted().count() as u64)
         );
         match (
