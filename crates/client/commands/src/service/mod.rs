@@ -26,7 +26,7 @@ pub use create::CreateArgs;
 pub use logs::{LogFlags, LogsArgs, logs_of_all};
 pub use promote::PromoteArgs;
 pub use reach::ReachCommand;
-pub use revisions::{HistoryArgs, RollbackArgs};
+pub use revisions::{HistoryArgs, RollbackArgs, revision_cells};
 pub use running::{RebalanceArgs, RestartArgs, RunArgs};
 pub use update::UpdateArgs;
 

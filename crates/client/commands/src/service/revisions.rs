@@ -192,25 +192,40 @@ fn revision_row(revision: &Revision, current: bool, no_trunc: bool, now: Timesta
     };
     let spec =
         serde_json::to_value(&revision.spec).map_err(|err| Error::Transport(err.to_string()))?;
-    Ok(row([
-        ("ID", revision.number.into()),
-        ("Number", revision.number.into()),
-        ("Current", current.into()),
-        ("Rollback", revision.rollback.is_some().into()),
-        (
-            "CreatedAt",
-            console::times::go_time(revision.created_at).into(),
-        ),
-        (
-            "Created",
-            format!("{} ago", human_duration(now.since(revision.created_at))).into(),
-        ),
+    let mut cells = revision_cells(
+        revision.number,
+        current,
+        revision.rollback.is_some(),
+        revision.created_at,
+        now,
+    );
+    cells.extend(row([
         ("Cause", revision.cause.clone().into()),
         ("Image", image.into()),
         ("ImageID", image_id.into()),
         ("User", revision.user.clone().into()),
         ("Spec", spec),
-    ]))
+    ]));
+    Ok(cells)
+}
+
+/// The fields that the revisions of services and stacks share.
+pub fn revision_cells(
+    number: u64,
+    is_current: bool,
+    is_target: bool,
+    created_at: Timestamp,
+    now: Timestamp,
+) -> Row {
+    let age = human_duration(now.since(created_at));
+    row([
+        ("ID", number.into()),
+        ("Number", number.into()),
+        ("Current", is_current.into()),
+        ("Rollback", is_target.into()),
+        ("CreatedAt", console::times::go_time(created_at).into()),
+        ("Created", format!("{age} ago").into()),
+    ])
 }
 
 #[cfg(test)]

@@ -4,11 +4,11 @@ use api_types::Timestamp;
 use api_types::stack::{StackHistory, StackRevision, StackService};
 use api_types::starling::Difference;
 use clap::Args;
-use notation::units::human_duration;
 use serde_json::{Value, json};
 
 use super::{label, versions};
 use client::{Error, Result};
+use commands::service::revision_cells;
 use console::listing::{Format, Layout, Row, row};
 use console::program;
 use console::session::{Session, object};
@@ -213,21 +213,19 @@ fn revision_row(stack: &str, history: &StackHistory, revision: &StackRevision) -
     let (number, prefix) = (revision.number, format!("{stack}_"));
     let changed = revision.services.iter().filter(|it| it.action != "keep");
     let changed = changed.map(|it| it.name.strip_prefix(&prefix).unwrap_or(&it.name));
-    let age = human_duration(Timestamp::now().since(revision.created_at));
     let is_last = history
         .revisions
         .last()
         .is_some_and(|it| it.number == number);
-    row([
-        ("ID", number.into()),
-        ("Number", number.into()),
-        ("Current", is_last.into()),
-        ("Rollback", (history.rollback_to == number).into()),
-        (
-            "CreatedAt",
-            console::times::go_time(revision.created_at).into(),
-        ),
-        ("Created", format!("{age} ago").into()),
+    let is_target = history.rollback_to == number;
+    let mut cells = revision_cells(
+        number,
+        is_last,
+        is_target,
+        revision.created_at,
+        Timestamp::now(),
+    );
+    cells.extend(row([
         ("User", revision.user.clone().into()),
         ("Cause", revision.cause.clone().into()),
         ("Restores", revision.restores.into()),
@@ -236,5 +234,6 @@ fn revision_row(stack: &str, history: &StackHistory, revision: &StackRevision) -
         ("Error", failure(revision).unwrap_or_default().into()),
         ("Changed", Vec::from_iter(changed).join(", ").into()),
         ("Services", json!(revision.services)),
-    ])
+    ]));
+    cells
 }
