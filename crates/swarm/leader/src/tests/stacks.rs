@@ -358,6 +358,8 @@ fn the_image_of_a_pruned_service_is_kept_until_the_last_service_goes() {
             },
         );
     }
+    // Backups and transfers find their images in this list.
+    assert!(h.store.specs_with_history().any(|it| it.name == "shop_old"));
     let orders = directory.orders(&h.store);
     assert!(orders.pinned.contains(&image) && orders.of(&"b".into()).any(|it| it.0 == image));
     h.execute(Write::RemoveService(id(&h, "web"))).unwrap();
@@ -395,5 +397,22 @@ fn a_rollback_repeats_no_migration_that_is_not_a_job() {
             "{}",
             history(&h)
         );
+    }
+}
+
+#[test]
+fn a_rollback_takes_the_current_credentials_only_to_their_own_registry() {
+    let auth = |text: &str| Some(model::service::RegistryAuth(text.into()));
+    for (image, expected) in [("a.example/web:2", "new"), ("b.example/web:2", "old")] {
+        let mut h = start();
+        for (image, text) in [("a.example/web:1", "old"), (image, "new")] {
+            let spec = ServiceSpec {
+                registry_auth: auth(text),
+                ..app("web", image)
+            };
+            deploy(&mut h, &[spec], &[]);
+        }
+        roll_back(&mut h, 1);
+        assert_eq!(h.service(&id(&h, "web")).spec.registry_auth, auth(expected));
     }
 }
