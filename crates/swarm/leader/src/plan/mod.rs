@@ -12,6 +12,7 @@ use model::actor::{Grant, UserRole};
 use model::control::{ControlError, Write};
 use model::id::ID_BYTES;
 use model::plan::WritePlan;
+use model::stack::StackAction;
 use model::{Change, IdSource, NodeId, Proposal, ServiceId, SlotKey, TaskId, Timestamp};
 use std::collections::BTreeSet;
 use store::{Changed, Dirty, Event, Store};
@@ -159,6 +160,8 @@ impl Subject {
             }
             Write::PromoteService { id, .. } => Ok(Subject::Service(id.clone())),
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
+            // The dry runs of its services predict the tasks.
+            Write::Stack(write) if matches!(write.action, StackAction::Deploy(_)) => Ok(Subject::NoTask),
             Write::Stack(write) => Ok(Subject::Stack(write.name.clone())),
             Write::Rebalance(_) => Ok(Subject::Cluster),
             Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) => {
