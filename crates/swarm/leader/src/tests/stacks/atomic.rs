@@ -240,3 +240,24 @@ fn the_last_good_revision_stays_the_target_however_many_fail() {
     }
     assert_eq!(shop(&h).revisions.len(), 10);
 }
+
+#[test]
+fn the_network_that_a_return_needs_cannot_be_removed() {
+    use crate::tests::facts::{overlay, web};
+    let mut h = start();
+    let Ok(Written::Network(network)) = h.execute(overlay("shop", &[])) else {
+        panic!("no network")
+    };
+    let old = ServiceSpec {
+        task: web(1).task,
+        ..app("old", "v1")
+    };
+    deploy(&mut h, &[old], &[]);
+    atomic(&mut h, &[pending("new")], &["old"]);
+    h.advance(LONG / 2);
+    refused(
+        &mut h,
+        Write::RemoveNetwork(network),
+        "an atomic deploy needs it",
+    );
+}
