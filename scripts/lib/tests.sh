@@ -65,6 +65,19 @@ check_web_application() {
     fi
 }
 
+# Format, lints, types and unit tests of the program behind scripts/bench.
+check_bench() (
+    tools=$target/python-lints
+    need python3 python3-venv
+    [ -x "$tools/bin/pip" ] || run python3 -m venv "$tools"
+    run "$tools/bin/pip" install -q --disable-pip-version-check --no-compile ruff==0.14.0 mypy==1.18.2
+    cd scripts/lib
+    run "$tools/bin/ruff" format --no-cache --diff bench
+    run "$tools/bin/ruff" check --no-cache bench
+    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" bench
+    run python3 -B -m unittest bench.tests
+)
+
 # QEMU, and Debian's kernel in target/kernel, for scripts/try-cgroup2. Does nothing except on Debian for x86-64.
 install_test_kernel() {
     grep -qsx ID=debian /etc/os-release && [ "$(uname -m)" = x86_64 ] || return 0

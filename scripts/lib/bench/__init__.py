@@ -1,0 +1,1 @@
+"""Measures Starling beside Docker Swarm. `scripts/bench` provides the programs, and runs it."""
