@@ -3,17 +3,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, ensure};
-use cluster_tests::hosts::{Background, Host, IMAGE, eventually};
-use hyper::Method;
-use serde_json::{Value, json};
+use anyhow::{Result, anyhow, ensure};
+use cluster_tests::hosts::{Background, Host, eventually};
+use serde_json::json;
 
-/// The timeout of every wait. dockerd needs minutes for a few hundred containers.
+/// The timeout of every wait.
 pub(crate) const LIMIT: Duration = Duration::from_secs(300);
 /// Where a host's own registry listens.
 pub(crate) const REGISTRY: &str = "127.0.0.1:5000";
-/// What each measured container is limited to, as flags; [`create`] asks for the same.
-pub(crate) const LIMITS: &str = "-m 64m --pids-limit 100";
 
 /// Runs a shell's script inside of the host, where `docker` talks to its daemon.
 pub(crate) fn shell(host: &Host, script: &str) -> Result<String> {
@@ -21,25 +18,6 @@ pub(crate) fn shell(host: &Host, script: &str) -> Result<String> {
     let [out, error] = [&said.stdout, &said.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     ensure!(said.status.success(), "{script}: {out}{error}");
     Ok(out.trim().to_owned())
-}
-
-/// A request without a body that has to succeed.
-pub(crate) fn call(host: &Host, method: Method, path: &str) -> Result<Value> {
-    let reply = host.api().within(LIMIT).send(method, path, None)?;
-    ensure!(reply.status < 300, "{path}: {}", reply.message());
-    reply.json()
-}
-
-/// Creates a container and returns its API path.
-pub(crate) fn create(host: &Host, network: &str, command: &[&str]) -> Result<String> {
-    let config = json!({"NetworkMode": network, "Memory": 64 << 20, "PidsLimit": 100});
-    let body =
-        json!({"Image": IMAGE, "Cmd": command, "StopSignal": "SIGKILL", "HostConfig": config});
-    let made = host.api().within(LIMIT).post("/containers/create", &body)?;
-    Ok(format!(
-        "/containers/{}",
-        made["Id"].as_str().context("no id")?
-    ))
 }
 
 /// Does `count` things on `threads` threads.

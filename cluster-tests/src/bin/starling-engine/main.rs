@@ -1,19 +1,14 @@
-//! Soak-tests the engine of one host, runs real applications on it, and benchmarks it against dockerd.
+//! Soak-tests the engine of one host, runs real applications on it, and times moves, scrapes and image transfers.
 //! `scripts/try-engine` and `scripts/try-builds` run it.
 #![forbid(unsafe_code)]
 
-mod build_figures;
-mod builders;
 mod calls;
-mod containers;
-mod measure;
 mod moves;
 mod programs;
 mod projects;
 mod scrapes;
 mod soak;
 mod spread;
-mod transfers;
 
 use std::path::PathBuf;
 
@@ -33,12 +28,8 @@ enum Command {
     Moves(moves::Matrix),
     /// Time the pause of PostgreSQL under load while its volume moves
     MeasureMove(moves::Measure),
-    /// Print a table of figures of both engines
-    Measure(measure::Options),
     /// A Rust, a Python, a Node and a C project are built, run, changed and built again
     Projects(projects::Options),
-    /// Print a table of figures of builds, Compose and stacks
-    MeasureBuilds(builders::Options),
     /// Time scrapes of the metrics of many containers
     MeasureScrapes(scrapes::Options),
     /// Time an image on its way to many nodes, between them and from a registry
@@ -51,9 +42,7 @@ fn main() {
         Command::Programs { debian } => programs::try_all(&debian),
         Command::Moves(options) => moves::matrix(&options),
         Command::MeasureMove(options) => moves::measure(&options),
-        Command::Measure(options) => measure::measure(&options),
         Command::Projects(options) => projects::try_all(&options),
-        Command::MeasureBuilds(options) => builders::measure(&options),
         Command::MeasureScrapes(options) => scrapes::measure(&options),
         Command::MeasureSpread(options) => spread::measure(&options),
     };

@@ -2,9 +2,8 @@
 //!
 //! Each case has a new cluster. All clients talk to one member, the leader or a follower. A write that fails ends the run.
 
-use crate::client::Client;
-use crate::cpu::Meter;
-use crate::{Measured, etcd, work};
+use crate::client::{Client, service};
+use crate::{Measured, cpu, etcd};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::{Cluster, Host, eventually};
@@ -18,7 +17,7 @@ use test_support::DEADLINE;
 const MAX_WRITES: usize = 80_000;
 
 /// Makes clusters of three hosts and compares Starling's service creates with etcd's puts. Needs root.
-#[derive(clap::Args)]
+#[derive(clap::Parser)]
 pub(crate) struct Options {
     /// The program `etcd`. Without it, only Starling is measured.
     #[arg(long)]
@@ -84,7 +83,7 @@ fn report(system: &str, to: Target, case: Case) -> Value {
         measured.per_second(),
         measured.percentile(50),
         measured.percentile(99),
-        measured.cpu_per_write().unwrap_or_default() * 1e3,
+        measured.cpu_per_write() * 1e3,
         client_ms * 1e3,
         case.elections,
     );
@@ -164,9 +163,9 @@ async fn load(
     elections: impl Fn() -> Result<f64>,
 ) -> Result<Case> {
     let processes = cluster.hosts().flat_map(Host::processes);
-    let servers = Meter::Processes(processes.map(|p| p.id.pid.cast_unsigned()).collect());
-    let own = Meter::Processes(vec![std::process::id()]);
-    let (before, own_before, started) = (servers.read()?, own.read()?, Instant::now());
+    let servers: Vec<u32> = processes.map(|p| p.id.pid.cast_unsigned()).collect();
+    let own = [std::process::id()];
+    let (before, own_before, started) = (cpu::used(&servers)?, cpu::used(&own)?, Instant::now());
     let end = started + Duration::from_secs(options.seconds);
     let share = MAX_WRITES / clients.len();
     let start = |(number, writer)| tokio::spawn(write(writer, number, share, end));
@@ -176,16 +175,15 @@ async fn load(
         let ended = tokio::time::timeout_at((end + DEADLINE).into(), task).await;
         latencies.append(&mut ended.context("a write got no answer")???);
     }
-    let (wall, after, own_after) = (started.elapsed(), servers.read()?, own.read()?);
+    let (wall, after, own_after) = (started.elapsed(), cpu::used(&servers)?, cpu::used(&own)?);
     latencies.sort_unstable();
     Ok(Case {
         servers: Measured {
-            kind: work::Kind::Create,
             wall,
             latencies,
-            cpu: after.since(before),
+            cpu: after.saturating_sub(before),
         },
-        client_cpu: own_after.since(own_before).context("no CPU time")?.0,
+        client_cpu: own_after.saturating_sub(own_before),
         elections: elections()?,
     })
 }
@@ -198,7 +196,7 @@ async fn write(
     end: Instant,
 ) -> Result<Vec<Duration>> {
     const NAME: &str = "NAME";
-    let spec = work::service(NAME).to_string();
+    let spec = service(NAME).to_string();
     let mut latencies = Vec::new();
     loop {
         let name = format!("load-{number}-{}", latencies.len());

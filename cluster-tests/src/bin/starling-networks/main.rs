@@ -1,11 +1,7 @@
-//! Soak-tests and measures multi-host networks. `scripts/soak-networks`, `scripts/measure-networks` and
-//! `scripts/measure-scale` run it.
+//! Soak-tests and measures multi-host networks. `scripts/soak-networks` and `scripts/measure-scale` run it.
 #![forbid(unsafe_code)]
 
 mod databases;
-mod figures;
-mod measure;
-mod pairs;
 mod remains;
 mod scale;
 mod soak;
@@ -42,12 +38,6 @@ enum Command {
         #[arg(default_values_t = [4, 10, 20, 40])]
         workers: Vec<u8>,
     },
-    /// Print a table of figures
-    Measure {
-        /// Only this part: wire, names, tasks or ports
-        #[arg(long)]
-        only: Option<String>,
-    },
 }
 
 fn main() {
@@ -62,7 +52,6 @@ fn main() {
             only.as_deref(),
         ),
         Command::Scale { workers } => scale::measure(&workers),
-        Command::Measure { only } => measure::measure(only.as_deref()),
     };
     if let Err(error) = done {
         eprintln!("starling-networks: {error:#}");
