@@ -17,7 +17,7 @@ const REGISTRY: &str = "10.211.0.11:5000";
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The size of the image's files, which are this machine's programs
-    #[arg(long, default_value_t = 50)]
+    #[arg(long, default_value_t = 30)]
     megabytes: u64,
     /// The number of nodes that get the image
     #[arg(long, default_value_t = 10)]
@@ -93,6 +93,11 @@ fn run(options: &Options, way: Way) -> Result<Run> {
         Way::Nodes => "built:1".to_owned(),
     };
     let image = format!("/images/{}/json", import(origin, &name, options.megabytes)?);
+    let size = origin.api().get(&image)?["Size"].as_u64().unwrap_or(0) / 1_000_000;
+    ensure!(
+        size >= options.megabytes,
+        "this machine has only {size} MB of programs: lower --megabytes"
+    );
     if matches!(way, Way::Registry) {
         sh(origin, &format!("starling push {name}"))?;
     }
@@ -126,10 +131,12 @@ fn run(options: &Options, way: Way) -> Result<Run> {
 }
 
 /// Imports busybox with real files, and returns the image's ID. As after a build, the layer is stored uncompressed.
+///
+/// The files are large, because deleting thousands of small ones afterwards can take longer than the transfers.
 fn import(host: &Host, name: &str, megabytes: u64) -> Result<String> {
     std::fs::write(host.dir().join("root.tar"), rootfs_tar()?)?;
     let script = format!(
-        r"find /usr/bin /usr/lib -type f -links 1 -size -10M -printf '%s\t%p\n' | sort -k2 |
+        r"find /usr/bin /usr/lib -maxdepth 2 -type f -links 1 -size +512k -size -10M -printf '%s\t%p\n' | sort -k2 |
               awk -F'\t' 'sum + $1 <= {megabytes}e6 {{ sum += $1; print $2 }}' |
               tar -rf root.tar --transform s,usr,opt, -T -
           starling import - {name} <root.tar; rm root.tar"
