@@ -4,6 +4,7 @@ use metrics::Page;
 use model::doctor::Problem;
 use notation::units::binary_size;
 use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -78,13 +79,17 @@ impl DiskSpace {
         self.is_nearly_full.subscribe()
     }
 
-    /// Keeps the subscribers informed.
+    /// Keeps the subscribers informed, until the future is dropped.
+    ///
+    /// The measuring thread also does the waiting. A timer of the runtime would cost several wake-ups per measurement.
     pub(crate) async fn follow(self) {
-        loop {
-            tokio::time::sleep(PERIOD).await;
-            let this = self.clone();
-            drop(isolation::plain::spawn_blocking(move || this.problem()).await);
-        }
+        let (_alive, dropped) = mpsc::channel::<()>();
+        let measuring = isolation::plain::spawn_blocking(move || {
+            while dropped.recv_timeout(PERIOD) == Err(RecvTimeoutError::Timeout) {
+                self.problem();
+            }
+        });
+        drop(measuring.await);
     }
 
     /// The bytes and the inodes, without those that are reserved for root, as `df` shows them.
