@@ -6,7 +6,7 @@ mod joining;
 mod networks;
 mod standalone_containers;
 
-pub use networks::{NetworkError, contains_host, network, network_replacing};
+pub use networks::{NetworkError, contains_host, network, network_beside};
 pub use standalone_containers::standalone_container_addresses;
 
 pub use joining::Memory;

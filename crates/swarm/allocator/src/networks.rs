@@ -58,18 +58,21 @@ pub fn network(
     id: NetworkId,
     spec: Arc<NetworkSpec>,
 ) -> Result<Network, NetworkError> {
-    network_replacing(view, None, id, spec)
+    network_beside(
+        view,
+        &Vec::from_iter(view.networks().map(AsRef::as_ref)),
+        id,
+        spec,
+    )
 }
 
-/// Like [`network`], but the subnets and the VNI of `replaced` count as free.
-pub fn network_replacing(
+/// Like [`network`], but only the subnets and VNIs of `others` count as taken.
+pub fn network_beside(
     view: &Store,
-    replaced: Option<&NetworkId>,
+    others: &[&Network],
     id: NetworkId,
     spec: Arc<NetworkSpec>,
 ) -> Result<Network, NetworkError> {
-    let others = view.networks().filter(|it| Some(&it.id) != replaced);
-    let others: &[&Network] = &Vec::from_iter(others.map(AsRef::as_ref));
     let defaults = view.cluster().map(|cluster| cluster.spec.networks.clone());
     let defaults = defaults.unwrap_or_default();
     let mut subnets = Vec::new();

@@ -163,6 +163,7 @@ impl Leader {
                     let mut grant = Grant::of(UserRole::Deployer);
                     grant.stacks.insert(name);
                     let mut context = RequestContext {
+                        proposed_networks: &[],
                         now,
                         view,
                         ids: step.ids,

@@ -68,6 +68,7 @@ pub fn plan_as(
     let before = state.clone();
     let mut ids = SequentialIds::default();
     let mut context = RequestContext {
+        proposed_networks: &[],
         now,
         view: &state,
         ids: &mut ids,

@@ -25,7 +25,7 @@ use model::change::RequestId;
 use model::control::{ControlError, Write, WriteRequest, Written};
 use model::feature::Outdated;
 use model::routing::RoutingWrite;
-use model::{Change, Feature, IdSource, Proposal, Refusal, Service, Timestamp, validate};
+use model::{Change, Feature, IdSource, Network, Proposal, Refusal, Service, Timestamp, validate};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -50,6 +50,8 @@ pub(super) struct Pending {
     waiting: BTreeMap<ProposalToken, Waiting>,
     /// Those that release a claim. Every step asks for them.
     releases: BTreeSet<ProposalToken>,
+    /// The networks that they create. Further ones avoid their subnets and VNIs, or only one per entry would succeed.
+    networks: Vec<(ProposalToken, Network)>,
 }
 
 impl Pending {
@@ -59,6 +61,7 @@ impl Pending {
 
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
         self.releases.clear();
+        self.networks.clear();
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             let text = "node lost leader status: the request may or may not have been applied";
             out.push(Output::Reply {
@@ -136,6 +139,7 @@ pub(crate) struct RequestContext<'a> {
     /// The rights of the caller, which limit what a refusal may name.
     pub(crate) grant: &'a Grant,
     pub(crate) check_key: crate::CheckKey,
+    pub(crate) proposed_networks: &'a [(ProposalToken, Network)],
 }
 
 impl RequestContext<'_> {
@@ -198,6 +202,7 @@ impl Leader {
         }
         let actor = std::sync::Arc::clone(&asked.actor);
         let mut context = RequestContext {
+            proposed_networks: &self.requests.networks,
             now: step.now,
             view: step.view,
             ids: step.ids,
@@ -220,12 +225,19 @@ impl Leader {
             Err(error) => reply(step, token, Err(error)),
             Ok(((mut changes, written), record)) => {
                 changes.extend(record);
+                let network = changes.iter().find_map(|change| match change {
+                    Change::CreateNetwork(network) => Some(Network::clone(network)),
+                    _ => None,
+                });
                 let proposal = Proposal {
                     request: Some(request),
                     at: step.now,
                     changes,
                 };
                 let proposed = self.propose(step, proposal);
+                self.requests
+                    .networks
+                    .extend(network.map(|it| (proposed, it)));
                 let waiting = Waiting {
                     token,
                     request,
@@ -251,6 +263,7 @@ impl Leader {
             return;
         };
         self.requests.releases.remove(&token);
+        self.requests.networks.retain(|it| it.0 != token);
         match (outcome, waiting.again) {
             (Err(_), Some(request)) if waiting.decisions < MAX_DECISIONS => {
                 let decisions = waiting.decisions + 1;

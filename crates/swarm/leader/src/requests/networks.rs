@@ -62,7 +62,17 @@ fn make(
     spec: Arc<NetworkSpec>,
 ) -> Result<(Vec<Change>, NetworkId), Rejected> {
     let id = NetworkId::generate(context.ids);
-    let network = allocator::network_replacing(context.view, replaced, id.clone(), spec);
+    let stored = context
+        .view
+        .networks()
+        .filter(|it| Some(&it.id) != replaced);
+    let mut others = Vec::from_iter(stored.map(AsRef::as_ref));
+    let stored = others.len();
+    others.extend(context.proposed_networks.iter().map(|it| &it.1));
+    let beside =
+        |others| allocator::network_beside(context.view, others, id.clone(), Arc::clone(&spec));
+    // A proposal is not a reason to refuse: it may fail, or be an earlier attempt of this request.
+    let network = beside(&others[..]).or_else(|_| beside(&others[..stored]));
     let network = network.map_err(|error| {
         let text = error.to_string();
         Rejected(match error {

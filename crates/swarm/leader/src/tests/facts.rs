@@ -69,6 +69,19 @@ fn check_all(harness: &mut Harness) {
 }
 
 #[test]
+fn concurrent_requests_create_their_networks_in_one_entry() {
+    let mut harness = shop();
+    let tokens = Vec::from_iter((0..100).map(|n| harness.send(overlay(&format!("net{n}"), &[]))));
+    harness.commit();
+    for token in tokens {
+        assert!(matches!(
+            harness.replies.get(&token),
+            Some(Ok(Written::Network(_)))
+        ));
+    }
+}
+
+#[test]
 fn keys_are_sent_on_encrypted_networks_only() {
     let mut harness = shop();
     let typo = harness

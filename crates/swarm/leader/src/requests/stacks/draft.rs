@@ -62,6 +62,7 @@ impl<'a, 'b> Draft<'a, 'b> {
         decide: impl FnOnce(&mut RequestContext<'_>) -> Planned,
     ) -> Result<Written, Rejected> {
         let (changes, written) = decide(&mut RequestContext {
+            proposed_networks: &[],
             now: self.context.now,
             view: &self.state,
             ids: &mut *self.context.ids,
