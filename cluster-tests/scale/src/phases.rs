@@ -341,7 +341,10 @@ impl<'a> Swarm<'a> {
     }
 
     fn start_task(&mut self, api: &Api) -> Result<()> {
-        let service = workload::spec(&self.new_name(), 1);
+        let mut service = workload::spec(&self.new_name(), 1);
+        if self.options.networks {
+            service["TaskTemplate"]["Networks"] = json!([{"Target": workload::name(0)}]);
+        }
         workload::create(api, "services", &service, self.options.limit)?;
         self.tasks += 1;
         let tasks = self.tasks;
