@@ -126,7 +126,9 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
     let swarm = Swarm::without_image(1, 2, 5000 + 100 * scale)?;
     swarm.load_postgres("bare")?;
     let flags = "--mount src=data,dst=/var/lib/postgresql/data postgres:17";
-    swarm.create("data", flags, "initdb -A trust; exec postgres -c jit=off")?;
+    // As the manual advises.
+    let script = "initdb -A trust; exec postgres -c jit=off -c wal_recycle=off";
+    swarm.create("data", flags, script)?;
     let primary = swarm.primary("data")?;
     eventually("PostgreSQL answers", DEADLINE, || {
         in_task(primary, "pg_isready")
@@ -141,7 +143,7 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
         rates.push(rate.with_context(|| said.clone())?.parse()?);
         anyhow::Ok(())
     };
-    let (mut without, mut with) = (Vec::new(), Vec::new());
+    let (mut without, mut between, mut with) = (Vec::new(), Vec::new(), Vec::new());
     // Even between rounds, the last snapshot makes writes copy their blocks. So the comparison has no standby at all.
     run(&mut without, seconds)?;
     with_rounds(
@@ -152,7 +154,7 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
     )?;
     with_rounds(&swarm, "under pgbench", seconds, &mut || {
         // After this, each run has one round in its middle.
-        run(&mut Vec::new(), seconds / 2)?;
+        run(&mut between, seconds / 2)?;
         (0..2).try_for_each(|_| run(&mut with, seconds))
     })?;
     swarm.cli("service update -d --label-rm starling.standby data")?;
@@ -161,7 +163,7 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
     run(&mut without, seconds)?;
     let kept = 100.0 * with.iter().sum::<f64>() / without.iter().sum::<f64>();
     println!(
-        "transactions per second: {without:.0?} without a standby, {with:.0?} with one, which is {kept:.0}%"
+        "transactions per second: {without:.0?} without a standby, {with:.0?} with one, which is {kept:.0}%, and {between:.0?} between rounds"
     );
     swarm.take_down()
 }
