@@ -387,7 +387,7 @@ impl Manager {
         self.inner.here.machine.news()
     }
 
-    /// Reads events starting at this log index: first the retained ones (the last [`crate::EVENT_RING`]), then new
+    /// Reads events starting at this log index: first the retained ones (at most [`crate::EVENT_RING`]), then new
     /// ones. An event has the same index on every manager, so a reader can resume on any of them at `index + 1` of the
     /// last batch that it received completely.
     ///

@@ -166,6 +166,18 @@ fn of_event(event: &Event) -> (u64, u64) {
     }
 }
 
+impl Event {
+    /// The approximate bytes that this change took out of the state, and that stay in memory as long as the event does.
+    pub fn replaced_size(&self) -> u64 {
+        match self {
+            Event::Cluster(changed) => changed.old.as_ref().map_or(0, length),
+            // `of_event` would measure the new node too, which is slow.
+            Event::Node(changed) => changed.old.as_deref().map_or(0, node),
+            _ => of_event(self).0,
+        }
+    }
+}
+
 impl Store {
     /// The approximate size of a snapshot in bytes; compare with [`MAX_STATE_BYTES`].
     pub fn size(&self) -> u64 {

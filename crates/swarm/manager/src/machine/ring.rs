@@ -4,11 +4,16 @@
 use super::EventBatch;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
+use store::Event;
 use tokio::sync::broadcast;
 
 /// The number of retained events. This covers a few minutes of a busy cluster, enough for a client to find another
 /// manager. Each takes about 1 KiB, since most objects are shared with the state.
 pub const EVENT_RING: usize = 4096;
+
+/// The bytes of replaced and removed objects that retained events may keep in memory. [`EVENT_RING`] changes of tasks
+/// fit, whereas that many events of configs could keep gigabytes.
+const EVENT_RING_BYTES: u64 = 4 << 20;
 
 /// The number of batches that a reader may lag before it has to catch up from the ring.
 const EVENT_BACKLOG: usize = 1024;
@@ -36,8 +41,10 @@ struct Inner {
     first: u64,
     /// The value of `first` after the last snapshot was installed.
     skipped_to: u64,
-    batches: VecDeque<Arc<EventBatch>>,
+    /// Each with its share of `bytes`.
+    batches: VecDeque<(Arc<EventBatch>, u64)>,
     events: usize,
+    bytes: u64,
 }
 
 impl Default for Ring {
@@ -48,6 +55,7 @@ impl Default for Ring {
                 skipped_to: 1,
                 batches: VecDeque::new(),
                 events: 0,
+                bytes: 0,
             }),
             live: broadcast::Sender::new(EVENT_BACKLOG),
         }
@@ -61,11 +69,16 @@ impl Ring {
 
     /// Adds the events of an entry. The newest batch is always retained, regardless of its size.
     pub(crate) fn push(&self, batch: &Arc<EventBatch>) {
+        let bytes: u64 = batch.events.iter().map(Event::replaced_size).sum();
         let mut inner = self.lock();
         inner.events += batch.events.len();
-        inner.batches.push_back(Arc::clone(batch));
-        while inner.events > EVENT_RING && inner.batches.len() > 1 {
-            if let Some(oldest) = inner.batches.pop_front() {
+        inner.bytes += bytes;
+        inner.batches.push_back((Arc::clone(batch), bytes));
+        while (inner.events > EVENT_RING || inner.bytes > EVENT_RING_BYTES)
+            && inner.batches.len() > 1
+        {
+            if let Some((oldest, bytes)) = inner.batches.pop_front() {
+                inner.bytes -= bytes;
                 inner.events -= oldest.events.len();
                 inner.first = oldest.index + 1;
             }
@@ -79,6 +92,7 @@ impl Ring {
         let mut inner = self.lock();
         inner.batches.clear();
         inner.events = 0;
+        inner.bytes = 0;
         inner.first = index + 1;
         inner.skipped_to = index + 1;
     }
@@ -112,8 +126,11 @@ impl Inner {
                 first: self.first,
             });
         }
-        let begin = self.batches.partition_point(|batch| batch.index < from);
-        Ok(self.batches.range(begin..).cloned().collect())
+        let begin = self
+            .batches
+            .partition_point(|(batch, _)| batch.index < from);
+        let batches = self.batches.range(begin..);
+        Ok(batches.map(|(batch, _)| Arc::clone(batch)).collect())
     }
 }
 
@@ -179,8 +196,11 @@ impl EventReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use model::secret_or_config::{
+        SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
+    };
     use model::{ServiceId, Timestamp};
-    use store::{Changed, Event, Kind};
+    use store::{Changed, Kind};
 
     /// An entry with the given number of events.
     fn batch(index: u64, events: usize) -> Arc<EventBatch> {
@@ -200,6 +220,40 @@ mod tests {
 
     fn indexes(batches: &[Arc<EventBatch>]) -> Vec<u64> {
         batches.iter().map(|b| b.index).collect()
+    }
+
+    #[test]
+    fn removed_configs_are_freed_long_before_the_ring_has_its_number_of_events() {
+        let ring = Ring::default();
+        let remove = |index: u64| {
+            let spec = SecretOrConfigSpec {
+                data: SecretOrConfigData(vec![0_u8; 1_000_000].into()),
+                ..SecretOrConfigSpec::default()
+            };
+            let config = Arc::new(SecretOrConfig {
+                id: "c".into(),
+                kind: SecretOrConfigKind::Config,
+                meta: model::Meta::default(),
+                spec: Arc::new(spec),
+            });
+            let mut removal = batch(index, 0);
+            let event = Event::SecretOrConfig(Changed {
+                id: config.id.clone(),
+                kind: Kind::Removed,
+                old: Some(Arc::clone(&config)),
+                new: None,
+            });
+            Arc::make_mut(&mut removal).events.push(event);
+            ring.push(&removal);
+            Arc::downgrade(&config)
+        };
+        // The second round shows that a snapshot resets the sum.
+        for first in [1_u64, 21] {
+            let configs = Vec::from_iter((first..first + 10).map(remove));
+            let kept = configs.iter().filter(|it| it.strong_count() > 0);
+            assert_eq!((kept.count(), ring.lock().first), (4, first + 6));
+            ring.skip_to(first + 19);
+        }
     }
 
     #[tokio::test]
