@@ -49,6 +49,8 @@ pub struct ScheduleStatus {
     pub last_success: Option<Timestamp>,
     /// The latest time that had no run.
     pub last_skip: Option<(Timestamp, SkipReason)>,
+    /// Whether the latest run that has ended failed or timed out. Never set while the swarm has managers of 0.3.0.
+    pub has_failed: bool,
 }
 
 /// One run of a scheduled job.

@@ -4,7 +4,7 @@ use crate::slots::{self, see_tasks};
 use crate::{GRACE, Kind, since};
 use model::problem::Problem;
 use model::schedule::RunState;
-use model::{Service, Task, TaskState, Timestamp};
+use model::{Service, Task, Timestamp};
 use orchestrator::{Calendar, Readiness, readiness};
 use std::sync::Arc;
 use store::Store;
@@ -20,7 +20,7 @@ pub(crate) fn of_job(
     let cause = open.iter().find_map(|it| it.cause(view));
     let end = match service.schedule_status.last_run.map(|it| it.state) {
         Some(state @ (RunState::Failed | RunState::TimedOut)) => Some(state),
-        Some(RunState::Running) if follows_failure(service, tasks) => Some(RunState::Failed),
+        Some(RunState::Running) if service.schedule_status.has_failed => Some(RunState::Failed),
         None if cause.is_some()
             && matches!(readiness(now, view, service), Readiness::Failed(_)) =>
         {
@@ -52,16 +52,6 @@ pub(crate) fn of_job(
         ));
     }
     all
-}
-
-/// Whether a task of an earlier run has failed since the last success. The state has only the current run's result, and
-/// the problem of a job that always fails must not end with each start.
-fn follows_failure(service: &Service, tasks: &[Arc<Task>]) -> bool {
-    tasks.iter().any(|it| {
-        it.job_iteration != service.job.map(|job| job.iteration)
-            && matches!(it.status.state, TaskState::Failed | TaskState::Rejected)
-            && Some(it.meta.created_at) > service.schedule_status.last_success
-    })
 }
 
 /// When a scheduled job should have succeeded again.

@@ -61,7 +61,7 @@ kinds! {
     UpdatePaused "update-paused" "services" "the service is updated or rolled back";
     UpdateRolledBack "update-rolled-back" "services" "the service has another revision, or after a day";
     UpdateAwaitsPromotion "update-awaits-promotion" "services" "the update is promoted or rolled back";
-    JobFailed "job-failed" "jobs" "a run succeeds; after a timeout or without a schedule, when the next one begins";
+    JobFailed "job-failed" "jobs" "a run succeeds; without a schedule, when the next one begins";
     JobBlocked "job-blocked" "jobs" "the tasks run, or the run ends";
     JobOverdue "job-overdue" "jobs" "a run succeeds, or the job is updated";
     RouterMissing "router-missing" "routes" "a ready node may run a router";

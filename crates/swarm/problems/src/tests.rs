@@ -344,13 +344,11 @@ fn a_scheduled_job_fails_and_is_overdue_unless_it_is_stopped() {
 
 #[test]
 fn the_failure_of_a_scheduled_job_lasts_through_its_next_run() {
-    let (mut store, mut job) = with_service(Mode::GlobalJob);
-    assign(&mut store, &job, "a");
-    fail(&mut store, "a");
-    job.job.as_mut().unwrap().iteration += 1;
+    let (store, mut job) = with_service(Mode::GlobalJob);
+    job.schedule_status.has_failed = true;
     job.schedule_status.last_run = Some(JobRun::started(None));
     assert_eq!(ids(of_service(&store, &job, Timestamp(2))), "job-failed/db");
-    job.schedule_status.last_success = Some(Timestamp(1));
+    job.schedule_status.has_failed = false;
     assert_eq!(of_service(&store, &job, Timestamp(2)), []);
 }
 

@@ -341,3 +341,26 @@ fn a_stopped_job_has_no_next_run() {
     world.update(|s| s.stopped = Some(0));
     assert_eq!(world.progress().next, None);
 }
+
+#[test]
+fn a_timeout_is_remembered_until_a_run_succeeds_unless_a_manager_is_older() {
+    let mut world = world(ONCE, |s| schedule(s).timeout = Some(2 * MINUTE));
+    world.advance(12 * MINUTE);
+    assert_eq!(
+        (world.run_state(), world.progress().has_failed),
+        (RunState::TimedOut, false)
+    );
+    let format = model::Feature::Notifications.format();
+    world.commit(vec![Change::RaiseFormat { format }]);
+    world.advance(19 * MINUTE);
+    assert_eq!(
+        (world.run_state(), world.progress().has_failed),
+        (RunState::Running, true)
+    );
+    world.update(|s| image(s, "short"));
+    world.advance(10 * MINUTE);
+    assert_eq!(
+        (world.run_state(), world.progress().has_failed),
+        (RunState::Succeeded, false)
+    );
+}

@@ -8,7 +8,7 @@ use model::schedule::{JobRun, JobSchedule, ScheduleStatus, SkipReason};
 
 messages! {
     JobSchedule = pb::JobSchedule { cron, extended_cron, time_zone, overlap, window, timeout }
-    ScheduleStatus = pb::ScheduleStatus { next, last_due, last_run, last_success, last_skip }
+    ScheduleStatus = pb::ScheduleStatus { next, last_due, last_run, last_success, last_skip, has_failed }
     JobRun = pb::JobRun { due, state }
 }
 

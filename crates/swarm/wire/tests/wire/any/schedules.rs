@@ -35,6 +35,7 @@ pub fn schedule_status() -> BoxedStrategy<ScheduleStatus> {
             last_run: s.2,
             last_success: s.3,
             last_skip: s.4,
+            has_failed: s.3.is_none(),
         })
         .boxed()
 }
