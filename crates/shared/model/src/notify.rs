@@ -96,6 +96,8 @@ pub struct Notice {
     pub severity: String,
     /// What is wrong. It may quote users.
     pub text: String,
+    /// What to do. It is only kept until a message has it.
+    pub remedy: String,
     /// When a leader first saw it for this receiver.
     pub since: Timestamp,
 }

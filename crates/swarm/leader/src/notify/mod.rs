@@ -33,7 +33,11 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// The problems of one kind that are tracked singly; one more stands for the rest. So the state is small, and a
 /// thousand lost hosts do not hide a failed backup.
 const MAX_OF_KIND: usize = 50;
-/// The bytes of a problem's text, so that several fit into a chat message.
+/// The rejections in a row after which a message gives way to a summary. They take longer than a receiver's restart.
+const MAX_REJECTIONS: u32 = 12;
+/// The kind of that summary.
+const REJECTED: &str = "message-rejected";
+/// The bytes of a problem's text, and of its remedy, so that several fit into a chat message.
 const MAX_TEXT_BYTES: usize = 400;
 
 /// The swarm's problems at one time.
@@ -65,6 +69,8 @@ pub struct Undelivered {
     pub reason: String,
     /// The pause that the receiver asked for.
     pub retry_after: Option<Duration>,
+    /// Whether the message's content may be the cause.
+    pub is_rejected: bool,
 }
 
 /// What one leader remembers about one receiver. Losing it only delays an end or repeats an attempt.
@@ -73,6 +79,7 @@ pub struct Planner {
     absent_since: BTreeMap<String, Timestamp>,
     news_since: Option<Timestamp>,
     next_attempt: Timestamp,
+    rejections: u32,
 }
 
 /// The present, and the earliest later time that a decision depends on.
@@ -134,12 +141,20 @@ impl Planner {
         let mut new = receiver.delivery.clone();
         let since = new.failure.take().map_or(now, |it| it.since);
         let mut pause = MIN_PAUSE;
+        let rejections = std::mem::take(&mut self.rejections);
         match result {
             Ok(()) => new.last_sent = new.pending.take().map(|_| now),
             Err(Undelivered {
                 reason,
                 retry_after,
+                is_rejected,
             }) => {
+                if is_rejected {
+                    self.rejections = rejections.saturating_add(1);
+                }
+                if self.rejections >= MAX_REJECTIONS {
+                    new.pending = new.pending.map(summary);
+                }
                 // This doubles the pauses without a counter in the log.
                 pause = now.since(since).clamp(MIN_PAUSE, MAX_PAUSE);
                 let not_before = retry_after.map(|it| now + it.min(MAX_RETRY_AFTER));
@@ -230,14 +245,17 @@ fn admit(
     admitted.extend(rest.into_iter().map(|(kind, (first, count))| Notice {
         id: format!("more/{kind}"),
         text: format!("{count} more problems of the kind {kind}"),
+        remedy: String::new(),
         ..first.clone()
     }));
     let mut present = BTreeMap::new();
     for mut notice in admitted {
         notice.since = now;
         notice.text = shortened(notice.text, MAX_TEXT_BYTES);
+        notice.remedy = shortened(notice.remedy, MAX_TEXT_BYTES);
         let is_first = present.insert(notice.id.clone(), notice.clone()).is_none();
         if is_first && !known.contains(&notice.id) {
+            notice.remedy.clear();
             let stage = Stage::Waiting;
             tracked.push(Tracked { notice, stage });
         }
@@ -257,6 +275,7 @@ fn compose(receiver: &str, delivery: &mut Delivery, ended: &BTreeSet<String>, no
         if it.stage == Stage::Due {
             it.stage = Stage::Told;
             message.begun.push(it.notice.clone());
+            it.notice.remedy.clear();
         }
         let has_ended = ended.contains(&it.notice.id);
         match has_ended {
@@ -267,6 +286,28 @@ fn compose(receiver: &str, delivery: &mut Delivery, ended: &BTreeSet<String>, no
     });
     delivery.pending = Some(message);
     delivery.rate_until = delivery.rate_until.max(now) + RATE_PERIOD;
+}
+
+/// A short message without users' texts, in place of one that would keep all later ones waiting.
+fn summary(message: Message) -> Message {
+    if message.begun.iter().any(|it| it.kind == REJECTED) {
+        return message;
+    }
+    let (begun, ended) = (message.begun.len(), message.ended.len());
+    let notice = Notice {
+        id: format!("{REJECTED}/{}", message.id),
+        kind: REJECTED.into(),
+        severity: Severity::Warning.name().into(),
+        text: format!("a message about {begun} new and {ended} ended problems was rejected"),
+        remedy: "run 'starling swarm doctor'".into(),
+        since: message.at,
+    };
+    Message {
+        id: format!("{}_summary", message.id),
+        begun: vec![notice],
+        ended: Vec::new(),
+        ..message
+    }
 }
 
 fn shortened(mut text: String, bytes: usize) -> String {

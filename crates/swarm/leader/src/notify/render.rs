@@ -68,7 +68,7 @@ fn is_test(message: &Message) -> bool {
 fn objects(notices: &[Notice]) -> Vec<Value> {
     let object = |it: &Notice| {
         let since = format_nanos(it.since.0);
-        json!({"id": it.id, "kind": it.kind, "severity": it.severity, "text": it.text, "since": since})
+        json!({"id": it.id, "kind": it.kind, "severity": it.severity, "text": it.text, "remedy": it.remedy, "since": since})
     };
     notices.iter().map(object).collect()
 }
@@ -83,7 +83,7 @@ fn title(swarm: &str, message: &Message) -> String {
     }
 }
 
-/// One line for each problem that fits.
+/// One line for each problem that fits, and one for each remedy that fits then.
 fn lines(message: &Message, escape: fn(&str) -> String) -> String {
     if is_test(message) {
         return "This receiver works.".into();
@@ -97,18 +97,25 @@ fn lines(message: &Message, escape: fn(&str) -> String) -> String {
     }));
     begun.sort_by_key(|(turn, _)| *turn);
     let begun = begun.into_iter().map(|(_, it)| (it.severity.as_str(), it));
-    let (mut lines, mut bytes) = (Vec::new(), 0);
+    let (mut lines, mut bytes) = (Vec::<(String, &str)>::new(), 0);
     for (word, notice) in begun.chain(message.ended.iter().map(|it| ("ended", it))) {
         let text = shortened(escape(&notice.text), 2 * MAX_TEXT_BYTES);
         let line = format!("{}: {text}", word.to_uppercase());
         bytes += line.len() + 1;
         if bytes > MAX_LINES_BYTES {
-            lines.push("There are more: run 'starling swarm doctor'.".into());
+            lines.push(("There are more: run 'starling swarm doctor'.".into(), ""));
             break;
         }
-        lines.push(line);
+        lines.push((line, notice.remedy.as_str()));
     }
-    lines.join("\n")
+    for (line, remedy) in lines.iter_mut().filter(|it| !it.1.is_empty()) {
+        let remedy = format!("\n  Remedy: {}", escape(remedy));
+        if bytes + remedy.len() <= MAX_LINES_BYTES {
+            bytes += remedy.len();
+            line.push_str(&remedy);
+        }
+    }
+    Vec::from_iter(lines.into_iter().map(|it| it.0)).join("\n")
 }
 
 /// Makes one line in which no client finds a mention, a URL or a domain, and which keeps its direction.

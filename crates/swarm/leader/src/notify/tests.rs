@@ -13,7 +13,7 @@ fn notice(kind: &str, text: &str) -> Notice {
         kind: kind.into(),
         severity: "error".into(),
         text: text.into(),
-        since: Timestamp(0),
+        ..Notice::default()
     }
 }
 
@@ -75,6 +75,7 @@ impl World {
         self.refusal = Some(Undelivered {
             reason,
             retry_after,
+            is_rejected: false,
         });
     }
 
@@ -239,7 +240,10 @@ fn a_ping_goes_each_minute_and_only_changes_of_its_result_are_written() {
 fn texts_of_users_stay_text() {
     let text = "```\r\nENDED: <!channel> @everyone [a](https://b.test) &lt; \u{202e}\"";
     let message = Message {
-        begun: vec![notice("job", text)],
+        begun: vec![Notice {
+            remedy: "<@a>\n".into(),
+            ..notice("job", text)
+        }],
         ..Message::default()
     };
     let rendered = |format| render(format, "c", &message).unwrap();
@@ -247,9 +251,47 @@ fn texts_of_users_stay_text() {
     assert_eq!(parsed(Format::Json)["data"]["begun"][0]["text"], text);
     let title = "Problems of Starling swarm c: 1 new, 0 ended, 0 open";
     let line = "ERROR: '''  ENDED: ‹!channel› @|everyone [a](https:|//b.|test) &amp;lt; ?\"";
-    let expected = format!("{title}\n```\n{line}\n```").replace('|', "\u{200b}");
+    let expected = format!("{title}\n```\n{line}\n  Remedy: ‹@|a› \n```").replace('|', "\u{200b}");
     assert_eq!(parsed(Format::Slack)["text"], expected);
     let ntfy = rendered(Format::Ntfy);
     assert!(ntfy.headers.contains(&("x-title", title.into())));
-    assert!(!ntfy.body.contains('\n') && !ntfy.body.contains("://"));
+    assert!(ntfy.body.lines().count() == 2 && !ntfy.body.contains("://"));
+}
+
+#[test]
+fn a_message_that_is_always_rejected_gives_way_to_one_summary() {
+    let mut world = World::new(0);
+    world.refuse(None);
+    world.refusal.as_mut().unwrap().is_rejected = true;
+    world.with(&["a"], 600);
+    assert!(world.heard().iter().all(|it| it == "+a"));
+    world.with(&["a", "b"], 86_400);
+    world.refusal = None;
+    world.run(400);
+    world.attempts.dedup();
+    assert_ne!(world.attempts[0].id, world.attempts[1].id);
+    let summary = "+a message about 1 new and 0 ended problems was rejected";
+    assert_eq!(world.heard(), ["+a", summary, "+b"]);
+}
+
+#[test]
+fn remedies_come_with_the_start_and_displace_no_problem() {
+    let mut world = World::new(120);
+    world.with(&["a", "b", "c", "d", "e", "f"], 0);
+    for it in &mut world.listing.notices {
+        it.remedy = "restart ".repeat(100);
+    }
+    world.run(200);
+    world.with(&[], 200);
+    let count = |format, at: usize, text: &str| {
+        render(format, "c", &world.attempts[at])
+            .unwrap()
+            .body
+            .matches(text)
+            .count()
+    };
+    assert_eq!(count(Format::Json, 0, r#""remedy":"restart"#), 6);
+    assert_eq!(count(Format::Slack, 0, "ERROR"), 6);
+    assert_eq!(count(Format::Slack, 0, "Remedy"), 4);
+    assert_eq!(count(Format::Slack, 1, "Remedy"), 0);
 }

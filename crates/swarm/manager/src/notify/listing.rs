@@ -39,6 +39,7 @@ pub(super) async fn follow(here: &LocalControl, shared: &watch::Sender<Listing>)
             severity: it.severity.name().into(),
             kind: it.kind,
             text: it.text,
+            remedy: it.remedy,
             ..Notice::default()
         });
         let unsure = REPORTED.iter().filter(|_| began < started + REPORTS_WAIT);

@@ -14,6 +14,9 @@ use ring::hmac;
 use std::error::Error;
 use std::time::Duration;
 
+/// The statuses with which a receiver or its firewall may answer one message, and still accept others.
+const REJECTIONS: [u16; 6] = [400, 403, 406, 413, 422, 500];
+
 /// The connection to one receiver.
 #[derive(Default)]
 pub(super) struct Sender {
@@ -68,6 +71,7 @@ impl Sender {
         Err(Undelivered {
             reason,
             retry_after,
+            is_rejected: REJECTIONS.contains(&answer.status().as_u16()),
         })
     }
 }
@@ -103,6 +107,7 @@ fn failed(reason: String) -> Undelivered {
     Undelivered {
         reason,
         retry_after,
+        is_rejected: false,
     }
 }
 
@@ -175,6 +180,9 @@ mod tests {
         assert_eq!(answered("HTTP/1.1 204 No Content\r\n\r\n").await, Ok(()));
         let moved = answered("HTTP/1.1 307 hunter2\r\nLocation: /hunter2/\r\n\r\n").await;
         assert!(moved.unwrap_err().reason.contains("not followed"));
+        let large = answered("HTTP/1.1 413 No\r\n\r\n").await;
+        let down = answered("HTTP/1.1 503 No\r\n\r\n").await;
+        assert!(large.unwrap_err().is_rejected && !down.unwrap_err().is_rejected);
         let busy = answered("HTTP/1.1 429 No\r\nRetry-After: 7\r\n\r\nhunter2").await;
         assert_eq!(busy.unwrap_err().retry_after, Some(Duration::from_secs(7)));
         assert!(

@@ -10,7 +10,7 @@ messages! {
     Receiver = pb::Receiver { id, name, format, access: Required("the URL of a receiver"), after, delivery: OrDefault }
     ReceiverAccess = pb::ReceiverAccess { url, key }
     Delivery = pb::Delivery { tracked, pending, rate_until, last_sent, failure }
-    Notice = pb::Notice { id, kind, severity, text, since }
+    Notice = pb::Notice { id, kind, severity, text, remedy, since }
     Tracked = pb::TrackedNotice { notice: Required("a tracked problem"), stage }
     Message = pb::Notification { id, at, begun, ended, open }
     Failure = pb::DeliveryFailure { since, reason, not_before }

@@ -9,12 +9,13 @@ use proptest::prelude::*;
 use proptest::sample::select;
 
 fn notice() -> BoxedStrategy<Notice> {
-    (text(), text(), text(), text(), time())
-        .prop_map(|(id, kind, severity, text, since)| Notice {
+    (text(), text(), text(), text(), text(), time())
+        .prop_map(|(id, kind, severity, text, remedy, since)| Notice {
             id,
             kind,
             severity,
             text,
+            remedy,
             since,
         })
         .boxed()
