@@ -4,7 +4,7 @@ use super::swarm;
 use crate::ApiError;
 use crate::body::{Body, empty, json, json_with, read_json};
 use crate::router::Call;
-use api_types::notify::{self, ReceiverCreated, ReceiverSpec};
+use api_types::notify::{self, Hidden, ReceiverCreated, ReceiverSpec};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::{Response, StatusCode, Uri};
 use model::control::{Query, Write};
@@ -60,10 +60,10 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     let created = ReceiverCreated {
         name: stored.name.clone(),
         format: stored.format.name().into(),
-        signing_key: match stored.format {
+        signing_key: Hidden(match stored.format {
             Format::Json => format!("whsec_{}", BASE64_STANDARD.encode(&stored.access.key)),
             _ => String::new(),
-        },
+        }),
     };
     Ok(json_with(StatusCode::CREATED, &created))
 }
@@ -87,7 +87,7 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
 }
 
 fn receiver(spec: ReceiverSpec) -> Result<Receiver, ApiError> {
-    let uri = parse(&spec.url).ok_or_else(|| {
+    let uri = parse(&spec.url.0).ok_or_else(|| {
         ApiError::bad_request(format!(
             "the URL is not valid: write https://HOST/PATH or http://HOST/PATH, in at most {MAX_URL_BYTES} bytes and without spaces or #"
         ))
@@ -112,7 +112,7 @@ fn receiver(spec: ReceiverSpec) -> Result<Receiver, ApiError> {
         Some(Ok(after)) if after <= MAX_AFTER => after,
         Some(_) => return Err(ApiError::bad_request("--after must be from 0s to 24h")),
     };
-    let (mut url, mut key) = (spec.url, Vec::new());
+    let (mut url, mut key) = (spec.url.0, Vec::new());
     let path = uri.path().trim_end_matches('/');
     match format {
         Format::Json => {
@@ -183,12 +183,14 @@ mod tests {
     use super::*;
 
     fn read(url: &str, format: &str, after: Option<i64>) -> Result<Receiver, ApiError> {
-        receiver(ReceiverSpec {
+        let spec = ReceiverSpec {
             name: String::new(),
             url: url.into(),
             format: format.into(),
             after,
-        })
+        };
+        assert!(format == url || !format!("{spec:?}").contains(url));
+        receiver(spec)
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `notify`: the receivers of notifications.
 
-use api_types::notify::{Receiver, ReceiverCreated, ReceiverSpec};
+use api_types::notify::{Hidden, Receiver, ReceiverCreated, ReceiverSpec};
 use clap::{Args, Subcommand};
 use client::{BoxedFuture, Error, Result};
 use console::listing::{Format, Layout, Row, row};
@@ -74,7 +74,7 @@ pub enum NotifyCommand {
 pub struct AddArgs {
     /// Where messages go, or - to read that from standard input
     #[arg(value_name = "URL", required_unless_present = "url_file")]
-    url: Option<String>,
+    url: Option<Hidden>,
     /// Read the URL from a file
     #[arg(long, value_name = "FILE", conflicts_with = "url")]
     url_file: Option<PathBuf>,
@@ -145,9 +145,9 @@ fn path(name: &str, rest: &str) -> Result<String> {
 }
 
 async fn add(session: &mut Session, args: &AddArgs) -> Result<()> {
-    let url = match (&args.url_file, args.url.as_deref()) {
+    let url = match (&args.url_file, &args.url) {
         (Some(file), _) => read(std::fs::File::open(file))?,
-        (_, Some(url)) if url != "-" => url.to_owned(),
+        (_, Some(Hidden(url))) if url != "-" => url.clone(),
         _ if io::stdin().is_terminal() => console::prompt::hidden_line(session, "URL: ").await?,
         _ => read(Ok(io::stdin()))?,
     };
@@ -162,7 +162,7 @@ async fn add(session: &mut Session, args: &AddArgs) -> Result<()> {
         .post_json("/receivers/create", &[], Some(&spec));
     let created: ReceiverCreated = created.await?;
     session.console.line(created.name)?;
-    match created.signing_key.as_str() {
+    match created.signing_key.0.as_str() {
         "" => Ok(()),
         key => session.console.line(format!("Signing key: {key}")),
     }

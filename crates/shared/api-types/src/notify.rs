@@ -2,6 +2,30 @@
 
 use crate::Timestamp;
 use crate::macros::go_json;
+use std::fmt;
+
+/// A secret string, which `Debug` does not print.
+#[derive(Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(transparent)]
+pub struct Hidden(pub String);
+
+impl fmt::Debug for Hidden {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Hidden(…)")
+    }
+}
+
+impl From<&str> for Hidden {
+    fn from(text: &str) -> Hidden {
+        Hidden(text.into())
+    }
+}
+
+impl crate::zero::Empty for Hidden {
+    fn empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
 
 go_json! {
     /// A new receiver.
@@ -9,7 +33,7 @@ go_json! {
         /// By default, the name of its format.
         name: String = "Name" omitempty,
         /// No response has it.
-        url: String = "URL",
+        url: Hidden = "URL",
         /// `json`, `slack`, `ntfy` or `ping`. By default, it is guessed from the URL.
         format: String = "Format" omitempty,
         /// The nanoseconds that a problem lasts before it is sent; two minutes by default.
@@ -21,7 +45,7 @@ go_json! {
         name: String = "Name",
         format: String = "Format",
         /// The Standard Webhooks secret of the format `json`. No other response has it.
-        signing_key: String = "SigningKey" omitempty,
+        signing_key: Hidden = "SigningKey" omitempty,
     }
 
     /// A receiver of notifications.

@@ -135,7 +135,7 @@ impl Schemas {
                 json!({"type": "object", "additionalProperties": values})
             }
             ("StringMap", _) => self.of(module, "BTreeMap<String, String>"),
-            ("String", _) => json!({"type": "string"}),
+            ("String" | "Hidden", _) => json!({"type": "string"}),
             ("Timestamp", _) => json!({"type": "string", "format": "date-time"}),
             ("bool", _) => json!({"type": "boolean"}),
             ("i32" | "i64", _) => {

@@ -69,3 +69,23 @@ fn progress_wakes_no_loop() {
     dirty.note(&applied.events[0]);
     assert!(!dirty.cluster);
 }
+
+#[test]
+fn only_admins_change_receivers() {
+    use model::actor::{Actor, Grant, UserRole};
+    for role in [
+        UserRole::Monitor,
+        UserRole::Viewer,
+        UserRole::Deployer,
+        UserRole::Admin,
+    ] {
+        let actor = Actor {
+            name: "ann".into(),
+            grant: Grant::of(role),
+        };
+        for change in [add("", 0), ReceiverChange::Remove("json".into())] {
+            let admitted = access::admit_kind(&actor, &Write::Receivers(Box::new(change)));
+            assert_eq!(admitted.is_ok(), role == UserRole::Admin);
+        }
+    }
+}
