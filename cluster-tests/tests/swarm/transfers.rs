@@ -54,5 +54,10 @@ fn an_image_reaches_a_node_with_a_slow_link_and_no_port() -> Result<()> {
         ensure!(delay < MAX_DELAY, "packets waited for {delay:?}");
         settled(&manager.api(), "web", 1, DEADLINE).map(drop)
     })?;
+    eventually("the leader lists the worker's problem", DEADLINE, || {
+        let list = manager.api().get("/swarm/problems")?.to_string();
+        ensure!(list.contains("on w1, other nodes cannot get"), "{list}");
+        Ok(())
+    })?;
     cluster.take_down()
 }

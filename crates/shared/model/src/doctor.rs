@@ -51,7 +51,7 @@ pub struct Decrypted {
     pub heard: Vec<usize>,
 }
 
-/// A problem that a daemon knows of on its own host, for `info` and `swarm doctor`.
+/// A problem that a daemon knows of on its own host, for `info`, `swarm doctor` and the leader's list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     /// Whether it breaks services now.
@@ -71,6 +71,12 @@ impl Problem {
     pub const NETWORKS: &str = "networks";
     /// The check of a daemon that has not taken its role in the swarm.
     pub const ROLE: &str = "node";
+    /// The check of the data root's free space.
+    pub const DISK: &str = "disk";
+    /// The check of a host's router.
+    pub const ROUTES: &str = "routes";
+    /// The check of nodes' certificates.
+    pub const CERTIFICATES: &str = "certificates";
 
     /// A problem that breaks services now.
     pub fn severe(check: &str, problem: impl Into<String>, remedy: impl Into<String>) -> Problem {

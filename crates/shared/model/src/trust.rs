@@ -205,6 +205,6 @@ impl Cluster {
             false => format!("a rotation of the CA waits for {}", waited.join(", ")),
         };
         let remedy = "follow it with `starling swarm ca --wait`, or finish it without absent nodes with `starling swarm ca --skip-absent`";
-        Some(Problem::warning("certificates", problem, remedy))
+        Some(Problem::warning(Problem::CERTIFICATES, problem, remedy))
     }
 }

@@ -1,19 +1,29 @@
-//! Probes the paths to other nodes at the leader's request and reports the results.
+//! Probes the paths to other nodes at the leader's request, and reports the results and this host's own problems.
 
 use crate::executor::Executor;
 use crate::session::message;
 use model::doctor::Examination;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use wire::pb::dispatcher as pb;
 use wire::pb::dispatcher::to_manager::Message as ToManager;
+
+/// The wait for the first look at the host's problems, which keeps it apart from the work after an election.
+const FIRST_LOOK: Duration = Duration::from_secs(5);
+/// The time between two looks. Each reads the host's firewall, and a message waits for two minutes anyway.
+const LOOK_PERIOD: Duration = Duration::from_secs(30);
+/// The problems in one report, which shares its connection with heartbeats.
+const MAX_REPORTED: usize = 100;
 
 /// The examinations of one session. They are cancelled when it closes.
 pub(crate) struct Examining {
     executor: Arc<dyn Executor>,
     outbound: mpsc::Sender<pb::ToManager>,
     running: JoinSet<()>,
+    _reporting: JoinSet<()>,
 }
 
 impl Examining {
@@ -21,10 +31,16 @@ impl Examining {
         executor: Arc<dyn Executor>,
         outbound: mpsc::Sender<pb::ToManager>,
     ) -> Examining {
+        let mut reporting = JoinSet::new();
+        reporting.spawn(isolation::plain::boxed(report(
+            Arc::clone(&executor),
+            outbound.clone(),
+        )));
         Examining {
             executor,
             outbound,
             running: JoinSet::new(),
+            _reporting: reporting,
         }
     }
 
@@ -47,5 +63,26 @@ impl Examining {
                 let _ = outbound.try_send(message(ToManager::Examined(examined)));
             }
         }));
+    }
+}
+
+/// Tells the leader whenever the host's problems change. A session begins without any.
+async fn report(executor: Arc<dyn Executor>, outbound: mpsc::Sender<pb::ToManager>) {
+    let mut told = Vec::new();
+    sleep(FIRST_LOOK).await;
+    while let Some(mut found) = executor.problems().await {
+        found.sort_by_key(|it| !it.severe);
+        found.truncate(MAX_REPORTED);
+        if found != told {
+            told.clone_from(&found);
+            let all = found.into_iter().map(Into::into).collect();
+            let beat = pb::Heartbeat {
+                problems: Some(pb::HostProblems { all }),
+                ..Default::default()
+            };
+            // When the queue is closed the session ends anyway.
+            let _ = outbound.send(message(ToManager::Heartbeat(beat))).await;
+        }
+        sleep(LOOK_PERIOD).await;
     }
 }

@@ -4,7 +4,7 @@ use crate::worker::{Existing, Exit, Failure, Health, SecretsAndConfigs};
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
-use model::doctor::{Examination, Symptoms};
+use model::doctor::{Examination, Problem, Symptoms};
 use model::logs::{KeptLog, LogOptions, LogStream};
 use model::network::Facts;
 use model::routing::{RouterStatus, RoutingUpdate};
@@ -58,6 +58,10 @@ pub trait Executor: Send + Sync + 'static {
     }
     /// Probes the paths to other nodes without changing anything. Takes a few seconds. `None` if it cannot.
     async fn examine(&self, _examination: Examination) -> Option<Symptoms> {
+        None
+    }
+    /// The known problems of this host. `None` if it never knows any. May be dropped at any time.
+    async fn problems(&self) -> Option<Vec<Problem>> {
         None
     }
     /// Pulls the image and creates the container with its secrets and configs, all of which are in

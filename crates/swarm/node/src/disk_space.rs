@@ -134,7 +134,7 @@ impl DiskSpace {
             missing => (size(bytes.free), size(missing)),
         };
         Some(Problem::severe(
-            "disk",
+            Problem::DISK,
             format!(
                 "the disk of {root} is nearly full ({left} free), so this host gets no new tasks"
             ),

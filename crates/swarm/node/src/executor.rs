@@ -15,7 +15,7 @@ use executor::{NodeContext, Tasks};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
-use model::doctor::{Examination, Symptoms};
+use model::doctor::{Examination, Problem, Symptoms};
 use model::logs::{KeptLog, LogOptions};
 use model::network::Facts;
 use model::routing::{RouterStatus, RoutingUpdate};
@@ -103,12 +103,16 @@ impl Executor for EngineExecutor {
     }
 
     async fn examine(&self, examination: Examination) -> Option<Symptoms> {
-        let problems = problems::of_host(&*self.host, self.tasks.engine(), &self.swarm);
-        let (symptoms, problems) = tokio::join!(self.networks.examine(&examination), problems);
+        let (symptoms, problems) =
+            tokio::join!(self.networks.examine(&examination), self.problems());
         Some(Symptoms {
-            problems: Some(problems),
+            problems,
             ..symptoms
         })
+    }
+
+    async fn problems(&self) -> Option<Vec<Problem>> {
+        Some(problems::of_host(&*self.host, self.tasks.engine(), &self.swarm).await)
     }
 
     async fn prepare(

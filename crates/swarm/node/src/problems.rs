@@ -1,4 +1,4 @@
-//! The problems that this daemon knows of on its host, for `swarm doctor`.
+//! The problems that this daemon knows of on its host, for `swarm doctor` and the leader's list.
 
 use super::host::Host;
 use crate::Swarm;
@@ -20,6 +20,13 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     problems.extend(swarm.user_port_problem());
     problems.extend(swarm.peer_port_problem());
     problems.extend(swarm.set_aside_problem());
+    if swarm.is_renewal_overdue() {
+        problems.push(Problem::warning(
+            Problem::CERTIFICATES,
+            "the node's certificate is near its end, and was not renewed",
+            "check the host's clock, and see its daemon's log",
+        ));
+    }
     if let Some(leader) = swarm
         .manager()
         .filter(|m| m.leadership().borrow().is_leader)

@@ -11,6 +11,8 @@ use std::time::{Duration, SystemTime};
 /// The fraction of its validity after which a certificate is renewed. A range, so that nodes that joined together do
 /// not renew together.
 const RENEWAL: std::ops::Range<f64> = 0.5..0.8;
+/// The part of its lifetime after which a certificate's renewal must have failed.
+const OVERDUE: f64 = 0.85;
 
 /// The identity of this node.
 #[derive(Clone)]
@@ -221,6 +223,19 @@ impl Identity {
     /// The time until the certificate should be renewed, or zero if renewal is due. `fraction`, in `[0, 1)`, adds
     /// jitter.
     pub fn renew_in(&self, now: SystemTime, fraction: f64) -> Duration {
+        self.until(
+            now,
+            RENEWAL.start + (RENEWAL.end - RENEWAL.start) * fraction,
+        )
+    }
+
+    /// Whether the certificate should have been renewed a while ago.
+    pub fn is_overdue(&self, now: SystemTime) -> bool {
+        self.until(now, OVERDUE).is_zero()
+    }
+
+    /// The time until this part of the certificate's lifetime is over.
+    fn until(&self, now: SystemTime, part: f64) -> Duration {
         let NodeCertificate {
             not_before,
             not_after,
@@ -229,7 +244,6 @@ impl Identity {
         // With the backdated hour, a certificate for one hour would be due as soon as it is issued.
         let issued = not_before + crate::BACKDATE;
         let whole = not_after.duration_since(issued).unwrap_or_default();
-        let part = RENEWAL.start + (RENEWAL.end - RENEWAL.start) * fraction;
         let due = issued + whole.mul_f64(part);
         due.duration_since(now).unwrap_or_default()
     }

@@ -52,6 +52,13 @@ impl Certificate {
         Some(Certificate { der })
     }
 
+    /// The end of its validity.
+    pub fn not_after(&self) -> Option<model::Timestamp> {
+        let (_, certificate) = X509Certificate::from_der(&self.der).ok()?;
+        let seconds = certificate.validity().not_after.timestamp();
+        Some(model::Timestamp(seconds.saturating_mul(1_000_000_000)))
+    }
+
     /// Its raw public key.
     pub fn public_key(&self) -> Option<Vec<u8>> {
         let (_, certificate) = X509Certificate::from_der(&self.der).ok()?;

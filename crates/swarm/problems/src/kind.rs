@@ -46,6 +46,9 @@ kinds! {
     ManagerUnreachable "manager-unreachable" "node" "the leader reaches it, or it is demoted";
     QuorumAtRisk "quorum-at-risk" "quorum" "the swarm can lose another manager, or all are reachable";
     DiskFull "disk-full" "disk" "the node has space";
+    HostSetup "host-setup" "host" "the node no longer reports it";
+    RouterFailing "router-failing" "routes" "the node's router works";
+    NodeCertificate "node-certificate" "certificates" "it is renewed, or the CA's rotation ends";
     RestoreWaiting "restore-waiting" "restore" "the nodes are back or removed, or the wait is over";
     RestoreAbsent "restore-absent" "restore" "the nodes are back or removed";
     FailoverBlocked "failover-blocked" "volumes" "the host is back, or a standby takes over";
@@ -70,6 +73,7 @@ kinds! {
     AddressUnheld "address-unheld" "addresses" "a node holds it";
     RoutesSuspended "routes-suspended" "routes" "the clone's routes are resumed";
     IngressUnencrypted "ingress-unencrypted" "routes" "the ingress network is encrypted";
+    RootCertificate "root-certificate" "certificates" "the CA is rotated";
     UserCertificate "user-certificate" "certificates" "it is renewed";
     BackupFailed "backup-failed" "backup" "a scheduled backup succeeds";
     BackupOverdue "backup-overdue" "backup" "a scheduled backup is stored";

@@ -8,6 +8,7 @@
 mod hosts;
 mod jobs;
 mod kind;
+mod reports;
 mod routes;
 mod services;
 mod slots;
@@ -21,14 +22,16 @@ mod volumes;
 pub use hosts::absent;
 pub use jobs::success_due;
 pub use kind::Kind;
+pub use reports::{HostReport, reported_check};
 pub use services::{costly_templates, held_back, of_service, rolled_back_at};
 pub use upkeep::{awaited, of_backups};
 pub use volumes::{claims_off, in_doubt, is_unprotected};
 
 use model::problem::{Problem, ProblemList};
 use model::routing::RouteStatus;
-use model::{NodeState, Service, Timestamp};
+use model::{NodeId, NodeState, Service, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use store::Store;
 
@@ -49,6 +52,10 @@ pub struct Facts {
     pub standbys: Vec<model::standby::Status>,
     /// The routes in force.
     pub routes: Vec<RouteStatus>,
+    /// What nodes say about their own hosts.
+    pub hosts: BTreeMap<NodeId, Arc<HostReport>>,
+    /// When the root certificate expires.
+    pub root_expiry: Option<Timestamp>,
 }
 
 /// All problems but those of [`of_service`].
@@ -57,6 +64,10 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
         return Vec::new();
     };
     let mut all = hosts::of_swarm(view, &facts.voters);
+    for (id, report) in &facts.hosts {
+        all.extend(view.node(id).into_iter().flat_map(|it| report.listed(it)));
+    }
+    all.extend(facts.root_expiry.and_then(|at| upkeep::of_root(at, now)));
     all.extend(upkeep::of_swarm(view, cluster, now));
     all.extend(stacks::of_swarm(view));
     all.extend(routes::of_swarm(view, cluster, &facts.routes, now));

@@ -4,9 +4,13 @@ use crate::volumes::TURN_ON;
 use crate::{Kind, on_host, since};
 use model::problem::Problem;
 use model::standby::{CopyStatus, Policy, Status};
-use model::{Claim, Feature, ServiceSpec};
+use model::{Claim, Feature, ServiceSpec, Timestamp};
 use notation::units::human_duration;
+use std::time::Duration;
 use store::Store;
+
+/// How long a failover is more than a note, so that the team is told of the lost writes.
+const FAILOVER_WARNING: Duration = Duration::from_secs(3600);
 
 /// A label that has no effect.
 pub(crate) fn of_label(view: &Store, spec: &ServiceSpec) -> Option<Problem> {
@@ -21,8 +25,13 @@ pub(crate) fn of_label(view: &Store, spec: &ServiceSpec) -> Option<Problem> {
 }
 
 /// `is_lost` tells whether the volume's host is down or removed.
-pub(crate) fn of_claim(claim: &Claim, heard: Option<&Status>, is_lost: bool) -> Vec<Problem> {
-    let (volume, mut all) = (&claim.volume, Vec::from_iter(of_failover(claim)));
+pub(crate) fn of_claim(
+    claim: &Claim,
+    heard: Option<&Status>,
+    is_lost: bool,
+    now: Timestamp,
+) -> Vec<Problem> {
+    let (volume, mut all) = (&claim.volume, Vec::from_iter(of_failover(claim, now)));
     let Some(status) = heard else {
         return all;
     };
@@ -78,8 +87,8 @@ fn of_copy(volume: &str, copy: &CopyStatus) -> Option<Problem> {
     ))
 }
 
-/// The note about the last failover, while the copy with the lost writes exists.
-fn of_failover(claim: &Claim) -> Option<Problem> {
+/// The last failover, while the copy with the lost writes exists.
+fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
     let it = claim.standbys.as_ref()?.failover.as_ref()?;
     let old = claim.retired.iter().find(|old| old.id == it.id)?;
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
@@ -91,7 +100,10 @@ fn of_failover(claim: &Claim) -> Option<Problem> {
         format!("recover what you need, then run 'starling volume rm --node {host} {name}'");
     Some(since(
         it.since,
-        Kind::VolumeFailedOver.note(volume, problem, remedy),
+        match now.since(it.since) < FAILOVER_WARNING {
+            true => Kind::VolumeFailedOver.warning(volume, problem, remedy),
+            false => Kind::VolumeFailedOver.note(volume, problem, remedy),
+        },
     ))
 }
 
@@ -99,11 +111,10 @@ fn of_failover(claim: &Claim) -> Option<Problem> {
 mod tests {
     use super::*;
     use crate::tests::{apply, swarm};
+    use model::Change;
     use model::moves::Leftover;
     use model::problem::Severity;
     use model::standby::{Failover, Member, STANDBY_LABEL};
-    use model::{Change, ServiceSpec, Timestamp};
-    use std::time::Duration;
 
     const AGE: Option<Duration> = Some(Duration::from_secs(600));
 
@@ -143,7 +154,12 @@ mod tests {
             ("too few standbys of data (no node)", false),
             ("no standby takes over (too old)", true),
         ];
-        let found = of_claim(swarm().claim("data").unwrap(), Some(&status), false);
+        let found = of_claim(
+            swarm().claim("data").unwrap(),
+            Some(&status),
+            false,
+            Timestamp(0),
+        );
         assert_eq!(found.len(), expected.len());
         for (it, (text, severe)) in found.iter().zip(expected) {
             assert!(
@@ -178,14 +194,16 @@ mod tests {
             age: AGE,
             error: String::new(),
         });
-        assert!(of_failover(&claim).is_none());
+        assert!(of_failover(&claim, Timestamp(0)).is_none());
         claim.retired.push(Leftover {
             id: "f".into(),
             node: "n".into(),
             host: "w1".into(),
             mark: "t".into(),
         });
-        let note = of_failover(&claim).unwrap();
+        assert!(of_failover(&claim, Timestamp(0)).unwrap().counts());
+        let note = of_failover(&claim, Timestamp(0) + FAILOVER_WARNING).unwrap();
+        assert!(!note.counts());
         assert!(note.text.ends_with("data.retired-f on w1"), "{note:?}");
     }
 }

@@ -1,5 +1,8 @@
 //! Problems begin and end with the state.
 
+mod hosts_and_users;
+mod releases;
+
 use super::*;
 use model::cluster::{JoinSecret, RootCa};
 use model::problem::Severity;
@@ -230,6 +233,20 @@ fn assign(store: &mut Store, service: &Service, id: &str) {
     );
 }
 
+fn update_status(state: UpdateState) -> model::UpdateStatus {
+    model::UpdateStatus {
+        state,
+        started_at: Some(Timestamp(0)),
+        completed_at: None,
+        message: String::new(),
+        reason: None,
+        total_slots: 1,
+        failures: 0,
+        replaced_at: None,
+        progressed_at: None,
+    }
+}
+
 fn fail(store: &mut Store, id: &str) {
     let dismiss = Change::SetDesired {
         id: id.into(),
@@ -288,17 +305,7 @@ fn a_rollback_counts_for_a_day_and_canaries_after_one() {
             ["", "update-awaits-promotion/db"],
         ),
     ] {
-        service.update_status = Some(model::UpdateStatus {
-            state,
-            started_at: Some(Timestamp(0)),
-            completed_at: None,
-            message: String::new(),
-            reason: None,
-            total_slots: 1,
-            failures: 0,
-            replaced_at: None,
-            progressed_at: None,
-        });
+        service.update_status = Some(update_status(state));
         assert_eq!(found(&service), expected);
     }
 }

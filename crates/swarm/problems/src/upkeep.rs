@@ -1,4 +1,4 @@
-//! The swarm's own backups, its restore, its users, and its receivers of notifications.
+//! The swarm's own backups, its restore, its root, its users, and its receivers of notifications.
 
 use crate::{DAY, GRACE, Kind, SWARM, on_host, since, stack_of};
 use model::backup::Recovery;
@@ -8,6 +8,14 @@ use store::Store;
 
 /// How many days before its end a user's certificate is a problem, because nothing renews it.
 const WARNING_DAYS: u32 = 14;
+/// The same for the root. Its rotation needs all nodes, so it may have to be planned.
+const ROOT_WARNING_DAYS: u32 = 90;
+
+pub(crate) fn of_root(expiry: Timestamp, now: Timestamp) -> Option<Problem> {
+    let text = format!("the root certificate has less than {ROOT_WARNING_DAYS} days left");
+    (expiry.since(now) < DAY * ROOT_WARNING_DAYS)
+        .then(|| Kind::RootCertificate.warning(SWARM, text, "run 'starling swarm ca --rotate'"))
+}
 
 pub(crate) fn of_swarm(view: &Store, cluster: &Cluster, now: Timestamp) -> Vec<Problem> {
     let mut all = of_backups(cluster, &Vec::from_iter(view.nodes().map(|it| &**it)));

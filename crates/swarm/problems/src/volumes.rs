@@ -58,7 +58,12 @@ pub(crate) fn of_swarm(
     );
     for claim in view.claims() {
         let lost = stranded(view, claim).filter(|_| are_on);
-        let mut own = standbys::of_claim(claim, heard.get(&claim.volume).copied(), lost.is_some());
+        let mut own = standbys::of_claim(
+            claim,
+            heard.get(&claim.volume).copied(),
+            lost.is_some(),
+            now,
+        );
         own.extend(lost);
         // Without a target, nothing would ever end an old failure.
         if state.active_target().is_some() && claim.state != ClaimState::New {

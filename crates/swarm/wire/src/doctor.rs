@@ -46,17 +46,34 @@ impl TryFrom<pb::Examine> for Examination {
     }
 }
 
+impl From<Problem> for pb::Problem {
+    fn from(it: Problem) -> Self {
+        pb::Problem {
+            severe: it.severe,
+            check: it.check,
+            port: it.port.unwrap_or_default().into(),
+            problem: it.problem,
+            remedy: it.remedy,
+        }
+    }
+}
+
+impl From<pb::Problem> for Problem {
+    fn from(it: pb::Problem) -> Self {
+        Problem {
+            severe: it.severe,
+            check: it.check,
+            port: it.port.try_into().ok().filter(|port| *port != 0),
+            problem: it.problem,
+            remedy: it.remedy,
+        }
+    }
+}
+
 /// Encodes a host's results for the examination with this number.
 pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
     let (no_tunnels, tunnels) = parts(symptoms.tunnels);
     let silent = symptoms.silent_resolvers.iter();
-    let problem = |problem: Problem| pb::Problem {
-        severe: problem.severe,
-        check: problem.check,
-        port: problem.port.unwrap_or_default().into(),
-        problem: problem.problem,
-        remedy: problem.remedy,
-    };
     let indexes = |indexes: Vec<usize>| indexes.into_iter().flat_map(u32::try_from).collect();
     pb::Examined {
         number,
@@ -75,7 +92,7 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
             .problems
             .into_iter()
             .flatten()
-            .map(problem)
+            .map(Into::into)
             .collect(),
         decrypted_peers: indexes(symptoms.decrypted.peers),
         decrypted_heard: indexes(symptoms.decrypted.heard),
@@ -107,13 +124,7 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
         heard: Wire::from_wire(examined.heard)?,
     };
     let silent = examined.silent_resolvers.into_iter();
-    let problems = examined.problems.into_iter().map(|problem| Problem {
-        severe: problem.severe,
-        check: problem.check,
-        port: problem.port.try_into().ok().filter(|port| *port != 0),
-        problem: problem.problem,
-        remedy: problem.remedy,
-    });
+    let problems = examined.problems.into_iter().map(Problem::from);
     let indexes = |indexes: Vec<u32>| indexes.into_iter().map(|index| index as usize).collect();
     Ok(Symptoms {
         clock: Timestamp(examined.clock),

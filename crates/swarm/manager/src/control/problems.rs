@@ -2,6 +2,7 @@
 
 use super::LocalControl;
 use crate::clock::wall;
+use model::Timestamp;
 use model::control::Found;
 use model::problem::Problem;
 use problems::Facts;
@@ -18,6 +19,8 @@ impl LocalControl {
             voters,
             standbys,
             routes,
+            hosts: self.doctor.reports(),
+            root_expiry: self.root_expiry(),
         };
         let mut all = problems::of_swarm(&self.machine.view(), &facts, now);
         let ids = Vec::from_iter(self.machine.view().services().map(|it| it.id.clone()));
@@ -30,6 +33,11 @@ impl LocalControl {
         }
         problems::sort(&mut all);
         all
+    }
+
+    fn root_expiry(&self) -> Option<Timestamp> {
+        let cluster = self.machine.view().cluster().cloned()?;
+        pki::Certificate::from_pem(&cluster.ca.cert_pem)?.not_after()
     }
 
     /// Selects before it limits, so that other stacks neither displace a deployer's problems nor show in their count.

@@ -23,7 +23,9 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::dispatcher::dispatcher_server::Dispatcher;
 use wire::pb::dispatcher::to_agent::Message as ToAgentMessage;
 use wire::pb::dispatcher::to_manager::Message;
-use wire::pb::dispatcher::{Alive, ImageNames, Pace, VolumeNames, WhichImages, WhichVolumes};
+use wire::pb::dispatcher::{
+    Alive, Heartbeat, ImageNames, Pace, VolumeNames, WhichImages, WhichVolumes,
+};
 use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToManager, Welcome};
 
 /// The timeout for an agent's Hello, which it sends immediately.
@@ -284,6 +286,7 @@ impl DispatcherService {
         }
         self.sessions.close(session);
         self.logs.kept.forget(&node, session);
+        self.doctor.hear(session, &node, Vec::new());
     }
 
     async fn read(
@@ -303,6 +306,13 @@ impl DispatcherService {
             }
             let node = node.clone();
             let input = match message {
+                Some(Message::Heartbeat(Heartbeat {
+                    problems: Some(problems),
+                    ..
+                })) => {
+                    self.doctor.hear(session, &node, problems.all);
+                    Input::Heartbeat { node, session }
+                }
                 Some(Message::Heartbeat(beat)) => match beat.leave() {
                     Leave::Unspecified => match beat.disk_nearly_full {
                         None => Input::Heartbeat { node, session },

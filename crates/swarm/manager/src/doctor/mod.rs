@@ -13,17 +13,19 @@ use crate::machine::Machine;
 use findings::{Answer, diagnose};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use leader::SessionId;
 use model::NodeId;
 use model::doctor::Diagnosis;
 use pki::random;
+use problems::HostReport;
 use questions::{ProbePlan, probe_plan};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
-use wire::pb::dispatcher::Examined;
 use wire::pb::dispatcher::to_agent::Message;
+use wire::pb::dispatcher::{Examined, Problem};
 
 /// Nodes respond after 3 s, and the leader waits twice that long. A request that a follower forwards must complete
 /// within 8 s.
@@ -48,6 +50,8 @@ struct Inner {
     running: Option<Shared<BoxFuture<'static, Option<Diagnosis>>>>,
     /// The number of the running examination, and the channel for its responses.
     open: Option<(u32, Answers)>,
+    /// The problems that nodes have reported in their open sessions.
+    reports: BTreeMap<SessionId, (NodeId, Arc<HostReport>)>,
 }
 
 impl Doctor {
@@ -113,6 +117,21 @@ impl Doctor {
         let mut diagnosis = diagnose(&plan, &answers);
         diagnosis.checked.extend(listed(&self.machine.view()));
         diagnosis
+    }
+
+    /// Replaces what a node has reported about its host in this session.
+    pub(crate) fn hear(&self, session: SessionId, node: &NodeId, all: Vec<Problem>) {
+        if all.is_empty() {
+            self.lock().reports.remove(&session);
+        } else {
+            let report = Arc::new(HostReport::of(all.into_iter().map(Into::into).collect()));
+            self.lock().reports.insert(session, (node.clone(), report));
+        }
+    }
+
+    /// The newest report of each node that has problems.
+    pub(crate) fn reports(&self) -> BTreeMap<NodeId, Arc<HostReport>> {
+        self.lock().reports.values().cloned().collect()
     }
 
     /// Accepts a node's response.

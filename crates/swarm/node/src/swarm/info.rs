@@ -33,6 +33,12 @@ pub struct Info {
 }
 
 impl Swarm {
+    /// Whether this node should have renewed its certificate.
+    pub(crate) fn is_renewal_overdue(&self) -> bool {
+        let phase = self.inner.phase.borrow().clone();
+        matches!(phase, Phase::Inside(it) if it.identity().is_overdue(std::time::SystemTime::now()))
+    }
+
     /// This node's swarm status. Does not contact other nodes.
     pub fn info(&self) -> Info {
         let phase = self.inner.phase.borrow().clone();

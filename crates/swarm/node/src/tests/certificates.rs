@@ -104,4 +104,6 @@ fn certificates_are_renewed_between_half_and_four_fifths_of_their_time() {
     assert!((hours(1.0) - 80.0).abs() < 0.1, "{}", hours(1.0));
     let late = now + Duration::from_secs(90 * 3600);
     assert_eq!(identity.renew_in(late, 0.0), Duration::ZERO);
+    assert!(identity.is_overdue(late));
+    assert!(!identity.is_overdue(now + identity.renew_in(now, 1.0)));
 }

@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// The check of [`Problem`]s with routes.
-pub const CHECK: &str = "routes";
+pub const CHECK: &str = Problem::ROUTES;
 /// How long a replaced router may serve its open connections, such as websockets.
 const UPGRADE_DRAIN: Duration = Duration::from_secs(3600);
 /// The most routers that run at once. Each upgrade within [`UPGRADE_DRAIN`] adds one.

@@ -1,0 +1,86 @@
+//! Deploys that do not end with the new version running.
+
+use super::*;
+use model::stack::{StackCause, StackChange, StackOutcome, StackStep};
+
+fn step(after: u64, step: StackStep) -> Change {
+    Change::Stack(Box::new(StackChange {
+        name: "shop".into(),
+        after,
+        step,
+    }))
+}
+
+fn record(after: u64, cause: StackCause) -> Change {
+    step(
+        after,
+        StackStep::Record {
+            cause,
+            restores: 0,
+            timeout: None,
+        },
+    )
+}
+
+/// A stack of `db` and `web`, whose first deploy has this outcome.
+fn deployed(outcome: StackOutcome) -> Store {
+    let (mut store, (_, like)) = (swarm(), with_service(Mode::default()));
+    let create = |name: &str| Change::CreateService {
+        id: name.into(),
+        spec: Arc::new(ServiceSpec {
+            name: name.into(),
+            ..ServiceSpec::clone(&like.spec)
+        }),
+    };
+    apply(
+        &mut store,
+        vec![create("db"), create("web"), record(0, StackCause::Deploy)],
+    );
+    let failure = None;
+    apply(
+        &mut store,
+        vec![step(1, StackStep::Judge { outcome, failure })],
+    );
+    store
+}
+
+fn of_stacks(store: &Store) -> String {
+    ids(stacks::of_swarm(store)
+        .filter(|it| it.stack == "shop")
+        .collect())
+}
+
+#[test]
+fn a_return_is_a_problem_until_the_next_deploy() {
+    let mut store = deployed(StackOutcome::Returned);
+    apply(&mut store, vec![record(1, StackCause::Return)]);
+    assert_eq!(of_stacks(&store), "stack-returned/shop");
+    apply(&mut store, vec![record(2, StackCause::Deploy)]);
+    assert_eq!(of_stacks(&store), "");
+}
+
+#[test]
+fn a_stack_is_mixed_while_only_some_services_are_behind() {
+    let mut store = deployed(StackOutcome::Failed);
+    assert_eq!(of_stacks(&store), "");
+    for (name, expected) in [("web", "stack-mixed/shop"), ("db", "")] {
+        let pause = Change::SetUpdateStatus {
+            id: name.into(),
+            if_spec_version: store.service_by_name(name).unwrap().spec_version,
+            status: Some(update_status(UpdateState::Paused)),
+        };
+        apply(&mut store, vec![pause]);
+        assert_eq!(of_stacks(&store), expected);
+    }
+}
+
+#[test]
+fn a_global_service_without_a_task_is_a_problem_after_a_while() {
+    let (mut store, service) = with_service(Mode::Global);
+    let found = |store: &Store, after| ids(list(store, &Facts::default(), after));
+    assert_eq!(found(&store, GRACE), "");
+    assert_eq!(found(&store, HOUR), "service-without-node/db");
+    assign(&mut store, &service, "a");
+    apply(&mut store, vec![set_task("a", TaskState::Running, "")]);
+    assert_eq!(found(&store, HOUR), "");
+}
