@@ -164,7 +164,12 @@ fn all_agree(cluster: &Cluster, host: &Host, expected: &[&str]) -> Result<()> {
     eventually("the same problems everywhere", DEADLINE, || {
         for path in ["/swarm/problems", "/swarm/doctor"] {
             let answer = host.api().get(path)?;
-            ensure!(strings(&answer, "ID") == expected, "{answer:#}");
+            let ids = strings(&answer, "ID");
+            ensure!(
+                ids.len() == expected.len()
+                    && expected.iter().all(|id| ids.iter().any(|it| it == id)),
+                "{answer:#}"
+            );
         }
         let page = cluster.scrape()?;
         for (kind, subject) in expected.iter().filter_map(|id| id.split_once('/')) {

@@ -58,7 +58,7 @@ fn a_problem_begins_and_ends_once_across_a_lost_leader_and_beside_a_hanging_rece
     Service::named("nowhere")
         .constraint("node.labels.a==b")
         .create(&manager.api())?;
-    team.wait_for_problem("begun", "nowhere")?;
+    team.wait_for_problem("begun", "service logs nowhere")?;
     let first = stuck.wait_for("")?;
     leader.kill_daemon()?;
     eventually("the next leader's attempt and ping", DEADLINE, || {
@@ -66,6 +66,11 @@ fn a_problem_begins_and_ends_once_across_a_lost_leader_and_beside_a_hanging_rece
         Ok(())
     })?;
     leader.start()?;
+    eventually("only the strict doctor fails", DEADLINE, || {
+        let said = manager.cli_words("swarm doctor", &[])?;
+        ensure!(said.contains("service nowhere has 0 of 1"), "{said}");
+        manager.cli_refuses("swarm doctor --strict", &[])
+    })?;
     team.wait_for_problem("begun", "stuck")?;
     for again in stuck.received() {
         ensure!(again.headers["webhook-id"] == first.headers["webhook-id"]);

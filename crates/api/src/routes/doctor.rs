@@ -8,7 +8,7 @@ use http::Response;
 use model::control::{ControlError, Query, Selector};
 use model::doctor::{Diagnosis, Finding};
 use model::problem::{Problem, Severity};
-use problems::Kind;
+use problems::{Kind, reported_check};
 
 /// Route `swarm.doctor`: Looks for problems between the hosts, and adds those of `GET /swarm/problems`. It takes some seconds, and changes nothing.
 /// - Response 200 (`starling::Diagnosis`)
@@ -63,6 +63,13 @@ async fn costly_templates(api: &Api) -> Result<Vec<Problem>, ControlError> {
 fn merge(diagnosis: &mut types::Diagnosis, all: Vec<Problem>) {
     for problem in all {
         let (node, counts) = (problem.node.clone(), problem.counts());
+        let is_finding = Kind::of(&problem).is_some_and(Kind::is_finding);
+        // A host's answer to the probes is newer than its last report.
+        let is_superseded = reported_check(&problem).is_some()
+            && diagnosis
+                .hosts
+                .iter()
+                .any(|it| *it == node || problem.hosts.contains(it));
         let new = listed(problem);
         // A probe's finding about the same host has more details. It has the node's ID if the name is not unique.
         let same = diagnosis.findings.iter_mut().find(|it| {
@@ -73,7 +80,9 @@ fn merge(diagnosis: &mut types::Diagnosis, all: Vec<Problem>) {
         });
         match same {
             Some(same) => same.id = new.id,
-            None if counts => diagnosis.findings.push(new),
+            None if is_superseded => {}
+            None if counts && is_finding => diagnosis.findings.push(new),
+            None if counts => diagnosis.other_problems.push(new),
             None => diagnosis.notes.push(new),
         }
     }
@@ -86,7 +95,10 @@ fn listed(it: Problem) -> types::Finding {
     types::Finding {
         id: it.id(),
         severity: it.severity.name().into(),
-        check: Kind::of(&it).map_or("swarm", Kind::check).into(),
+        check: reported_check(&it)
+            .or(Kind::of(&it).map(Kind::check))
+            .unwrap_or("swarm")
+            .into(),
         from: Vec::new(),
         to: it.hosts,
         problem: it.text,
@@ -100,7 +112,7 @@ fn convert(diagnosis: Diagnosis) -> types::Diagnosis {
         checked: diagnosis.checked,
         findings: diagnosis.findings.into_iter().map(finding).collect(),
         not_checked: diagnosis.unchecked,
-        notes: Vec::new(),
+        ..types::Diagnosis::default()
     }
 }
 

@@ -49,3 +49,30 @@ async fn a_deployer_gets_only_the_problems_of_its_stacks() {
     });
     assert_eq!(response, json!({"Problems": [own], "Omitted": 0}));
 }
+
+#[tokio::test]
+async fn failing_services_and_repaired_hosts_are_no_findings() {
+    let (server, fake) = start();
+    fake.state().diagnosis = Some(Diagnosis {
+        hosts: vec!["probed".into()],
+        ..Diagnosis::default()
+    });
+    fake.state().problems = vec![problems::Kind::ServiceReplicas.warning("web", "", "")];
+    for host in ["probed", "skipped"] {
+        let mut it = problems::Kind::HostSetup.warning(&format!("id-{host}/firewall"), "", "");
+        (it.node, it.hosts) = (format!("id-{host}"), vec![host.into()]);
+        fake.state().problems.push(it);
+    }
+    let response: Value = server.get("/swarm/doctor").await.expect(200).json();
+    let ids = |list: &str| {
+        Value::from_iter(
+            response[list]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| it["ID"].clone()),
+        )
+    };
+    assert_eq!(ids("Findings"), json!(["host-setup/id-skipped/firewall"]));
+    assert_eq!(ids("OtherProblems"), json!(["service-replicas/web"]));
+}

@@ -419,6 +419,8 @@ go_json! {
         findings: Vec<Finding> = "Findings",
         /// The checks that were skipped, each with the reason.
         not_checked: Vec<String> = "NotChecked",
+        /// The listed problems that are no faults of hosts, networks or data, such as failing services.
+        other_problems: Vec<Finding> = "OtherProblems" omitempty,
         /// What an operator should know, although nothing is wrong.
         notes: Vec<Finding> = "Notes" omitempty,
     }

@@ -94,6 +94,22 @@ kinds! {
 }
 
 impl Kind {
+    /// Whether it is among the doctor's findings, which decide its exit code. Those concern hosts, networks and data: a
+    /// script that runs the doctor before a deploy must still be able to repair a service.
+    pub fn is_finding(self) -> bool {
+        !matches!(
+            self.check(),
+            "services" | "jobs" | "stacks" | "notifications"
+        ) && !matches!(
+            self,
+            Kind::RouteWithoutTasks
+                | Kind::RootCertificate
+                | Kind::UserCertificate
+                | Kind::BackupOverdue
+                | Kind::VolumeFailedOver
+        )
+    }
+
     /// A problem that may cause harm later.
     pub fn warning(self, subject: &str, text: impl AsRef<str>, remedy: impl AsRef<str>) -> Problem {
         Problem {

@@ -19,6 +19,9 @@ pub struct DoctorArgs {
     /// Format the output: 'json', or a Go TEMPLATE such as '{{len .Findings}}'
     #[arg(long, value_name = "FORMAT")]
     pub format: Option<String>,
+    /// Also exit with 1 for the other problems
+    #[arg(long)]
+    pub strict: bool,
 }
 
 pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> {
@@ -41,19 +44,20 @@ pub(super) async fn run(session: &mut Session, args: &DoctorArgs) -> Result<()> 
         }
         None => session.console.text(&text(&diagnosis))?,
     }
-    match diagnosis.findings.is_empty() {
+    match diagnosis.findings.is_empty() && (!args.strict || diagnosis.other_problems.is_empty()) {
         true => Ok(()),
         false => Err(Error::Silent),
     }
 }
 
-/// Renders the findings as a table, or as one line if there are none, and then the notes.
+/// Renders the findings as a table, or as one line if there are none, and then other problems and notes.
 fn text(diagnosis: &Diagnosis) -> String {
     let Diagnosis {
         hosts,
         checked,
         findings,
         not_checked,
+        other_problems,
         notes,
     } = diagnosis;
     let note = |it: &Finding| format!("Note: {}: {}\n", it.problem, it.remedy);
@@ -61,6 +65,9 @@ fn text(diagnosis: &Diagnosis) -> String {
     let mut notes: String = notes.iter().take(MAX_NOTES).map(note).collect();
     if more > 0 {
         notes.push_str(&format!("Note: {more} more, which '--format json' lists\n"));
+    }
+    if !other_problems.is_empty() {
+        notes = table("OTHER PROBLEM", other_problems) + &notes;
     }
     let list = |what: &str, things: &[String]| match things {
         [] => String::new(),
@@ -79,17 +86,7 @@ fn text(diagnosis: &Diagnosis) -> String {
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         return parts.collect::<Vec<_>>().join(" ") + "\n" + &notes;
     }
-    let line = |finding: &Finding| {
-        let Finding {
-            severity,
-            problem,
-            remedy,
-            ..
-        } = finding;
-        format!("{}\t{problem}: {remedy}\n", capitalized(severity))
-    };
-    let lines: String = findings.iter().map(line).collect();
-    let mut text = align(&format!("SEVERITY\tFINDING\n{lines}"));
+    let mut text = table("FINDING", findings);
     if !notes.is_empty() {
         text.push_str(&format!("\n{notes}"));
     }
@@ -97,6 +94,19 @@ fn text(diagnosis: &Diagnosis) -> String {
         text.push_str(&format!("\n{}\n", list("Not checked", not_checked)));
     }
     text
+}
+
+fn table(heading: &str, findings: &[Finding]) -> String {
+    let line = |it: &Finding| {
+        format!(
+            "{}\t{}: {}\n",
+            capitalized(&it.severity),
+            it.problem,
+            it.remedy
+        )
+    };
+    let lines: String = findings.iter().map(line).collect();
+    align(&format!("SEVERITY\t{heading}\n{lines}"))
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ had are lost. If those managers return, they become workers; use 'starling node 
 const DOCTOR_HELP: &str = "\
 Run this on a manager. For a few seconds, all hosts test their connectivity to each other without changing anything:
 tunnels with small and large packets, manager ports, published ports, container DNS names, and clocks.
-The exit code is 1 if a problem is found.
+The exit code is 1 if hosts, networks or data have a problem. Other problems, such as failing services, are only listed.
 
 Examples:
   starling swarm doctor

@@ -154,21 +154,17 @@ impl Doctor {
     }
 }
 
-/// What the list of problems covers in this swarm. The API adds that list to the findings.
+/// What the findings cover that the API adds from the list of problems.
 fn listed(view: &store::Store) -> Vec<String> {
     let has_addresses = view
         .cluster()
         .is_some_and(|it| !it.routing.addresses.is_empty());
     let parts = [
         (
-            view.services().len() > 0,
-            "the tasks and updates of services",
-        ),
-        (
             view.claims().len() > 0,
             "the backups and standbys of volumes",
         ),
-        (view.has_routes(), "the tasks and certificates of routes"),
+        (view.has_routes(), "the certificates of routes"),
         (has_addresses, "the holders of floating addresses"),
     ];
     parts
