@@ -153,6 +153,7 @@ impl Manager {
                 driver: handle,
                 doctor: Arc::new(doctor),
                 standbys: Arc::default(),
+                survey: Arc::default(),
                 images,
             };
             let inner = Inner {

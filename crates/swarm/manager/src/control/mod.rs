@@ -40,6 +40,7 @@ pub(crate) struct LocalControl {
     pub(crate) driver: DriverHandle,
     pub(crate) doctor: Arc<Doctor>,
     pub(crate) images: Arc<ImageDirectory>,
+    pub(crate) survey: Arc<tokio::sync::Mutex<Option<problems::Survey>>>,
     pub(crate) kept_logs: Arc<KeptLogs>,
     pub(crate) standbys: Arc<crate::standbys::StandbyBoard>,
 }

@@ -1,16 +1,25 @@
 //! The routes in force, with their tasks and certificates.
 
 use crate::certificates::Statuses;
-use model::Timestamp;
 use model::routing::RouteStatus;
+use model::{Service, Timestamp};
 use store::Store;
 
 /// All routes, by host and path.
 pub(crate) fn list(view: &Store, now: Timestamp) -> Vec<RouteStatus> {
+    with_counts(view, now, &|it| leader::routing::ready_tasks(view, it))
+}
+
+/// Like [`list`], for a caller that has counted the ready tasks.
+pub(super) fn with_counts(
+    view: &Store,
+    now: Timestamp,
+    count: &dyn Fn(&Service) -> u64,
+) -> Vec<RouteStatus> {
     let certificates = Statuses::new(view, now);
     let mut all = Vec::new();
     for service in view.routed_services() {
-        let ready = leader::routing::ready_tasks(view, service);
+        let ready = count(service);
         let stack = model::stack::of(&service.spec.labels);
         all.extend(
             service
