@@ -44,39 +44,6 @@ tests:
         eval_time: 1445m
         exp_samples:
           - {labels: '{alertname="StarlingVolumeUnprotected", volume="bare"}', value: 1}
-  - name: a standby's first copy may take a while
-    interval: 1m
-    input_series:
-      - {series: 'starling_volume_standbys_wanted{instance="m1", volume="new"}', values: 1x40}
-      - {series: 'starling_volume_standbys_complete{instance="m1", volume="new"}', values: 0x20 1x20}
-      - {series: 'starling_volume_standbys_wanted{instance="m1", volume="data"}', values: 2x40}
-      - {series: 'starling_volume_standbys_complete{instance="m1", volume="data"}', values: 1x40}
-    promql_expr_test:
-      - expr: *firing
-        eval_time: 2m
-        exp_samples: []
-      - expr: *firing
-        eval_time: 15m
-        exp_samples: []
-      - expr: *firing
-        eval_time: 35m
-        exp_samples:
-          - {labels: '{alertname="StarlingVolumeStandbyMissing", volume="data"}', value: 1}
-  - name: a failover is reported for an hour once it has happened
-    interval: 1m
-    input_series:
-      - {series: 'starling_volume_last_failover_timestamp_seconds{instance="m1", volume="data"}', values: 0x4 300x70}
-    promql_expr_test:
-      - expr: *firing
-        eval_time: 3m
-        exp_samples: []
-      - expr: *firing
-        eval_time: 6m
-        exp_samples:
-          - {labels: '{alertname="StarlingVolumeFailedOver", volume="data"}', value: 1}
-      - expr: *firing
-        eval_time: 66m
-        exp_samples: []
   - name: nodes fail
     interval: 1m
     input_series:
@@ -141,7 +108,6 @@ tests:
         eval_time: 61m
         exp_samples:
           - {labels: '{alertname="StarlingCertificateNotRenewed", instance="m1"}', value: 1}
-          - {labels: '{alertname="StarlingRootExpires"}', value: 1}
           - {labels: '{alertname="StarlingRotationSlow"}', value: 1}
   - name: errors count over all routers, and a few do not
     interval: 1m
@@ -163,6 +129,7 @@ tests:
     interval: 1m
     input_series:
       - {series: 'starling_route_certificate_expiry_timestamp_seconds{instance="m1", host="old"}', values: 606600x70}
+      - {series: 'starling_problem{instance="m1", kind="route-certificate", severity="warning", subject="old"}', values: _x10 1x60}
       - {series: 'starling_route_certificate_expiry_timestamp_seconds{instance="m1", host="private"}', values: 7776000x70}
     promql_expr_test:
       - expr: *firing
@@ -175,34 +142,14 @@ tests:
         eval_time: 61m
         exp_samples:
           - {labels: '{alertname="StarlingRouteCertificateExpires", host="old"}', value: 1}
-  - name: a router may restart
-    interval: 1m
-    input_series:
-      - {series: 'starling_router_up{instance="w1"}', values: 1 0 1 1 0x5}
-    promql_expr_test:
-      - expr: *firing
-        eval_time: 3m
-        exp_samples: []
-      - expr: *firing
-        eval_time: 7m
-        exp_samples:
-          - {labels: '{alertname="StarlingRouterDown", instance="w1"}', value: 1}
   - name: each problem has one alert, most after a while, and notes have none
     interval: 1m
     input_series:
-      - {series: 'starling_problem{instance="m1", kind="quorum-at-risk", severity="error"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="backup-overdue", severity="warning"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="backup-failed", severity="warning"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="host-down", severity="error"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="disk-full", severity="error"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="service-replicas", severity="error"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="service-replicas", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="service-without-node", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="service-frozen", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="service-held-back", severity="error"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="update-paused", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="update-rolled-back", severity="warning"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="update-awaits-promotion", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="job-failed", severity="error"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="job-blocked", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="job-overdue", severity="warning"}', values: 1x70}
@@ -210,11 +157,13 @@ tests:
       - {series: 'starling_problem{instance="m1", kind="volume-backup-failed", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="standby-failing", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="failover-blocked", severity="error"}', values: 1x70}
-      - {series: 'starling_problem{instance="m1", kind="user-certificate", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="route-without-tasks", severity="error"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="route-certificate", severity="error"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="route-certificate", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="address-unheld", severity="error"}', values: 1x70}
+      - {series: 'starling_problem{instance="m1", kind="standby-shortage", severity="warning"}', values: 1x70}
+      - {series: 'starling_problem{instance="m1", kind="volume-failed-over", severity="warning"}', values: 1x70}
+      - {series: 'starling_problem{instance="m1", kind="router-failing", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="stack-mixed", severity="warning"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="host-down", subject="other", severity="note"}', values: 1x70}
       - {series: 'starling_problem{instance="m1", kind="update-awaits-promotion", subject="other", severity="note"}', values: 1x70}
@@ -225,33 +174,27 @@ tests:
         eval_time: 0m
         exp_samples:
           - {labels: '{alertname="StarlingUpdateRolledBack", kind="update-rolled-back"}', value: 1}
-          - {labels: '{alertname="StarlingCanaryForgotten", kind="update-awaits-promotion"}', value: 1}
           - {labels: '{alertname="StarlingJobFailed", kind="job-failed"}', value: 1}
           - {labels: '{alertname="StarlingJobOverdue", kind="job-overdue"}', value: 1}
+          - {labels: '{alertname="StarlingVolumeFailedOver", kind="volume-failed-over"}', value: 1}
       - expr: *kinds
         eval_time: 61m
         exp_samples:
-          - {labels: '{alertname="StarlingQuorumAtRisk", kind="quorum-at-risk"}', value: 1}
-          - {labels: '{alertname="StarlingBackupOverdue", kind="backup-overdue"}', value: 1}
-          - {labels: '{alertname="StarlingBackupFailed", kind="backup-failed"}', value: 1}
-          - {labels: '{alertname="StarlingNodeDown", kind="host-down"}', value: 1}
           - {labels: '{alertname="StarlingDiskFull", kind="disk-full"}', value: 1}
-          - {labels: '{alertname="StarlingServiceDown", kind="service-replicas"}', value: 1}
-          - {labels: '{alertname="StarlingServiceDegraded", kind="service-replicas"}', value: 1}
           - {labels: '{alertname="StarlingServiceWithoutNode", kind="service-without-node"}', value: 1}
           - {labels: '{alertname="StarlingServiceFrozen", kind="service-frozen"}', value: 1}
           - {labels: '{alertname="StarlingServiceHeldBack", kind="service-held-back"}', value: 1}
-          - {labels: '{alertname="StarlingUpdatePaused", kind="update-paused"}', value: 1}
           - {labels: '{alertname="StarlingUpdateRolledBack", kind="update-rolled-back"}', value: 1}
-          - {labels: '{alertname="StarlingCanaryForgotten", kind="update-awaits-promotion"}', value: 1}
           - {labels: '{alertname="StarlingJobFailed", kind="job-failed"}', value: 1}
           - {labels: '{alertname="StarlingJobBlocked", kind="job-blocked"}', value: 1}
           - {labels: '{alertname="StarlingJobOverdue", kind="job-overdue"}', value: 1}
+          - {labels: '{alertname="StarlingRouterDown", kind="router-failing"}', value: 1}
+          - {labels: '{alertname="StarlingVolumeFailedOver", kind="volume-failed-over"}', value: 1}
+          - {labels: '{alertname="StarlingVolumeStandbyMissing", kind="standby-shortage"}', value: 1}
           - {labels: '{alertname="StarlingVolumeBackupOverdue", kind="volume-backup-overdue"}', value: 1}
           - {labels: '{alertname="StarlingVolumeBackupFailed", kind="volume-backup-failed"}', value: 1}
           - {labels: '{alertname="StarlingVolumeStandbyOverdue", kind="standby-failing"}', value: 1}
           - {labels: '{alertname="StarlingVolumeFailoverBlocked", kind="failover-blocked"}', value: 1}
-          - {labels: '{alertname="StarlingUserCertificateExpires", kind="user-certificate"}', value: 1}
           - {labels: '{alertname="StarlingRouteWithoutTasks", kind="route-without-tasks"}', value: 1}
           - {labels: '{alertname="StarlingRouteCertificateMissing", kind="route-certificate"}', value: 1}
           - {labels: '{alertname="StarlingRouteCertificateNotRenewed", kind="route-certificate"}', value: 1}
@@ -262,6 +205,8 @@ tests:
     input_series:
       - {series: 'starling_problem{instance="m1", kind="service-replicas", severity="warning", service="web"}', values: 1x5 stale}
       - {series: 'starling_problem{instance="m2", kind="service-replicas", severity="warning", service="web"}', values: _x6 1x6 stale}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="web"}', values: 1x5 stale}
+      - {series: 'starling_service_healthy_replicas{instance="m2", service="web"}', values: _x6 1x9}
     promql_expr_test:
       - expr: *firing
         eval_time: 11m
@@ -270,3 +215,42 @@ tests:
       - expr: *firing
         eval_time: 14m
         exp_samples: []
+  - name: the alerts of 0.3.0 keep their labels
+    interval: 1m
+    input_series:
+      - {series: 'starling_cluster_node_ready{instance="m1", node_id="n2", node="w1"}', values: 1x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="web"}', values: 1x20}
+      - {series: 'starling_raft_reachable_voters{instance="m1"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="quorum-at-risk", severity="warning"}', values: 1x20}
+      - {series: 'starling_backup_last_success_timestamp_seconds{instance="m1"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="backup-overdue", severity="warning"}', values: 1x20}
+      - {series: 'starling_backup_last_run_failed{instance="m1"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="backup-failed", severity="warning"}', values: 1x20}
+      - {series: 'starling_cluster_node_ready{instance="m1", node_id="n1", node="w1", role="worker", availability="active"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="host-down", severity="warning", node_id="n1"}', values: 1x20}
+      - {series: 'starling_service_running_replicas{instance="m1", service="db", mode="replicated", stack="shop"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="service-replicas", severity="error", service="db"}', values: 1x20}
+      - {series: 'starling_service_healthy_replicas{instance="m1", service="web", mode="replicated", stack="shop"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="service-replicas", severity="warning", service="web"}', values: 1x20}
+      - {series: 'starling_service_update_state{instance="m1", service="web", mode="replicated", stack="shop", state="paused"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="update-paused", severity="warning", service="web"}', values: 1x20}
+      - {series: 'starling_service_update_state{instance="m1", service="db", mode="replicated", stack="shop", state="awaiting_promotion"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="update-awaits-promotion", severity="warning", service="db"}', values: 1x20}
+      - {series: 'starling_certificate_expiry_timestamp_seconds{instance="m1", certificate="root"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="root-certificate", severity="warning"}', values: 1x20}
+      - {series: 'starling_user_certificate_expiry_timestamp_seconds{instance="m1", user="ci"}', values: 1x20}
+      - {series: 'starling_problem{instance="m1", kind="user-certificate", severity="warning", subject="ci"}', values: 1x20}
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="StarlingQuorumAtRisk"}', value: 1}
+          - {labels: '{alertname="StarlingBackupOverdue"}', value: 1}
+          - {labels: '{alertname="StarlingBackupFailed"}', value: 1}
+          - {labels: '{alertname="StarlingNodeDown", node_id="n1", node="w1", role="worker", availability="active"}', value: 1}
+          - {labels: '{alertname="StarlingServiceDown", service="db", mode="replicated", stack="shop"}', value: 1}
+          - {labels: '{alertname="StarlingServiceDegraded", service="web", mode="replicated", stack="shop"}', value: 1}
+          - {labels: '{alertname="StarlingUpdatePaused", service="web", mode="replicated", stack="shop", state="paused"}', value: 1}
+          - {labels: '{alertname="StarlingCanaryForgotten", service="db", mode="replicated", stack="shop", state="awaiting_promotion"}', value: 1}
+          - {labels: '{alertname="StarlingRootExpires", certificate="root"}', value: 1}
+          - {labels: '{alertname="StarlingUserCertificateExpires", user="ci"}', value: 1}

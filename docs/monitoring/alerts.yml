@@ -1,5 +1,6 @@
 # Alert rules for Starling. Rules on the series of the leader drop `instance`, so that an election does not restart `for`.
 # The daemon decides what is a problem. Rules on `starling_problem` only add how long it may last, and how urgent it is.
+# Some take their labels and value from another series. The remaining rules measure trends, or must work without a leader.
 groups:
   - name: starling-problems
     rules:
@@ -11,7 +12,8 @@ groups:
           kind!~"service-replicas|service-without-node|service-frozen|service-held-back|update-paused",
           kind!~"update-rolled-back|update-awaits-promotion|job-failed|job-blocked|job-overdue",
           kind!~"volume-backup-overdue|volume-backup-failed|standby-failing|failover-blocked|user-certificate",
-          kind!~"route-without-tasks|route-certificate|address-unheld|manager-locked|standby-shortage"})
+          kind!~"route-without-tasks|route-certificate|address-unheld|manager-locked|standby-shortage",
+          kind!~"router-failing|node-certificate|root-certificate|volume-failed-over"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -25,7 +27,7 @@ groups:
         annotations:
           summary: "Manager {{ $labels.instance }} has no leader. If no manager has one, the cluster has lost its quorum."
       - alert: StarlingQuorumAtRisk
-        expr: max without (instance, severity) (starling_problem{kind="quorum-at-risk"})
+        expr: max without (instance) (starling_raft_reachable_voters and on (instance) starling_problem{kind="quorum-at-risk"})
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -42,13 +44,13 @@ groups:
         annotations:
           summary: "Syncs of the Raft log on {{ $labels.instance }} take more than 250 ms."
       - alert: StarlingBackupOverdue
-        expr: max without (instance, severity) (starling_problem{kind="backup-overdue"})
+        expr: max without (instance) (time() - starling_backup_last_success_timestamp_seconds and on (instance) starling_problem{kind="backup-overdue"})
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "No backup has succeeded for two intervals of the schedule."
       - alert: StarlingBackupFailed
-        expr: max without (instance, severity) (starling_problem{kind="backup-failed"})
+        expr: max without (instance) (starling_backup_last_run_failed and on (instance) starling_problem{kind="backup-failed"})
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -62,7 +64,7 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
       - alert: StarlingNodeDown
-        expr: max without (instance, severity) (starling_problem{kind="host-down", severity="error"})
+        expr: max without (instance) (starling_cluster_node_ready{availability!="drain"} and on (instance, node_id) starling_problem{kind="host-down"})
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -98,13 +100,13 @@ groups:
   - name: starling-services
     rules:
       - alert: StarlingServiceDown
-        expr: max without (instance, severity) (starling_problem{kind="service-replicas", severity="error"})
+        expr: max without (instance) (starling_service_running_replicas and on (instance, service) starling_problem{kind="service-replicas", severity="error"})
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Service {{ $labels.service }} has no running task."
       - alert: StarlingServiceDegraded
-        expr: max without (instance, severity) (starling_problem{kind="service-replicas", severity="warning"})
+        expr: max without (instance) (starling_service_healthy_replicas and on (instance, service) starling_problem{kind="service-replicas", severity="warning"})
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -133,7 +135,7 @@ groups:
         annotations:
           summary: "Tasks of service {{ $labels.service }} keep failing."
       - alert: StarlingUpdatePaused
-        expr: max without (instance, severity) (starling_problem{kind="update-paused"})
+        expr: max without (instance) (starling_service_update_state and on (instance, service) starling_problem{kind="update-paused"})
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -144,7 +146,7 @@ groups:
         annotations:
           summary: "The last update of service {{ $labels.service }} has failed and was rolled back."
       - alert: StarlingCanaryForgotten
-        expr: max without (instance, severity) (starling_problem{kind="update-awaits-promotion", severity="warning"})
+        expr: max without (instance) (starling_service_update_state and on (instance, service) starling_problem{kind="update-awaits-promotion", severity="warning"})
         labels: {severity: warning}
         annotations:
           summary: "The update of service {{ $labels.service }} has awaited promotion for a day."
@@ -199,11 +201,11 @@ groups:
         annotations:
           summary: "A standby of volume {{ $labels.volume }} is older than max-loss, down or failing. `starling swarm doctor` tells why."
       - alert: StarlingVolumeStandbyMissing
-        expr: max without (instance) (starling_volume_standbys_wanted - starling_volume_standbys_complete) > 0
+        expr: max without (instance, severity) (starling_problem{kind="standby-shortage"})
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "Volume {{ $labels.volume }} has fewer complete standbys than its label asks for. See `starling volume ls`."
+          summary: "Volume {{ $labels.volume }} has fewer standbys than its label asks for. See `starling volume ls`."
       - alert: StarlingVolumeFailoverBlocked
         expr: max without (instance, severity) (starling_problem{kind="failover-blocked"})
         for: 1m
@@ -211,7 +213,7 @@ groups:
         annotations:
           summary: "The host of volume {{ $labels.volume }} is down, and no standby takes over. `starling swarm doctor` tells why."
       - alert: StarlingVolumeFailedOver
-        expr: time() - max without (instance) (starling_volume_last_failover_timestamp_seconds > 0) < 3600
+        expr: max without (instance, severity) (starling_problem{kind="volume-failed-over", severity="warning"})
         labels: {severity: warning}
         annotations:
           summary: "Volume {{ $labels.volume }} has failed over. Its last writes may be only in the retired copy."
@@ -224,7 +226,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} should have renewed its certificate."
       - alert: StarlingRootExpires
-        expr: min without (instance) (starling_certificate_expiry_timestamp_seconds{certificate="root"}) - time() < 90 * 86400
+        expr: max without (instance) (starling_certificate_expiry_timestamp_seconds{certificate="root"} - time() and on (instance) starling_problem{kind="root-certificate"})
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -236,7 +238,7 @@ groups:
         annotations:
           summary: "The rotation of the CA has waited for nodes for an hour."
       - alert: StarlingUserCertificateExpires
-        expr: label_replace(max without (instance, severity) (starling_problem{kind="user-certificate"}), "user", "$1", "subject", "(.*)")
+        expr: max without (instance) (starling_user_certificate_expiry_timestamp_seconds - time() and on (instance, user) label_replace(starling_problem{kind="user-certificate"}, "user", "$1", "subject", "(.*)"))
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -268,19 +270,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.subject }} needs a new certificate, and has not got it. `starling route ls` tells why."
-      # If your certificates last less than a month, lower this to a quarter of their lifetime.
       - alert: StarlingRouteCertificateExpires
-        expr: min without (instance) (starling_route_certificate_expiry_timestamp_seconds) - time() < 7 * 86400
+        expr: min without (instance) (starling_route_certificate_expiry_timestamp_seconds - time() < 7 * 86400 and on (instance, host) label_replace(starling_problem{kind="route-certificate"}, "host", "$1", "subject", "(.*)"))
         for: 15m
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.host }} expires within 7 days."
       - alert: StarlingRouterDown
-        expr: starling_router_up == 0
+        expr: max without (instance, severity) (starling_problem{kind="router-failing"})
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The router of {{ $labels.instance }} accepts no connections. `starling doctor` tells why."
+          summary: "The router of {{ $labels.node }} is failing. `starling swarm doctor` tells why."
       - alert: StarlingAddressWithoutHolder
         expr: max without (instance, severity) (starling_problem{kind="address-unheld"})
         for: 1m

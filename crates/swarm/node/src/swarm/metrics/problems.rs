@@ -17,6 +17,7 @@ pub(super) fn write(page: &mut Page, all: Vec<Problem>) {
             ("subject", &it.subject),
             ("severity", it.severity.name()),
             ("node", host.map_or("", String::as_str)),
+            ("node_id", &it.node),
             ("service", &it.service),
             ("stack", &it.stack),
             ("volume", &it.volume),
