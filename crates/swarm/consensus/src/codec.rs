@@ -119,7 +119,8 @@ pub(crate) fn to_entry(entry: pb::Entry) -> Result<Entry, Missing> {
     let payload = match entry.payload {
         None => EntryPayload::Blank,
         Some(pb::entry::Payload::Data(data)) => {
-            EntryPayload::Normal(Proposal::new(data, Written::default()))
+            // `data` is a slice of a receive buffer. The log's cache would keep all of that, and count only the slice.
+            EntryPayload::Normal(Proposal::new(data.to_vec(), Written::default()))
         }
         Some(pb::entry::Payload::Membership(config)) => {
             EntryPayload::Membership(to_membership(config))
@@ -142,4 +143,21 @@ pub(crate) fn to_snapshot_meta(meta: pb::SnapshotMeta) -> Result<SnapshotMeta, M
         last_membership: to_stored_membership(meta.membership.ok_or(Missing("membership"))?),
         snapshot_id: meta.id,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_does_not_keep_the_buffer_that_it_arrived_in() {
+        let buffer = bytes::Bytes::from(vec![7_u8; 16 << 10]);
+        let message = || pb::Entry {
+            log_id: Some(pb::LogId::default()),
+            payload: Some(pb::entry::Payload::Data(buffer.slice(..100))),
+        };
+        let received = to_entry(message()).unwrap();
+        assert!(buffer.is_unique());
+        assert_eq!(entry(&received), message());
+    }
 }
