@@ -115,7 +115,11 @@ fn the_node_checks_the_volume_of_a_pruned_service_that_a_deployer_brings_back() 
 #[test]
 fn only_an_admin_promotes_a_refused_spec() {
     let mut h = start();
-    for spec in [app("a", "v1"), privileged("a")] {
+    let foreign = h.secret("key", 1);
+    for spec in [
+        app("a", "v1"),
+        with_secret(&app("a", "v1"), &foreign, "key"),
+    ] {
         let spec = ServiceSpec {
             update_canary: 1,
             mode: Mode::Replicated { replicas: Some(2) },
