@@ -542,6 +542,9 @@ impl Swarm for Fake {
         if let Some(written) = state.applied.get(&request.id) {
             return Ok(written.clone());
         }
+        if request.retry_after == Some(RequestId(0)) {
+            return Err(ControlError::forgotten());
+        }
         let written = state.write(request.write)?;
         state.applied.insert(request.id, written.clone());
         Ok(written)

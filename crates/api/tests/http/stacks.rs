@@ -142,3 +142,18 @@ async fn the_revision_to_which_a_stack_has_returned_is_no_default_target() {
         .expect(200);
     assert_eq!(last_action(&fake), StackAction::Rollback(2));
 }
+
+#[tokio::test]
+async fn the_history_names_the_secrets_and_configs_that_it_needs() {
+    let (server, fake) = start();
+    let file = |name: &str| json!({"Name": name, "UID": "0", "GID": "0", "Mode": 292});
+    let mut web = spec("web", json!({}));
+    let container = &mut web["TaskTemplate"]["ContainerSpec"];
+    container["Secrets"] = json!([{"SecretID": "s1", "SecretName": "key", "File": file("key")}]);
+    container["Configs"] = json!([{"ConfigID": "c1", "ConfigName": "site", "File": file("site")}]);
+    server.post("/services/create", web).await.expect(201);
+    record(&fake, "shop", "web");
+    fake.state().services.clear();
+    let history = server.get("/stacks/shop/history").await.json();
+    assert_eq!(history["Kept"], json!(["c1", "s1"]));
+}
