@@ -204,7 +204,7 @@ fn abandoned(cluster: &Cluster) -> Result<()> {
     let mut client = shop.0.follow("deploy", &Vec::from_iter(line.split(' ')))?;
     eventually("the client waits", DEADLINE, || {
         ensure!(
-            client.output().contains("shop_web: 0 of 1 new tasks run"),
+            client.output().contains("shop_report: scheduled"),
             "{}",
             client.output()
         );
