@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 /// The number of hex digits that Docker shows for an image or layer.
@@ -122,8 +122,14 @@ fn is_lower_hex(byte: u8) -> bool {
 }
 
 /// Computes a digest incrementally.
-#[derive(Default, Clone)]
-pub struct Hasher(Sha256);
+#[derive(Clone)]
+pub struct Hasher(Context);
+
+impl Default for Hasher {
+    fn default() -> Self {
+        Self(Context::new(&SHA256))
+    }
+}
 
 impl Hasher {
     /// Adds content.
@@ -133,7 +139,7 @@ impl Hasher {
 
     /// Returns the digest of all added content.
     pub fn finish(self) -> Digest {
-        let hex = notation::text::hex(&self.0.finalize());
+        let hex = notation::text::hex(self.0.finish().as_ref());
         Digest(format!("sha256:{hex}"))
     }
 }
