@@ -51,7 +51,7 @@ impl Receiver {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let mut facts = Facts::merged(batches::decode(&chunks)?);
-        (facts.index, facts.complete) = (end.index, end.complete);
+        facts.complete = end.complete;
         if !end.replaced.is_empty() {
             // Removing the network itself would interrupt its traffic.
             let replaced = BTreeSet::from_iter(end.replaced.iter().map(String::as_str));
@@ -71,8 +71,9 @@ impl Receiver {
                 .map(|id| FactKey::Network(id.as_str().into())),
         );
         self.held = end.complete.then(pb::HeldFacts::default).or(held);
+        // A host that has missed a change must not confirm later ones.
         if let Some(held) = &mut self.held {
-            held.index = end.index;
+            (held.index, facts.index) = (end.index, end.index);
             held.digests.extend(end.digests);
             end.left.iter().for_each(|id| _ = held.digests.remove(id));
         }
@@ -147,12 +148,16 @@ mod tests {
         older.take_plain(pb::Facts::default()).unwrap();
         let message = |chunks| pb::FactBatches {
             chunks,
-            end: Some(Default::default()),
+            end: Some(pb::BatchesEnd {
+                index: 2,
+                ..Default::default()
+            }),
         };
         damaged
             .take(message(vec!["damaged".into()]), &|| None)
             .unwrap_err();
-        damaged.take(message(Vec::new()), &|| None).unwrap();
+        let later = damaged.take(message(Vec::new()), &|| None).unwrap();
+        assert_eq!(later.unwrap().index, 0);
         assert_eq!(
             [older.into_held(), damaged.into_held()],
             [held(0, &[]), held(0, &[])]

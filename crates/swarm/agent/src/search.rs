@@ -145,7 +145,8 @@ impl Search {
         let mut out = Vec::new();
         for attempt in &mut self.round.attempts {
             if attempt.starts_at.take_if(|at| *at <= now).is_some() {
-                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + 2 * self.window);
+                // Turns take a quarter of the window, and a new leader waits for two windows.
+                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + self.window * 7 / 4);
                 out.push(Output::Ask { addr, timeout });
             }
         }

@@ -181,13 +181,17 @@ fn is_wanted_without_tasks(network: &Network) -> bool {
     routes(network) || !network.standalone_containers.is_empty()
 }
 
-fn wanted_without_tasks(view: &Store) -> Vec<&Network> {
+pub(super) fn wanted_without_tasks(view: &Store) -> Vec<&Network> {
     let networks = view.networks().map(Arc::as_ref);
     networks.filter(|it| is_wanted_without_tasks(it)).collect()
 }
 
 /// As [`wanted`], given the result of [`wanted_without_tasks`].
-fn wanted_with(common: &[&Network], view: &Store, node: &NodeId) -> Arc<BTreeSet<NetworkId>> {
+pub(super) fn wanted_with(
+    common: &[&Network],
+    view: &Store,
+    node: &NodeId,
+) -> Arc<BTreeSet<NetworkId>> {
     let visits = |network: &Network| {
         network
             .standalone_containers
@@ -356,6 +360,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
     let mut touched = BTreeSet::new();
     let mut services = Vec::new();
     let mut networks = Vec::new();
+    let common = LazyCell::new(|| wanted_without_tasks(view));
     for event in events {
         match event {
             Event::Task(Changed {
@@ -392,7 +397,14 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                     let node = node.as_ref();
                     node.map(|node| {
                         let description = node.description.as_ref();
-                        let description = description.map(|d| (d.tunnel_key, d.lacks_ipv6));
+                        let description = description.map(|d| {
+                            (
+                                d.tunnel_key,
+                                d.lacks_ipv6,
+                                d.hostname.clone(),
+                                d.platform.clone(),
+                            )
+                        });
                         (
                             data_path(node),
                             sends_from_host(node),
@@ -404,9 +416,9 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                 if shown(old) != shown(new) {
                     let tasks = view.tasks_on_node(id);
                     tasks.for_each(|task| note_task(&mut touched, task));
-                    let ingress = view.networks().filter(|network| network.spec.ingress);
+                    let ingress = common.iter().filter(|network| network.spec.ingress);
                     networks.extend(ingress.map(|network| host_key(&network.id, id)));
-                    for network in view.networks() {
+                    for network in &*common {
                         let own = network
                             .standalone_containers
                             .values()

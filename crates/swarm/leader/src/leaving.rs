@@ -1,6 +1,7 @@
 //! Takes a task out of load balancing before it is stopped. Its node gets the new desired state only after all hosts on
 //! the task's networks confirm that they no longer send it new connections, and after its stop delay.
 
+use super::facts::{wanted_with, wanted_without_tasks};
 use super::{Leader, Step};
 use model::node::Away;
 use model::{DesiredState, NetworkId, Node, NodeId, NodeState, Task, TaskId, TaskState, Timestamp};
@@ -147,7 +148,8 @@ impl Leader {
             let back_soon = nodes.filter(|node| {
                 !self.sessions.contains_key(&node.id) && may_be_back_soon(node, step.now)
             });
-            let back_soon = back_soon.map(|n| (&n.id, super::facts::wanted(step.view, &n.id)));
+            let common = wanted_without_tasks(step.view);
+            let back_soon = back_soon.map(|n| (&n.id, wanted_with(&common, step.view, &n.id)));
             let hosts: Hosts<'_> = here.chain(back_soon).collect();
             self.leaving.hold_all(stops, index, step.now, &hosts);
         }
@@ -174,8 +176,9 @@ impl Leader {
         }
         let ready = step.view.nodes();
         let ready = ready.filter(|node| node.status.state == NodeState::Ready);
+        let common = wanted_without_tasks(step.view);
         let hosts: Hosts<'_> = ready
-            .map(|node| (&node.id, super::facts::wanted(step.view, &node.id)))
+            .map(|node| (&node.id, wanted_with(&common, step.view, &node.id)))
             .collect();
         self.leaving
             .hold_all(stops, step.view.index(), step.now, &hosts);

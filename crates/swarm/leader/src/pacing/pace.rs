@@ -30,13 +30,15 @@ pub struct Swarm {
     pub window: Duration,
 }
 
-/// Which heartbeat period an agent gets.
+/// Which pace an agent gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agent {
     /// The agent of the leader's own node.
     Own,
     /// It follows changes of the period.
     Current,
+    /// The same, but it or a manager runs 0.3, where each of its network facts delays a new leader.
+    Costly,
     /// It keeps its first period, which must therefore also suit a swarm that has shrunk.
     Older,
 }
@@ -72,12 +74,16 @@ impl Swarm {
         let place = hasher.finish() as f64 / u64::MAX as f64;
         let period = match agent {
             Agent::Own => OWN_HEARTBEAT_PERIOD,
-            Agent::Current => self.period,
+            Agent::Current | Agent::Costly => self.period,
             Agent::Older => self.period.min(HEARTBEAT_PERIOD),
+        };
+        let part = match agent {
+            Agent::Own | Agent::Current => BUSY_PART,
+            Agent::Costly | Agent::Older => 1.0,
         };
         Pace {
             period,
-            delay: self.window.mul_f64(place * BUSY_PART),
+            delay: self.window.mul_f64(place * part),
             window: self.window,
         }
     }
@@ -109,7 +115,8 @@ mod tests {
         for node in 0..1000 {
             let pace = swarm.pace(Agent::Older, &node.to_string().into());
             assert_eq!(pace.period, HEARTBEAT_PERIOD);
-            quarters[(pace.delay.div_duration_f64(swarm.window) / BUSY_PART * 4.0) as usize] += 1;
+            quarters[(pace.delay.div_duration_f64(swarm.window) * 4.0) as usize] += 1;
+            assert!(swarm.pace(Agent::Current, &node.to_string().into()).delay <= swarm.window / 4);
         }
         assert!(quarters.iter().all(|it| *it > 150), "{quarters:?}");
     }

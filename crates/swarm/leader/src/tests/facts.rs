@@ -577,6 +577,23 @@ fn task_names_include_the_hostname_unless_it_is_a_service_name() {
 }
 
 #[test]
+fn task_names_follow_the_name_of_their_host() {
+    let mut harness = shop();
+    harness.create(changed(&web(2), |task| {
+        task.container.hostname = "{{.Node.Hostname}}".into()
+    }));
+    harness.settle();
+    harness.write(vec![Change::SetNodeDescription {
+        id: "b".into(),
+        description: Box::new(description("new")),
+    }]);
+    let mut facts = harness.agents["a"].facts.values();
+    assert!(
+        facts.any(|it| matches!(it, Fact::Member(it) if it.names.contains(&"host-new".into())))
+    );
+}
+
+#[test]
 fn an_older_node_may_send_from_any_address_unless_it_was_given_one() {
     let mut node = model::Node::clone(shop().store.node(&"a".into()).unwrap());
     let given = Some(IpAddr::from([10, 0, 0, 1]));

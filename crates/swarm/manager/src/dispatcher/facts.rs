@@ -11,6 +11,8 @@ use wire::pb::dispatcher::{BatchesEnd, FactBatches, FactsSummary, HeldFacts, ToA
 
 /// Sending this many encoded bytes costs about as much as encoding one fact.
 const BYTES_PER_FACT: usize = 2048;
+/// A message and its confirmation cost about as much as encoding this many.
+const FACTS_PER_MESSAGE: usize = 25;
 /// The most networks that a session resumes. An agent with more gets a complete set.
 const MAX_HELD_NETWORKS: usize = 10_000;
 
@@ -51,7 +53,8 @@ impl FactsEncoder {
                 .get_or_init(|| batches::encode(&batch.facts).into());
             Bytes::from_owner(Arc::clone(encoded))
         }));
-        let cost = 1 + chunks.iter().map(Bytes::len).sum::<usize>() / BYTES_PER_FACT;
+        let cost =
+            FACTS_PER_MESSAGE + chunks.iter().map(Bytes::len).sum::<usize>() / BYTES_PER_FACT;
         let end = Some(BatchesEnd {
             index: facts.index,
             complete: facts.complete,

@@ -31,6 +31,9 @@ use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToMa
 /// The timeout for an agent's Hello, which it sends immediately.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// From this log format on, every manager can resume a session from the digests of its networks.
+const FORMAT_WITH_BATCHES: u32 = 5;
+
 /// Serves sessions on the leader. Followers redirect agents to the leader.
 #[derive(Clone)]
 pub(crate) struct DispatcherService {
@@ -103,9 +106,12 @@ impl Dispatcher for DispatcherService {
         let Some(role) = known_role() else {
             return Err(unknown_node(&self.machine.view(), &node));
         };
+        let resumes = matches!(facts, FactsEncoder::Batches(_))
+            && self.machine.view().format() >= FORMAT_WITH_BATCHES;
         let agent = match (is_own, follows_pace) {
             (true, _) => Agent::Own,
-            (false, true) => Agent::Current,
+            (false, true) if resumes => Agent::Current,
+            (false, true) => Agent::Costly,
             (false, false) => Agent::Older,
         };
         let capabilities = Capabilities {
