@@ -417,7 +417,7 @@ fn a_node_with_a_full_disk_says_so_and_gets_tasks_once_it_has_space() -> Result<
     shows(worker, &[("starling_data_root_nearly_full", "", 1)])?;
     service::force_update(&api, "db")?;
     manager_says("service ps --no-trunc db", "disk nearly full on 1 node")?;
-    let findings = api.get("/swarm/doctor")?["Findings"].to_string();
+    let findings = api.get("/swarm/doctor")?.to_string();
     ensure!(findings.contains("on w1, the disk of"), "{findings}");
     // The list has it too, and the doctor shows it once.
     for part in ["is nearly full", "disk-full/", "update-stuck/db"] {

@@ -37,6 +37,10 @@ impl HostReport {
         HostReport(kept)
     }
 
+    pub(crate) fn lacks_role(&self) -> bool {
+        self.0.iter().any(|it| it.subject == doctor::Problem::ROLE)
+    }
+
     pub(crate) fn listed(&self, node: &Node) -> Vec<Problem> {
         // A locked manager has a problem of its own.
         let is_locked = node.description.as_ref().is_some_and(|it| it.is_locked);
