@@ -118,7 +118,7 @@ async fn a_deployer_sees_only_the_history_of_its_stacks() {
 }
 
 #[tokio::test]
-async fn the_revision_to_which_a_stack_has_returned_is_no_default_target() {
+async fn the_revision_to_which_a_stack_has_returned_is_not_the_default() {
     let (server, fake) = start();
     server.create("web").await;
     record(&fake, "shop", "web");
