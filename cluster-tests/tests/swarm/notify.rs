@@ -53,6 +53,10 @@ fn a_problem_begins_and_ends_once_across_a_lost_leader_and_beside_a_hanging_rece
     ensure!(manager.cli_words("notify test team", &[])?.trim() == "team: delivered");
     team.wait_for(r#""type":"test""#)?;
     let mut shown = manager.cli_refuses("notify rm", &[team.url()])?;
+    ensure!(
+        shown.contains("not a URL"),
+        "the URL has reached the daemon: {shown}"
+    );
     shown += &manager.cli_refuses("notify add", &[team.url()])?;
 
     Service::named("nowhere")

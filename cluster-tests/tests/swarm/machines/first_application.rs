@@ -264,7 +264,7 @@ impl Reader<'_> {
             &[],
         )?;
         self.operator
-            .says("starling swarm backup schedule show", &[".age"])?;
+            .soon("starling swarm backup schedule show | grep -F .age", &[])?;
         for line in commands("Check it")? {
             // The doctor may see packet loss on a busy machine.
             eventually(&line, DEADLINE, || self.types(&line, 0))?;
