@@ -40,7 +40,10 @@ pub(super) async fn deliver_role(manager: &TestNode, node: &TestNode, role: Role
     node.swarm.note_role(role);
     eventually_some("the role of the node", async || {
         let info = node.swarm.info();
-        let settled = info.state == LocalState::Active && info.role == Some(role);
+        // The membership is published just after the state has changed.
+        let published = node.swarm.membership().borrow().as_ref()?.role;
+        let settled =
+            info.state == LocalState::Active && info.role == Some(role) && published == role;
         (settled && info.control_available == (role == Role::Manager)).then_some(())
     })
     .await;
