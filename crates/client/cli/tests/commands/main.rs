@@ -92,7 +92,7 @@ fn log_lines_are_prefixed_with_task_and_node() {
             "/services/web" => json(&SERVICE.replace("\"Replicas\":2", "\"Replicas\":12")),
             "/services/s1" => json(SERVICE),
             "/services/web/logs" if request.path.contains("details=1") => {
-                let details = "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 ";
+                let details = "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1234567890123456 ";
                 let body = [
                     frame(1, &format!("{details}hello world\n")),
                     frame(2, &format!("{details}oh\n")),
@@ -105,7 +105,7 @@ fn log_lines_are_prefixed_with_task_and_node() {
                 ..json("")
             },
             "/nodes/n1" => json(r#"{"ID":"n1","Description":{"Hostname":"h1"}}"#),
-            "/tasks/t1" => json(r#"{"ID":"t1234567890123456","Slot":3}"#),
+            "/tasks/t1234567890123456" => json(r#"{"ID":"t1234567890123456","Slot":3}"#),
             other => error(404, other),
         }
     });
@@ -141,6 +141,33 @@ fn log_lines_are_prefixed_with_task_and_node() {
         (cmd.code, cmd.err.as_str()),
         (1, "no such task or service: nothing\n")
     );
+}
+
+#[test]
+fn a_removed_task_and_a_terminal_do_not_end_a_stack_s_logs() {
+    let daemon = start("stack-logs", |request| {
+        match request.path.split('?').next().unwrap() {
+            "/services" => json(&format!(
+                r#"[{SERVICE},{{"ID":"s2","Spec":{{"Name":"tty","TaskTemplate":{{"ContainerSpec":{{"TTY":true}}}}}}}}]"#
+            )),
+            "/services/s1" => json(SERVICE),
+            "/services/s1/logs" => {
+                let line = "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 bye\n";
+                MockResponse {
+                    body: frame(1, line),
+                    ..json("")
+                }
+            }
+            "/services/s2/logs" if !request.path.contains("details") => json("prompt\n"),
+            "/nodes/n1" => json(r#"{"ID":"n1","Description":{"Hostname":"h1"}}"#),
+            other => error(404, other),
+        }
+    });
+    let cmd = run(&daemon, &["stack", "logs", "shop"]);
+    assert_success(&cmd);
+    let mut lines = Vec::from_iter(cmd.out.lines());
+    lines.sort_unstable();
+    assert_eq!(lines, ["prompt", "web.?.t1@h1    | bye"]);
 }
 
 #[test]

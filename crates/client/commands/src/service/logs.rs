@@ -95,6 +95,9 @@ impl Target {
 
 pub(super) async fn logs(session: &mut Session, args: &LogsArgs) -> Result<()> {
     let target = find(session, &args.target).await?;
+    if target.tty && !args.flags.raw {
+        return Err(Error::usage("tty service logs only supported with --raw"));
+    }
     let mut log = open(session, &target, &args.flags).await?;
     let reader_gone = session.console.reader_gone();
     tokio::pin!(reader_gone);
@@ -149,9 +152,6 @@ pub fn logs_of_all<'a>(
 }
 
 async fn open(session: &Session, target: &Target, args: &LogFlags) -> Result<Log> {
-    if target.tty && !args.raw {
-        return Err(Error::usage("tty service logs only supported with --raw"));
-    }
     let flag = |on: bool| if on { "1" } else { "0" };
     let mut query = vec![
         ("stdout", "1"),
@@ -162,7 +162,7 @@ async fn open(session: &Session, target: &Target, args: &LogFlags) -> Result<Log
         [
             ("follow", args.follow),
             ("timestamps", args.timestamps),
-            ("details", args.details || !args.raw),
+            ("details", args.details || !(args.raw || target.tty)),
         ]
         .iter()
         .filter(|(_, on)| *on)
@@ -389,17 +389,21 @@ impl TaskNames {
         }
         let service = self.resolver.service(session, service).await?;
         let node = self.resolver.node(session, node).await?;
-        let found: Task = session
-            .client
-            .get(&object("/tasks", task, "")?, &[])
-            .await?;
-        // Docker's client prints 0 for the tasks of a global service.
-        let slot = slot(session, &mut self.resolver, &found).await?;
-        let slot = slot.unwrap_or(0).to_string();
+        let found: Result<Task> = session.client.get(&object("/tasks", task, "")?, &[]).await;
+        let slot = match found {
+            // Docker's client prints 0 for the tasks of a global service.
+            Ok(it) => slot(session, &mut self.resolver, &it)
+                .await?
+                .unwrap_or(0)
+                .to_string(),
+            // It was removed while its lines waited for a slow reader.
+            Err(err) if err.is_not_found() => "?".to_owned(),
+            Err(err) => return Err(err),
+        };
         let id = match (args.no_task_ids, args.no_trunc) {
             (true, _) => String::new(),
-            (false, true) => format!(".{}", found.id),
-            (false, false) => format!(".{}", short_id(&found.id)),
+            (false, true) => format!(".{task}"),
+            (false, false) => format!(".{}", short_id(task)),
         };
         let prefix = format!(
             "{service}.{slot}{id}@{node}{}",

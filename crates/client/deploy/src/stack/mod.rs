@@ -56,6 +56,8 @@ pub enum StackCommand {
         flags: ListArgs,
     },
     /// Show the logs of a stack's services
+    ///
+    /// Services that are created later are not followed. Lines are in order only within a service.
     Logs {
         /// Stack name
         stack: String,
