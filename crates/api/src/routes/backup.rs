@@ -81,7 +81,7 @@ pub(super) fn s3_access(s3: types::S3) -> S3Access {
         region: s3.region,
         ca_pem: s3.ca_cert,
         access_key: s3.access_key,
-        secret_key: s3.secret_key,
+        secret_key: s3.secret_key.0,
     }
 }
 

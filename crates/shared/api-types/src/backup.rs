@@ -2,6 +2,7 @@
 
 use crate::Timestamp;
 use crate::macros::go_json;
+use crate::notify::Hidden;
 use std::collections::BTreeMap;
 
 go_json! {
@@ -22,7 +23,7 @@ go_json! {
         region: String = "Region",
         ca_cert: String = "CACert" omitempty,
         access_key: String = "AccessKey" omitempty,
-        secret_key: String = "SecretKey" omitempty,
+        secret_key: Hidden = "SecretKey" omitempty,
     }
 
     /// The schedule and its progress.

@@ -15,8 +15,8 @@ impl fmt::Debug for Hidden {
     }
 }
 
-impl From<&str> for Hidden {
-    fn from(text: &str) -> Hidden {
+impl<T: Into<String>> From<T> for Hidden {
+    fn from(text: T) -> Hidden {
         Hidden(text.into())
     }
 }

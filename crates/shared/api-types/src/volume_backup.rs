@@ -2,6 +2,7 @@
 
 use crate::backup::S3;
 use crate::macros::go_json;
+use crate::notify::Hidden;
 use crate::starling::VolumeImported;
 use crate::{StringMap, Timestamp};
 
@@ -20,7 +21,7 @@ go_json! {
         destination: String = "Destination",
         s3: Option<S3> = "S3" omitempty,
         /// Only in requests. It is not stored.
-        passphrase: String = "Passphrase" omitempty,
+        passphrase: Hidden = "Passphrase" omitempty,
         /// Only in responses: nothing is written, because the swarm is a clone.
         paused: bool = "Paused" omitempty,
     }
@@ -136,6 +137,6 @@ go_json! {
         /// The repository's folder.
         name: String = "Name",
         /// In base64.
-        master_key: String = "MasterKey",
+        master_key: Hidden = "MasterKey",
     }
 }

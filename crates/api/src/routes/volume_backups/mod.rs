@@ -59,7 +59,7 @@ async fn apply(api: &Api, change: VolumeBackupChange) -> Result<(), ApiError> {
 /// - Response 204
 pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: types::Target = read_json(&call.headers, call.body).await?;
-    if asked.passphrase.is_empty() {
+    if asked.passphrase.0.is_empty() {
         let text = "the passphrase is empty: backups are always encrypted, so give one";
         return Err(ApiError::bad_request(text));
     }
@@ -73,7 +73,7 @@ pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
         s3: asked.s3.map(s3_access),
     };
     let backend = backend(api)?;
-    let mut target = backend.open_target(location, &asked.passphrase).await?;
+    let mut target = backend.open_target(location, &asked.passphrase.0).await?;
     target.paused = false;
     apply(api, VolumeBackupChange::SetTarget(Box::new(target))).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
@@ -125,7 +125,7 @@ pub(crate) async fn overview(call: Call) -> Result<Response<Body>, ApiError> {
         answer.target = Some(types::Target {
             destination: target.location.destination.clone(),
             s3: target.location.s3.as_ref().map(s3_shown),
-            passphrase: String::new(),
+            passphrase: "".into(),
             paused: target.paused,
         });
         if call.query.flag("repositories") {

@@ -46,7 +46,7 @@ pub(super) async fn access(api: &Api, volume: &str) -> Result<Access, ApiError> 
 pub(super) async fn received(call: &mut Call) -> Result<Access, ApiError> {
     let sent: types::Access = read_json(&call.headers, call.body.detach()).await?;
     check_name(&sent.name)?;
-    let key = STANDARD.decode(&sent.master_key);
+    let key = STANDARD.decode(&sent.master_key.0);
     let key = key.map_err(|_| ApiError::bad_request("MasterKey is not base64"))?;
     Ok(Access {
         location: Location {
@@ -79,11 +79,11 @@ pub(super) async fn send(
         destination: access.location.destination,
         s3: access.location.s3.map(|s3| api_types::backup::S3 {
             access_key: s3.access_key.clone(),
-            secret_key: s3.secret_key.clone(),
+            secret_key: s3.secret_key.as_str().into(),
             ..s3_shown(&s3)
         }),
         name: access.name,
-        master_key: STANDARD.encode(access.master_key.0),
+        master_key: STANDARD.encode(access.master_key.0).into(),
     };
     let query = call.uri.query().unwrap_or_default();
     let uri = format!("/repositories/{volume}/{action}?{query}").parse();

@@ -36,7 +36,7 @@ pub(super) async fn fetch(source: &Path, s3: Option<S3>) -> Result<Option<(Strin
         region: &s3.region,
         ca_pem: &s3.ca_cert,
         access_key: &s3.access_key,
-        secret_key: &s3.secret_key,
+        secret_key: &s3.secret_key.0,
     });
     let destination = Destination::new(&folder, settings);
     let destination = destination.map_err(|error| Error::usage(error.to_string()))?;

@@ -73,7 +73,7 @@ fn account(
     Ok(S3 {
         region: region.unwrap_or_else(|| DEFAULT_REGION.into()),
         access_key: credential("AWS_ACCESS_KEY_ID")?,
-        secret_key: credential("AWS_SECRET_ACCESS_KEY")?,
+        secret_key: credential("AWS_SECRET_ACCESS_KEY")?.into(),
         ..S3::default()
     })
 }

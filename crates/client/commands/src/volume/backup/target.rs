@@ -62,7 +62,7 @@ pub(super) async fn run(session: &mut Session, command: &TargetCommand) -> Resul
             let target = Target {
                 destination: args.destination.clone(),
                 s3: args.s3.read()?,
-                passphrase: read_passphrase(&args.passphrase_file)?,
+                passphrase: read_passphrase(&args.passphrase_file)?.into(),
                 paused: false,
             };
             let set = session.client.post(&path, &[], Some(&target)).await;
