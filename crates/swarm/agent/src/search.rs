@@ -75,6 +75,8 @@ pub struct Search {
     /// When the last session ended.
     lost_at: Duration,
     turn_at: Duration,
+    /// The time from the end of the last session until the first turn.
+    delay: Duration,
     /// The time from one turn of a node to its next, so that managers get attempts at an even rate even if all fail.
     window: Duration,
     /// The pause after the last round.
@@ -115,6 +117,7 @@ impl Search {
             last_leader: Some(leader),
             lost_at: now,
             turn_at: now + delay,
+            delay,
             window,
             ..Search::default()
         }
@@ -145,8 +148,9 @@ impl Search {
         let mut out = Vec::new();
         for attempt in &mut self.round.attempts {
             if attempt.starts_at.take_if(|at| *at <= now).is_some() {
-                // Turns take a quarter of the window, and a new leader waits for two windows.
-                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + self.window * 7 / 4);
+                // A new leader waits for two windows. Turns take a quarter of one, or all of it beside version 0.3.
+                let left = (self.window * 2).saturating_sub(self.delay.max(self.window / 4));
+                let (addr, timeout) = (attempt.addr.clone(), ATTEMPT_TIMEOUT + left);
                 out.push(Output::Ask { addr, timeout });
             }
         }
@@ -227,6 +231,17 @@ mod tests {
     fn ask(addr: &str) -> Output {
         let (addr, timeout) = (addr.to_owned(), ATTEMPT_TIMEOUT);
         Output::Ask { addr, timeout }
+    }
+
+    #[test]
+    fn an_attempt_after_a_late_turn_ends_while_the_leader_still_waits() {
+        let window = Duration::from_secs(8);
+        for delay in [window / 4, window] {
+            let mut search = Search::after_session(Duration::ZERO, "lost".into(), delay, window);
+            let (addr, timeout) = ("new".to_owned(), ATTEMPT_TIMEOUT + window * 2 - delay);
+            let asked = search.step(delay, Input::Begin(vec![addr.clone()]));
+            assert_eq!(asked, [Output::Ask { addr, timeout }]);
+        }
     }
 
     #[test]
