@@ -171,8 +171,11 @@ impl Event {
     pub fn replaced_size(&self) -> u64 {
         match self {
             Event::Cluster(changed) => changed.old.as_ref().map_or(0, length),
-            // `of_event` would measure the new node too, which is slow.
+            // `of_event` would measure the new object too, which is slow.
             Event::Node(changed) => changed.old.as_deref().map_or(0, node),
+            Event::Network(changed) => changed.old.as_deref().map_or(0, network),
+            Event::Stack(changed) => changed.old.as_deref().map_or(0, stack),
+            Event::Service(Changed { old: None, .. }) => 0,
             _ => of_event(self).0,
         }
     }

@@ -56,7 +56,7 @@ struct Ring {
 enum Retained {
     Event(Arc<Event>),
     /// Most task events are never read, and building one costs as much as applying its change.
-    Change(TaskChange),
+    Change(Box<TaskChange>),
 }
 
 impl Retained {
@@ -151,7 +151,8 @@ impl EventHub {
             return self.publish(change.event());
         }
         metrics::RECORDED.events.inc();
-        kept.tasks.push(change.index, Retained::Change(change));
+        kept.tasks
+            .push(change.index, Retained::Change(Box::new(change)));
     }
 
     /// Declares that all further cluster events have an index above `index`, and that earlier ones are unknown. Call

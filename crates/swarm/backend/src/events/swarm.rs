@@ -8,7 +8,8 @@ use model::actor::STACK_LABEL;
 use model::service::Service;
 use model::stack::Stack;
 use model::{
-    DesiredState, Labels, Network, Node, SecretOrConfig, SecretOrConfigKind, Task, TaskState,
+    DesiredState, Labels, Network, Node, NodeId, SecretOrConfig, SecretOrConfigKind, ServiceId,
+    SlotKey, Task, TaskId, TaskState,
 };
 use std::sync::Arc;
 
@@ -204,11 +205,18 @@ pub fn of_stack(old: Option<&Stack>, new: Option<&Stack>, index: u64, now: i64) 
 
 /// A change of a task that clients can see. Its event is a Starling extension, sent only to clients that request this type.
 pub struct TaskChange {
-    /// The task after the change, or before its removal.
-    task: Arc<Task>,
+    // Not the task itself, which would keep the specification of a removed service in memory.
+    id: TaskId,
+    service: ServiceId,
+    service_name: Arc<str>,
+    slot: SlotKey,
+    node: Option<NodeId>,
+    stack: Option<(String, String)>,
+    error: String,
     /// The state and the desired state before the change, unless it creates the task.
     old: Option<(TaskState, DesiredState)>,
-    is_removed: bool,
+    /// The same after the change, unless it removes the task.
+    new: Option<(TaskState, DesiredState)>,
     pub(super) index: u64,
     at: i64,
     user: Option<String>,
@@ -230,10 +238,17 @@ impl TaskChange {
         {
             return None;
         }
+        let task = new.or(old)?;
         Some(TaskChange {
-            task: Arc::clone(new.or(old)?),
+            id: task.id.clone(),
+            service: task.service.clone(),
+            service_name: Arc::clone(&task.service_name),
+            slot: task.slot_key(),
+            node: task.node.clone(),
+            stack: stack(&task.service_labels),
+            error: task.status.error.clone(),
             old: old.map(states),
-            is_removed: new.is_none(),
+            new: new.map(states),
             index,
             at,
             user: user.map(Into::into),
@@ -242,32 +257,31 @@ impl TaskChange {
 
     /// The event for clients.
     pub fn event(&self) -> Event {
-        let task = &self.task;
+        let name = format!("{}.{}.{}", self.service_name, self.slot, self.id);
         let mut attributes = StringMap::from([
-            ("name".into(), task.name()),
-            ("service.id".into(), task.service.to_string()),
-            ("service.name".into(), task.service_name.to_string()),
+            ("name".into(), name),
+            ("service.id".into(), self.service.to_string()),
+            ("service.name".into(), self.service_name.to_string()),
         ]);
-        attributes.extend(stack(&task.service_labels));
+        attributes.extend(self.stack.clone());
         attributes.extend(self.user.clone().map(|user| ("user".into(), user)));
-        if let Some(node) = &task.node {
+        if let Some(node) = &self.node {
             attributes.insert("node.id".into(), node.to_string());
         }
-        let new = (!self.is_removed).then_some((task.status.state, task.desired));
         let names = |states: Option<(TaskState, DesiredState)>| {
             states.map_or(("", ""), |(state, desired)| (state.name(), desired.name()))
         };
-        let (before, after) = (names(self.old), names(new));
+        let (before, after) = (names(self.old), names(self.new));
         changed(&mut attributes, "state", before.0, after.0);
         changed(&mut attributes, "desiredstate", before.1, after.1);
-        if !task.status.error.is_empty() {
-            attributes.insert("error".into(), task.status.error.clone());
+        if !self.error.is_empty() {
+            attributes.insert("error".into(), self.error.clone());
         }
-        let action = action(self.old.as_ref(), new.as_ref());
+        let action = action(self.old.as_ref(), self.new.as_ref());
         indexed(
             TASK,
             action,
-            task.id.as_str(),
+            self.id.as_str(),
             attributes,
             self.index,
             self.at,

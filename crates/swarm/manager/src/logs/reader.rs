@@ -10,6 +10,7 @@ use super::order::Order;
 use super::progress::Progress;
 use crate::clock::wall;
 use crate::machine::EventBatch;
+use futures_util::future::OptionFuture;
 use model::logs::{KeptLog, LogMessage, LogOptions, LogSelector, LogStream};
 use model::{NodeId, NodeState, ServiceId, Task, TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use store::{Changed, Event};
 use tokio::sync::{OwnedSemaphorePermit, broadcast, mpsc};
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 /// The interval for detecting lost subscriptions and retrying unavailable nodes.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
@@ -70,6 +71,8 @@ pub(super) struct Reader {
     /// Whether the initial subscriptions are being opened.
     begins: bool,
     notices: Vec<String>,
+    /// Only with `follow`, and while the client reads: unread events keep removed objects in memory.
+    events: Option<broadcast::Receiver<Arc<EventBatch>>>,
 }
 
 /// The client has stopped reading.
@@ -97,17 +100,20 @@ impl Reader {
             order: Order::default(),
             begins: true,
             notices: Vec::new(),
+            events: None,
         }
     }
 
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<FromNode>) {
-        // Subscribe before reading the state, so that no task is missed in between.
-        let mut events = self.broker.machine.events();
-        self.ask_all();
+        self.subscribe();
         self.begins = false;
         let mut check = interval(CHECK_PERIOD);
         check.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while self.has_more() {
+            if self.options.follow && self.events.is_none() {
+                self.subscribe();
+            }
+            let events = OptionFuture::from(self.events.as_mut().map(broadcast::Receiver::recv));
             let step = tokio::select! {
                 message = inbox.recv() => match message {
                     Some(message) => {
@@ -116,7 +122,7 @@ impl Reader {
                     }
                     None => Err(ClientGone),
                 },
-                batch = events.recv(), if self.options.follow => {
+                Some(batch) = events => {
                     self.follow_new_tasks(batch);
                     Ok(())
                 }
@@ -127,6 +133,7 @@ impl Reader {
                 break;
             }
         }
+        self.events = None;
         for subscription in self.open.keys() {
             self.broker.unsubscribe(*subscription);
         }
@@ -135,6 +142,21 @@ impl Reader {
             // The client may have disconnected.
             let _ = self.lines.send(Err(notice)).await;
         }
+    }
+
+    fn subscribe(&mut self) {
+        // Before reading the state, so that no task is missed in between.
+        self.events = self.options.follow.then(|| self.broker.machine.events());
+        self.ask_all();
+    }
+
+    async fn send(&mut self, line: LogMessage) -> Result<(), ClientGone> {
+        let mut sending = std::pin::pin!(self.lines.send(Ok(line)));
+        if let Ok(sent) = timeout(CHECK_PERIOD, &mut sending).await {
+            return sent.map_err(|_| ClientGone);
+        }
+        self.events = None;
+        sending.await.map_err(|_| ClientGone)
     }
 
     /// Whether more lines may come. With `follow`, that includes future tasks and the containers of named tasks.
@@ -297,7 +319,7 @@ impl Reader {
             if let Some(log) = self.unsent.remove(&line.task) {
                 self.broker.kept.note_sent(line.node.clone(), log);
             }
-            self.lines.send(Ok(line)).await.map_err(|_| ClientGone)?;
+            self.send(line).await?;
         }
         Ok(())
     }
@@ -410,7 +432,11 @@ impl Reader {
     }
 
     /// Reports an unavailable node once, as a log line. A notice would end the stream for Docker clients.
-    async fn report_missing(&self, node: &NodeId, missing: &mut Missing) -> Result<(), ClientGone> {
+    async fn report_missing(
+        &mut self,
+        node: &NodeId,
+        missing: &mut Missing,
+    ) -> Result<(), ClientGone> {
         let Some((task, service)) = missing.tasks.first_key_value() else {
             return Ok(());
         };
@@ -430,7 +456,7 @@ impl Reader {
             time: wall(),
             data: text.into_bytes(),
         };
-        self.lines.send(Ok(line)).await.map_err(|_| ClientGone)
+        self.send(line).await
     }
 }
 

@@ -130,13 +130,50 @@ async fn following_includes_new_tasks_and_stops_with_its_reader() {
     leader.swarm.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_task_that_starts_while_the_reader_stalls_is_followed() {
+    let leader = TestNode::first_manager().await;
+    let membership = leader.swarm.membership().borrow().clone().unwrap();
+    let mut agent = FakeAgent::open(&membership.connector, &leader.addr()).await;
+    let selector = LogSelector {
+        services: vec![leader.create_service("web").await],
+        tasks: Vec::new(),
+    };
+    let mut read = leader.swarm.logs(selector, options(true)).await.unwrap();
+    while agent.tasks.len() < 2 {
+        agent.next().await;
+    }
+    let late = agent.tasks.pop_last();
+    agent.report_all().await;
+    // More lines than the buffer holds, for longer than the reader keeps its subscription.
+    follow_with(&mut agent, 1..1000).await;
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+    agent.tasks.extend(late);
+    let sequence = agent.report_all().await;
+    while agent.reported < sequence {
+        agent.next().await;
+    }
+    let all = async {
+        for time in 1..=1000 {
+            assert_eq!(next_line(&mut read).await.0, time);
+        }
+    };
+    tokio::join!(all, follow(&mut agent, 1000));
+    drop(read);
+    leader.swarm.shutdown().await;
+}
+
 /// Answers a follow request with a line at `time` and keeps the stream open. Returns the requested options.
 async fn follow(agent: &mut FakeAgent, time: i64) -> LogOptions {
+    follow_with(agent, time..time + 1).await
+}
+
+async fn follow_with(agent: &mut FakeAgent, times: std::ops::Range<i64>) -> LogOptions {
     loop {
         let to_agent::Message::LogsStart(start) = agent.next().await else {
             continue;
         };
-        let line = |task: &String| {
+        let line = |task: &String, time| {
             let task = TaskId::from(task.as_str());
             wire::logs::frame(
                 &task,
@@ -147,7 +184,9 @@ async fn follow(agent: &mut FakeAgent, time: i64) -> LogOptions {
         };
         let frames = LogFrames {
             subscription: start.subscription,
-            frames: start.tasks.iter().map(line).collect(),
+            frames: times
+                .flat_map(|time| start.tasks.iter().map(move |task| line(task, time)))
+                .collect(),
         };
         let mut client = DispatcherClient::new(agent.channel.clone());
         let endless = futures_util::stream::iter([frames]).chain(futures_util::stream::pending());
