@@ -3,11 +3,9 @@
 
 mod bundle;
 mod commands;
-mod failover;
 mod figures;
 mod plot;
 mod swarms;
-mod writes;
 
 use std::path::{Path, PathBuf};
 
@@ -21,15 +19,11 @@ use crate::figures::Figures;
 type Round = fn(&Options, &mut Figures) -> Result<()>;
 
 /// Each row with its usual number of rounds, which is lower where a round is long.
-const ROWS: [(&str, usize, Round); 8] = [
+const ROWS: [(&str, usize, Round); 4] = [
     ("version", 9, commands::version),
     ("run", 7, commands::run),
     ("task", 5, swarms::task),
-    ("replicas", 5, swarms::replicas),
-    ("idle", 3, swarms::idle_cluster),
     ("lone", 3, swarms::idle_host),
-    ("failover", 3, failover::round),
-    ("writes", 3, writes::creates),
 ];
 
 /// Starling's speed beside earlier builds and peers. Needs root.
@@ -64,9 +58,6 @@ struct Options {
     /// OCI runtimes to compare `run` with, such as crun
     #[arg(long, value_delimiter = ',')]
     runtimes: Vec<PathBuf>,
-    /// The script that measures writes
-    #[arg(long, default_value = "scripts/measure-writes")]
-    writes: PathBuf,
     /// Also write the figures to this file
     #[arg(long)]
     json: Option<PathBuf>,

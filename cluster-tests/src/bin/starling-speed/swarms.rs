@@ -1,8 +1,6 @@
 //! What tasks cost, and what hosts cost that do nothing.
 
 use std::fs::read_to_string;
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -23,13 +21,9 @@ const POLL: Duration = Duration::from_millis(10);
 const SETTLE: Duration = Duration::from_secs(2);
 /// Tasks on one host, over which the CPU time is averaged.
 const TASKS: u64 = 200;
-const REPLICAS: u64 = 100;
 
 const TASK: Quantity = ("CPU of a task, created to running", "ms");
 const TASK_IN_CGROUPS: Quantity = ("CPU of a task, without kernel threads", "ms");
-const RUNNING: Quantity = ("100 replicas running", "ms");
-const REPORTED: Quantity = ("service create reports 100 replicas running", "ms");
-const IDLE_CLUSTER: Quantity = ("Idle CPU, 3 managers and 3 workers", "% of a core");
 const IDLE_MANAGER: Quantity = ("Idle CPU, a lone manager", "% of a core");
 const IDLE_WITH_TASKS: Quantity = ("Idle CPU, a lone manager with 10 tasks", "% of a core");
 const IDLE_ENGINE: Quantity = ("Idle CPU, a host without a swarm", "% of a core");
@@ -43,55 +37,6 @@ pub(crate) fn task(options: &Options, figures: &mut Figures) -> Result<()> {
         let (machine, groups) = (busy()? - machine, used(&cluster)? - groups);
         figures.note(TASK, &build.name, machine / TASKS as f64);
         figures.note(TASK_IN_CGROUPS, &build.name, groups / TASKS as f64);
-    }
-    Ok(())
-}
-
-pub(crate) fn replicas(options: &Options, figures: &mut Figures) -> Result<()> {
-    let line = format!(
-        "service create --name waited --replicas {REPLICAS} --network host --no-resolve-image \
-         --stop-signal SIGKILL {IMAGE} sleep 10000"
-    );
-    for build in &options.builds {
-        let cluster = build.hosts().managers(3).workers(3).start()?;
-        let leader = cluster.leader()?;
-        for manager in cluster.managers() {
-            leader.cli_words("node update --availability drain", &[manager.name()])?;
-        }
-        warm_up(&cluster)?;
-        let began = Instant::now();
-        start(leader, "many", REPLICAS)?;
-        figures.note(RUNNING, &build.name, milliseconds(began));
-        remove(&cluster, "many")?;
-        sleep(SETTLE);
-        figures.note(REPORTED, &build.name, until_verifying(leader, &line)?);
-    }
-    Ok(())
-}
-
-/// The milliseconds until a command says that all tasks run. As Docker's does, it would then watch them for 5 s.
-fn until_verifying(manager: &Host, line: &str) -> Result<f64> {
-    let mut command = Command::new("timeout");
-    command.arg(LIMIT.as_secs().to_string());
-    command.arg(manager.binary()?).args(line.split(' '));
-    command.env("STARLING_HOST", manager.docker_host());
-    let began = Instant::now();
-    let mut client = command.stdout(Stdio::piped()).spawn()?;
-    let output = BufReader::new(client.stdout.take().context("no output")?);
-    let mut lines = output.lines().map_while(Result::ok);
-    let is_verifying = lines.any(|line| line.starts_with("verify:"));
-    let time = milliseconds(began);
-    // The client exits when its output is closed.
-    drop(lines);
-    client.wait()?;
-    ensure!(is_verifying, "the tasks do not run: {line}");
-    Ok(time)
-}
-
-pub(crate) fn idle_cluster(options: &Options, figures: &mut Figures) -> Result<()> {
-    for build in &options.builds {
-        let cluster = build.hosts().managers(3).workers(3).start()?;
-        figures.note(IDLE_CLUSTER, &build.name, idle(options, &[cluster])?[0]);
     }
     Ok(())
 }
