@@ -96,7 +96,7 @@ tests:
   - name: certificates expire
     interval: 1m
     input_series:
-      - {series: 'starling_certificate_start_timestamp_seconds{instance="m1", certificate="node"}', values: 0x70}
+      - {series: 'starling_certificate_start_timestamp_seconds{instance="m1", certificate="node"}', values: -3600x70}
       - {series: 'starling_certificate_expiry_timestamp_seconds{instance="m1", certificate="node"}', values: 3600x70}
       - {series: 'starling_certificate_expiry_timestamp_seconds{instance="m1", certificate="root"}', values: 7779000x70}
       - {series: 'starling_ca_rotation_in_progress{instance="m1"}', values: 1x70}

@@ -219,8 +219,9 @@ groups:
           summary: "Volume {{ $labels.volume }} has failed over. Its last writes may be only in the retired copy."
   - name: starling-certificates
     rules:
+      # A node that cannot renew may not reach the leader's list either. Certificates are backdated by an hour.
       - alert: StarlingCertificateNotRenewed
-        expr: (starling_certificate_expiry_timestamp_seconds{certificate="node"} - time()) / (starling_certificate_expiry_timestamp_seconds - starling_certificate_start_timestamp_seconds) < 0.15
+        expr: (starling_certificate_expiry_timestamp_seconds{certificate="node"} - time()) / (starling_certificate_expiry_timestamp_seconds - starling_certificate_start_timestamp_seconds - 3600) < 0.15
         for: 5m
         labels: {severity: critical}
         annotations:
