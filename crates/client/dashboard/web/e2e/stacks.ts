@@ -33,7 +33,7 @@ export async function releases() {
     dryRun: /1 to replace.*shop_front/,
     isApplied: async () => (await starling("service inspect shop_front --format {{.UpdateStatus.State}}")) !== "paused",
   });
-  await shows(revision(2), "Succeeded");
+  await shows(revision(2), /Succeeded.*Roll back to 2/);
   await deploy("bad");
   await shows(revision(3), "Revision 3 failed");
   await inspect(page, "stack history");

@@ -98,7 +98,7 @@ export function Problems({ cluster }: { cluster: Cluster }) {
   return (
     <Card title="Problems" aside={more}>
       <Needs right="inspect">
-        {isUnsupported(loaded.error) ? (
+        {!loaded.value && isUnsupported(loaded.error) ? (
           <Empty icon="warn" title="The list of problems is not available">
             It needs Starling 0.4.0 or later on the managers. See the state of the <a href="#/services">services</a> and{" "}
             <a href="#/nodes">nodes</a> instead.

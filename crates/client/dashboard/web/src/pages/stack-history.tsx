@@ -31,7 +31,7 @@ export function Failure({ revision: { Number, Outcome, Failure }, services }: { 
 }
 
 export function History({ name, history, services }: { name: string; history: Loaded<StackHistory>; services: ShownService[] }) {
-  if (isUnsupported(history.error))
+  if (!history.value && isUnsupported(history.error))
     return (
       <Empty icon="idle" title="The history of stacks is not available">
         It needs Starling 0.4.0 or later on all managers.
@@ -55,7 +55,8 @@ export function History({ name, history, services }: { name: string; history: Lo
                     {causeOf(revision)}, <Time at={revision.CreatedAt} />
                   </span>
                   <span class="end">
-                    {age > 0 && revision.Services.some(({ Action }) => Action !== "remove") && (
+                    {/* Other commands may have changed the services since the last revision. */}
+                    {(age > 0 || !revision.Failure) && revision.Services.some(({ Action }) => Action !== "remove") && (
                       <RollBackStack name={name} to={revision.Number}>
                         Roll back to {revision.Number}
                       </RollBackStack>

@@ -1,9 +1,10 @@
 import { PromoteStack, RollBackStack } from "../actions/buttons.tsx";
+import { isUnsupported } from "../api/http.ts";
 import type { ProblemList } from "../api/types.ts";
 import { Badge, Facts, Replicas, ServiceLinks, Time } from "../components/basics.tsx";
 import { Logs } from "../components/logs.tsx";
 import { Missing, Page, Tabs } from "../components/page.tsx";
-import { Empty, Needs } from "../components/states.tsx";
+import { Await, Empty, Needs } from "../components/states.tsx";
 import { Table } from "../components/table.tsx";
 import { type Cluster, type ShownService, groupBy } from "../model/cluster.ts";
 import { count } from "../model/format.ts";
@@ -12,6 +13,7 @@ import { SEVERITY, counted, isTrouble, toneOf } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { causeOf, lastFailed, outcomeOf, versionOf } from "../model/stacks.ts";
 import { problems } from "../state/problems.ts";
+import { useRight } from "../state/session.ts";
 import { ServiceTable } from "./services.tsx";
 import { Failure, History, useHistory } from "./stack-history.tsx";
 
@@ -80,7 +82,9 @@ export function StackPage({ cluster, name, tab }: { cluster: Cluster; name: stri
   const history = useHistory(name, services);
   const { Revisions: revisions = [], RollbackTo: to = 0 } = history.value ?? {};
   const [last, failed] = [revisions.at(-1), lastFailed(revisions)];
+  const awaitsHistory = useRight("inspect") && !history.value && !isUnsupported(history.error);
   // A first deploy that was returned leaves only its history.
+  if (services.length === 0 && awaitsHistory) return <Await loaded={history}>{() => null}</Await>;
   if (services.length === 0 && !last) return <Missing kind="stack" name={name} />;
   const health = services.length > 0 ? healthOf(services, list) : undefined;
   const actions = history.value && (
