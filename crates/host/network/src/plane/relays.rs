@@ -66,7 +66,11 @@ impl Relays {
             .copied()
             .collect();
         for port in gone {
-            self.listening.remove(&port);
+            if let Some(serving) = self.listening.remove(&port) {
+                // The task owns the socket, which blocks the port until the task has ended.
+                serving.abort();
+                let _ = serving.await;
+            }
             self.left.remove(&port);
             self.forget(port).await;
         }
