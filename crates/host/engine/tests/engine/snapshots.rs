@@ -10,6 +10,7 @@ use futures_util::TryStreamExt as _;
 use model::volume_backup::SnapshotOptions;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::fs;
+use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 use test_support::{eventually, in_time};
@@ -142,14 +143,18 @@ async fn a_snapshot_gives_way_before_the_disk_is_full() {
         .await
         .unwrap();
     snapshot.check().unwrap();
-    fs::write(disk.0.join("other"), vec![1; 5800 << 10]).unwrap();
-    let reason = in_time("the abort", snapshot.aborted()).await;
-    assert!(reason.to_string().contains("free some space"), "{reason}");
-    assert!(snapshot.check().is_err());
+    let mut other = fs::File::create(disk.0.join("other")).unwrap();
     eventually("both are deleted while they are held", || {
+        // The space that the first one frees would save the second.
+        let space = rustix::fs::fstatvfs(&other).unwrap();
+        let excess = (space.f_bavail * space.f_frsize).saturating_sub(300 << 10);
+        io::copy(&mut io::repeat(1).take(excess), &mut other).unwrap();
         host.names_in("snapshots").len() == 1
     })
     .await;
+    let reason = in_time("the abort", snapshot.aborted()).await;
+    assert!(reason.to_string().contains("free some space"), "{reason}");
+    assert!(snapshot.check().is_err());
     let error = unread.try_concat().await.map(drop).unwrap_err();
     assert!(error.to_string().contains("aborted"), "{error}");
 }
