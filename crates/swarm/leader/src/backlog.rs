@@ -21,6 +21,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Backlog {
     queue: VecDeque<ServiceId>,
     queued: BTreeSet<ServiceId>,
+    /// The services whose only change is the progress of a mass start. Thousands of them become due together.
+    pub(crate) progressed: BTreeSet<ServiceId>,
     next_pass: Timestamp,
     /// When the last pass began, if it left services waiting and its pause has not begun.
     pass_began: Option<Timestamp>,
@@ -41,12 +43,13 @@ impl Backlog {
         concerned: &BTreeSet<ServiceId>,
     ) -> BTreeSet<ServiceId> {
         let mut selected = changed.clone();
+        selected.retain(|id| !self.progressed.remove(id));
         if let Some(began) = self.pass_began.take() {
             let pause = now.since(began).saturating_mul(PAUSE_FACTOR);
             self.next_pass = now + pause.clamp(LEAST_PAUSE, LONGEST_PAUSE);
         }
         let may_pass = self.due().is_none_or(|at| at <= now);
-        for id in concerned.difference(changed) {
+        for id in concerned.difference(&selected) {
             if self.queued.insert(id.clone()) {
                 self.queue.push_back(id.clone());
             }
@@ -71,6 +74,22 @@ impl Backlog {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_progress_of_a_mass_start_is_spread_over_passes() {
+        let per_pass = SLOTS_PER_PASS / SLOTS_PER_SERVICE;
+        let all: BTreeSet<ServiceId> = (0..3 * per_pass).map(|n| n.to_string().into()).collect();
+        let mut backlog = Backlog {
+            progressed: all.clone(),
+            ..Backlog::default()
+        };
+        let selected = backlog.select(Timestamp(1), &Store::new(), &all, &all);
+        assert_eq!(
+            (selected.len(), backlog.queue.len()),
+            (per_pass, 2 * per_pass)
+        );
+        assert!(backlog.progressed.is_empty());
+    }
 
     #[test]
     fn a_changed_service_never_waits_and_all_others_get_their_turn() {

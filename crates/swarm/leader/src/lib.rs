@@ -85,6 +85,8 @@ pub struct Leader {
     reports: reports::Reports,
     sessions: BTreeMap<NodeId, assign::Session>,
     liveness: liveness::Liveness,
+    /// See [`Leader::has_read_until`].
+    read_until: Option<Timestamp>,
     /// Whether the log format has room for full disks.
     records_disks: bool,
     leaving: leaving::Leaving,
@@ -125,6 +127,7 @@ impl Leader {
             reports: reports::Reports::default(),
             sessions: BTreeMap::new(),
             liveness: liveness::Liveness::default(),
+            read_until: None,
             records_disks: false,
             leaving: leaving::Leaving::default(),
             networks: BTreeSet::new(),

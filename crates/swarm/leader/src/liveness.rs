@@ -572,31 +572,35 @@ impl Leader {
         }
     }
 
+    /// Notes that messages which arrived after `at` may still wait for their step. Silence counts only until then, or
+    /// an overloaded leader would take its own queue for the loss of all nodes. Without this call, none waits.
+    pub fn has_read_until(&mut self, at: Timestamp) {
+        self.read_until = Some(at);
+    }
+
     /// Marks the nodes whose deadline has expired as down, in one proposal. If they are the majority, they get more
     /// time instead.
     pub(super) fn check_liveness(&mut self, step: &mut Step<'_>) {
-        if self.liveness.due().is_none_or(|at| at > step.now) {
+        let read = self.read_until.map_or(step.now, |at| at.min(step.now));
+        if self.liveness.due().is_none_or(|at| at > read) {
             return;
         }
-        self.liveness.postpone_if_late(step.now);
-        for id in self.liveness.hosts.due_probes(step.now) {
+        self.liveness.postpone_if_late(read);
+        for id in self.liveness.hosts.due_probes(read) {
             self.probe_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);
-        self.liveness.extend_slow_deadlines(step.now, silence);
+        self.liveness.extend_slow_deadlines(read, silence);
         let deadlines = &self.liveness.deadlines;
-        let late = deadlines.due_by(step.now).filter_map(|id| {
-            let deadline = deadlines.get(&id).filter(|it| it.at <= step.now)?;
+        let late = deadlines.due_by(read).filter_map(|id| {
+            let deadline = deadlines.get(&id).filter(|it| it.at <= read)?;
             Some((id, deadline.cause))
         });
         let late: BTreeMap<NodeId, Cause> = late.collect();
         // Counting all nodes is worthwhile only before a verdict.
-        let mass_loss = (!late.is_empty() || self.liveness.hosts.may_be_silent(step.now))
-            && self.liveness.is_mass_loss(step.now, silence, &self.limits);
-        for id in self
-            .liveness
-            .fallen_quiet(step.now, step.view, &self.limits)
-        {
+        let mass_loss = (!late.is_empty() || self.liveness.hosts.may_be_silent(read))
+            && self.liveness.is_mass_loss(read, silence, &self.limits);
+        for id in self.liveness.fallen_quiet(read, step.view, &self.limits) {
             self.send_node_facts(step, &id);
         }
         let mut changes = Vec::new();
@@ -604,7 +608,7 @@ impl Leader {
             let answers = self
                 .liveness
                 .hosts
-                .may_have_answered_since(&id, step.now - silence);
+                .may_have_answered_since(&id, read - silence);
             if cause == Cause::NewLeader && answers {
                 self.mark_away(
                     step,
@@ -643,7 +647,7 @@ impl Leader {
         }
         self.propose_status(step, changes);
         // Hosts that fall silent during a mass loss may only be unreachable from this manager.
-        for id in self.liveness.hosts.fallen_silent(step.now, mass_loss) {
+        for id in self.liveness.hosts.fallen_silent(read, mass_loss) {
             self.is_down(step, &id, HOST_SILENT);
         }
     }

@@ -130,7 +130,10 @@ impl Leader {
             self.loop_state.stacks.note(step.now, step.view, event);
             match is_mass.then(|| plain_progress(step.view, event)).flatten() {
                 Some(service) if self.due.get(service).is_some_and(|at| *at <= later) => {}
-                Some(service) => self.due.insert(service.clone(), later),
+                Some(service) => {
+                    self.due.insert(service.clone(), later);
+                    self.loop_state.backlog.progressed.insert(service.clone());
+                }
                 None => self.dirty.note(event),
             }
         }
@@ -159,6 +162,9 @@ impl Leader {
         if self.awaits_outcome() || self.awaits_nodes(step) || self.judges_stacks(step) {
             return;
         }
+        for changed in &self.dirty.services {
+            self.loop_state.backlog.progressed.remove(changed);
+        }
         mark_due(&mut self.due, step.now, &mut self.dirty);
         self.dirty.moves |= self.loop_state.moves_due.is_some_and(|at| at <= step.now)
             || self.loop_state.backups.is_due(step.view, step.now);
@@ -173,6 +179,7 @@ impl Leader {
         let dirty = self.dirty.take();
         if dirty.everything {
             self.due = Agenda::default();
+            self.loop_state.backlog.progressed.clear();
         }
         let decided = decide(
             step.now,

@@ -19,7 +19,12 @@ impl Clock {
     }
 
     pub(crate) fn now(&self) -> Timestamp {
-        self.started + self.since.elapsed()
+        self.at(Instant::now())
+    }
+
+    /// The time at an instant, or the start if that is later.
+    pub(crate) fn at(&self, instant: Instant) -> Timestamp {
+        self.started + instant.saturating_duration_since(self.since)
     }
 
     /// How long until `at`; zero when it is past.

@@ -122,7 +122,7 @@ impl Driver {
 
     async fn run(
         mut self,
-        mut inbox: mpsc::Receiver<Command>,
+        mut inbox: mpsc::Receiver<(std::time::Instant, Command)>,
         mut applied: mpsc::UnboundedReceiver<AppliedEntry>,
         mut failures: mpsc::Receiver<(u64, ProposeError)>,
         mut answering: mpsc::Receiver<Input>,
@@ -179,15 +179,17 @@ impl Driver {
                     }
                     // The senders may have learned before this task that this manager is the leader.
                     self.follow_leadership(&mut leadership);
-                    for command in commands.drain(..) {
+                    for (arrived, command) in commands.drain(..) {
+                        self.leader.has_read_until(self.clock.at(arrived));
                         let began = Instant::now();
                         self.command(command);
                         share_thread(&mut busy, began).await;
                     }
                 }
-                // Timers come last, because each step also does what is due.
+                // Timers come last, because each step also does what is due. So no command waits here.
                 () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => {
                     self.wake = None;
+                    self.leader.has_read_until(self.clock.now());
                     self.step(Input::Tick);
                 }
                 () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
@@ -214,6 +216,7 @@ impl Driver {
             tracing::info!(term, "this manager leads the cluster");
             self.leading = Some(term);
             self.clock = Clock::start();
+            self.leader.has_read_until(self.clock.now());
             self.raise_format();
             self.step(Input::BecameLeader);
             // Members that come from a snapshot are announced before Raft lists them.

@@ -173,3 +173,28 @@ fn a_change_that_concerns_many_services_is_worked_off_in_passes_with_pauses() {
     }
     assert!(passes > 0);
 }
+
+#[test]
+fn a_leader_that_reads_late_loses_only_the_node_that_is_dead() {
+    let (mut h, ids) = of_size(5);
+    h.advance(Duration::from_millis(100));
+    h.supervised.remove("n0");
+    let mut arrived = h.now;
+    // Each round of heartbeats takes longer to read than any timeout.
+    for _ in 0..10 {
+        arrived = arrived + crate::HEARTBEAT_PERIOD;
+        h.leader.has_read_until(arrived);
+        for node in ids[1..].iter().cloned() {
+            h.now = h.now + Duration::from_secs(20);
+            let session = h.agents[&node].session.expect("the session stays open");
+            h.step(Input::Heartbeat { node, session });
+            h.settle();
+            assert!(
+                ids[1..]
+                    .iter()
+                    .all(|id| h.state(id.as_str()) == NodeState::Ready)
+            );
+        }
+    }
+    assert_eq!(h.state("n0"), NodeState::Down);
+}

@@ -15,7 +15,7 @@ use model::assignment::{HeldAssignments, Inventory};
 use model::node::Away;
 use model::{Feature, NodeDescription, NodeId};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +30,10 @@ use wire::pb::dispatcher::{Leave, LogFrames, LogsTaken, NotLeader, ToAgent, ToMa
 
 /// The timeout for an agent's Hello, which it sends immediately.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A heartbeat that is read this soon after the last message was queued adds nothing. A session that had to wait for
+/// the driver thus skips those that have piled up, and answers the agent.
+const REDUNDANT_WITHIN: Duration = Duration::from_millis(10);
 
 /// From this log format on, every manager can resume a session from the digests of its networks.
 const FORMAT_WITH_BATCHES: u32 = 5;
@@ -301,6 +305,7 @@ impl DispatcherService {
         session: SessionId,
         incoming: &mut Streaming<ToManager>,
     ) -> String {
+        let mut heard_at: Option<Instant> = None;
         loop {
             let message = match incoming.message().await {
                 Ok(Some(message)) => message.message,
@@ -321,6 +326,9 @@ impl DispatcherService {
                 }
                 Some(Message::Heartbeat(beat)) => match beat.leave() {
                     Leave::Unspecified => match beat.disk_nearly_full {
+                        None if heard_at.is_some_and(|at| at.elapsed() < REDUNDANT_WITHIN) => {
+                            continue;
+                        }
                         None => Input::Heartbeat { node, session },
                         Some(is_nearly_full) => Input::Disk {
                             node,
@@ -364,6 +372,7 @@ impl DispatcherService {
                 Some(Message::Hello(_)) | None => return "an unexpected message".into(),
             };
             self.driver.session(input).await;
+            heard_at = Some(Instant::now());
         }
     }
 }

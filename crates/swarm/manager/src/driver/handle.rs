@@ -3,6 +3,7 @@
 use leader::{Input, Limits};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
+use std::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// A command for the driver.
@@ -34,14 +35,15 @@ pub(crate) enum ProposalError {
 /// Sends commands to the driver. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct DriverHandle {
-    commands: mpsc::Sender<Command>,
+    /// Each command has its time of arrival. Senders that must wait keep their order.
+    commands: mpsc::Sender<(Instant, Command)>,
     limits: Limits,
     routers_follow: watch::Receiver<u64>,
 }
 
 impl DriverHandle {
     pub(super) fn new(
-        commands: mpsc::Sender<Command>,
+        commands: mpsc::Sender<(Instant, Command)>,
         limits: Limits,
         routers_follow: watch::Receiver<u64>,
     ) -> DriverHandle {
@@ -66,7 +68,10 @@ impl DriverHandle {
         let (reply, answer) = oneshot::channel();
         let command = Command::Write { request, reply };
         let stopped = || ControlError::Unavailable("this manager is shutting down".into());
-        self.commands.send(command).await.map_err(|_| stopped())?;
+        self.commands
+            .send((Instant::now(), command))
+            .await
+            .map_err(|_| stopped())?;
         answer.await.unwrap_or_else(|_| Err(stopped()))
     }
 
@@ -74,7 +79,7 @@ impl DriverHandle {
         let (reply, answer) = oneshot::channel();
         let command = Command::Propose { changes, reply };
         self.commands
-            .send(command)
+            .send((Instant::now(), command))
             .await
             .map_err(|_| ProposalError::Lost)?;
         answer.await.unwrap_or(Err(ProposalError::Lost))
@@ -83,6 +88,9 @@ impl DriverHandle {
     /// Sends a session input. Waits while the driver is busy, which applies backpressure to the session.
     pub(crate) async fn session(&self, input: Input) {
         // A driver that has stopped has closed all sessions.
-        let _ = self.commands.send(Command::Session(input)).await;
+        let _ = self
+            .commands
+            .send((Instant::now(), Command::Session(input)))
+            .await;
     }
 }
