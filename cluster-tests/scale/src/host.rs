@@ -93,8 +93,8 @@ impl agent::Connector for Host {
         Ok(self.connector.session_channel(addr).await?)
     }
 
-    fn note_turn(&self, delay: Duration, window: Duration) {
-        self.connector.note_turn(delay, window);
+    fn note_window(&self, window: Duration) {
+        self.connector.note_window(window);
     }
 
     fn note_session(&self, session: Option<(String, Channel)>) {

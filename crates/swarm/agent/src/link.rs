@@ -333,7 +333,7 @@ impl Link {
 
     fn learn_turn(&self, delay: SentDuration, window: SentDuration) -> (Duration, Duration) {
         let [delay, window] = [delay, window].map(|it| duration(it).min(MAX_RECONNECT_DELAY));
-        self.connector.note_turn(delay, window);
+        self.connector.note_window(window);
         (delay, window)
     }
 

@@ -48,8 +48,8 @@ pub trait Connector: Send + Sync + 'static {
     /// Receives the address and the channel of each session, and `None` at its end, so that other calls can share it.
     fn note_session(&self, _session: Option<(String, Channel)>) {}
 
-    /// Receives the time for which this node lets others go first when a manager is lost, and the longest such time.
-    fn note_turn(&self, _delay: Duration, _window: Duration) {}
+    /// Receives the time in which all nodes have their turn when a manager is lost.
+    fn note_window(&self, _window: Duration) {}
 
     /// Watches an unconfirmed address of a manager, which is tried along with the known ones.
     fn hint(&self) -> tokio::sync::watch::Receiver<Option<String>> {

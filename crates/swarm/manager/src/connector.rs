@@ -142,7 +142,7 @@ pub struct Connector {
     own: Option<(SocketAddr, SocketAddr)>,
     /// The address and the channel of the agent's session, while there is one.
     session: Arc<Mutex<Option<(String, Channel)>>>,
-    turn: Arc<Mutex<(Duration, Duration)>>,
+    window: Arc<Mutex<Duration>>,
 }
 
 impl Connector {
@@ -152,7 +152,7 @@ impl Connector {
             credentials,
             own: None,
             session: Arc::default(),
-            turn: Arc::default(),
+            window: Arc::default(),
         }
     }
 
@@ -214,20 +214,19 @@ impl Connector {
         *isolation::lock(&self.session) = session;
     }
 
-    /// Notes this node's turn at the managers after one of them is lost.
-    pub fn note_turn(&self, delay: Duration, window: Duration) {
-        *isolation::lock(&self.turn) = (delay, window);
+    /// Notes the time in which all nodes have their turn at the managers after one of them is lost.
+    pub fn note_window(&self, window: Duration) {
+        *isolation::lock(&self.window) = window;
     }
 
-    /// The time for which this node lets others go first, and the time in which all have their turn. Both are zero in a
-    /// small swarm.
-    pub fn turn(&self) -> (Duration, Duration) {
-        *isolation::lock(&self.turn)
+    /// That time, which is zero in a small swarm.
+    pub fn window(&self) -> Duration {
+        *isolation::lock(&self.window)
     }
 
     /// For a connection that every node opens at about the same time.
     fn in_turn(&self, alive: KeepAlive) -> KeepAlive {
-        let (_, window) = self.turn();
+        let window = self.window();
         KeepAlive {
             queued: 2 * window,
             unacknowledged: alive.unacknowledged.map(|it| it + window / ACK_FRACTION),

@@ -7,6 +7,7 @@ mod admission;
 mod batch;
 mod handle;
 mod pause;
+mod slice;
 
 use handle::Command;
 pub(crate) use handle::{DriverHandle, ProposalError};
@@ -24,6 +25,7 @@ use model::node::ManagerStatus;
 use model::{Change, NodeId, Proposal, Refusal, Timestamp};
 use pause::ReportsPause;
 use pki::random::OsIds;
+use slice::TimeSlice;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,8 +38,6 @@ use wire::log::formats;
 const COMMAND_QUEUE: usize = 4096;
 /// The maximum number of commands handled between flushes. Commands that arrive together are committed together.
 const COMMAND_BATCH: usize = 256;
-/// The time after which the driver lets its thread serve connections. Agents leave a leader that does not answer.
-const TIME_SLICE: Duration = Duration::from_millis(10);
 /// The pause before this manager acts as leader again after Raft refused a proposal. The notification that it has lost
 /// leadership may still be in transit.
 const LEAD_AGAIN_PAUSE: Duration = Duration::from_millis(50);
@@ -135,7 +135,7 @@ impl Driver {
         members.mark_changed();
         let mut commands = Vec::with_capacity(COMMAND_BATCH);
         self.follow_leadership(&mut leadership);
-        let mut busy = Duration::ZERO;
+        let mut slice = TimeSlice::default();
         loop {
             let now = Instant::now();
             let held = [
@@ -149,7 +149,7 @@ impl Driver {
             if self.sessions.are_facts_queued() {
                 self.leader.facts_are_queued(self.clock.now());
             }
-            share_thread(&mut busy, now).await;
+            slice.spend(now).await;
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {
                 // Handle applied entries first, because decisions depend on them.
@@ -183,7 +183,7 @@ impl Driver {
                         self.leader.has_read_until(self.clock.at(arrived));
                         let began = Instant::now();
                         self.command(command);
-                        share_thread(&mut busy, began).await;
+                        slice.spend(began).await;
                     }
                 }
                 // Timers come last, because each step also does what is due. So no command waits here.
@@ -538,15 +538,6 @@ impl Driver {
         if !changes.is_empty() {
             self.propose(changes, None);
         }
-    }
-}
-
-/// Adds the time since `began` to `busy`, and yields after each [`TIME_SLICE`].
-async fn share_thread(busy: &mut Duration, began: Instant) {
-    *busy += began.elapsed();
-    if *busy >= TIME_SLICE {
-        *busy = Duration::ZERO;
-        tokio::task::yield_now().await;
     }
 }
 

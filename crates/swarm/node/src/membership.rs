@@ -91,8 +91,8 @@ impl Connector for ManagerConnector {
         Ok(self.connector.bulk_channel(addr).await?)
     }
 
-    fn note_turn(&self, delay: Duration, window: Duration) {
-        self.connector.note_turn(delay, window);
+    fn note_window(&self, window: Duration) {
+        self.connector.note_window(window);
     }
 
     fn note_session(&self, session: Option<(String, Channel)>) {

@@ -14,9 +14,9 @@ use wire::pb::ca::ca_client::CaClient;
 /// The timeout for a manager's response, which may have to wait for a leader.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// When a manager is lost, the nodes of a large swarm turn to the next one over a longer time than their sessions do,
-/// which are more urgent.
-const WATCH_DELAY_FACTOR: u32 = 4;
+/// When a manager is lost, the nodes of a large swarm turn to the next one within this many windows of turns. They leave
+/// the first to their sessions, which are more urgent.
+const WATCH_WINDOWS: u32 = 4;
 
 /// A connection to the CA of a manager that was verified to belong to the token's cluster.
 pub(super) struct CaConnection {
@@ -218,7 +218,7 @@ pub(super) async fn report(
 
 /// Waits at each manager in turn for a change of the cluster's trust. Returns `false` when all of them have failed.
 pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u64) -> bool {
-    let mut factor = Some(WATCH_DELAY_FACTOR);
+    let mut is_first = true;
     for manager in managers {
         if let Ok(channel) = connector.idle_channel(manager).await
             && CaClient::new(channel)
@@ -228,8 +228,10 @@ pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u6
         {
             return true;
         }
-        if let Some(factor) = factor.take() {
-            tokio::time::sleep(connector.turn().0 * factor).await;
+        if std::mem::take(&mut is_first) {
+            let window = connector.window();
+            let place = pki::random::fraction();
+            tokio::time::sleep(window + window.mul_f64(place) * (WATCH_WINDOWS - 1)).await;
         }
     }
     false
@@ -237,7 +239,7 @@ pub(super) async fn watch(connector: &Connector, managers: &[String], serial: u6
 
 /// How much longer a node of a large swarm waits before it calls the CA again after a failure.
 pub(super) fn next_turn(connector: &Connector) -> std::time::Duration {
-    connector.turn().1 * WATCH_DELAY_FACTOR
+    connector.window() * WATCH_WINDOWS
 }
 
 /// Confirms each step of a rotation that needs no renewal, and completes at the first that does.
