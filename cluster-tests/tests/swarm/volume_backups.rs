@@ -224,7 +224,8 @@ impl Bucket<'_> {
 
     fn shell(&self, line: &str) -> Result<String> {
         let (weed, ip) = (self.weed, self.host.address());
-        let script = format!("echo '{line}' | timeout 10 {weed} shell -master={ip}:9333");
+        let script =
+            format!("echo '{line}' | timeout 10 {weed} -logtostderr shell -master={ip}:9333");
         Ok(String::from_utf8(
             self.host.exec(&["sh", "-c", &script])?.stdout,
         )?)

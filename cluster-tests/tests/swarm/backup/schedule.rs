@@ -126,7 +126,8 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
     let command = server(&weed, &files, "127.0.0.1")?;
     let server = host.run("weed", &command)?;
     let shell = |line: &str| {
-        let script = format!("echo '{line}' | timeout 10 {weed} shell -master=127.0.0.1:9333");
+        let script =
+            format!("echo '{line}' | timeout 10 {weed} -logtostderr shell -master=127.0.0.1:9333");
         let output = host.exec(&["sh", "-c", &script])?;
         anyhow::Ok(String::from_utf8(output.stdout)?)
     };

@@ -220,7 +220,7 @@ impl Reader<'_> {
         );
         on(cluster.host("m1"), &push)?;
         let create = format!(
-            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {} shell -master={}:9333",
+            "printf 's3.bucket.create -name backups\\ns3.bucket.list\\n' | timeout 10 {} -logtostderr shell -master={}:9333",
             self.weed,
             cluster.host("w1").address()
         );
