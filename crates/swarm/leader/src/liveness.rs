@@ -586,7 +586,7 @@ impl Leader {
             return;
         }
         self.liveness.postpone_if_late(read);
-        for id in self.liveness.hosts.due_probes(read) {
+        for id in self.liveness.hosts.due_probes(read, step.now) {
             self.probe_host(step, &id);
         }
         let silence = silence(step.view, &self.limits);

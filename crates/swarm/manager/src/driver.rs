@@ -150,6 +150,7 @@ impl Driver {
                 self.leader.facts_are_queued(self.clock.now());
             }
             slice.spend(now).await;
+            self.note_if_all_read(&inbox);
             let sleep = self.wake.map(|at| self.clock.until(at));
             tokio::select! {
                 // Handle applied entries first, because decisions depend on them.
@@ -186,16 +187,23 @@ impl Driver {
                         slice.spend(began).await;
                     }
                 }
-                // Timers come last, because each step also does what is due. So no command waits here.
+                // Timers come last, because each step also does what is due.
                 () = tokio::time::sleep(sleep.unwrap_or_default()), if sleep.is_some() => {
                     self.wake = None;
-                    self.leader.has_read_until(self.clock.now());
+                    self.note_if_all_read(&inbox);
                     self.step(Input::Tick);
                 }
                 () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
             }
             self.follow_leadership(&mut leadership);
             self.report_refused();
+        }
+    }
+
+    /// An empty queue is not enough: senders that have waited may hold its places and not have run yet.
+    fn note_if_all_read<T>(&mut self, inbox: &mpsc::Receiver<T>) {
+        if inbox.capacity() == inbox.max_capacity() {
+            self.leader.has_read_until(self.clock.now());
         }
     }
 

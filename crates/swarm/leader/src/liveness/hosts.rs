@@ -3,6 +3,7 @@
 //! A host's supervisor accepts connections as long as it runs. If no manager has reached it, for example because of a
 //! firewall, any response from the kernel means that containers may still be running.
 
+use super::slow::LATE;
 use crate::ProbeTarget;
 use crate::agenda::{Agenda, Timed};
 use model::{Node, NodeId, Timestamp};
@@ -34,8 +35,8 @@ pub(super) struct Hosts {
     probes: Agenda<NodeId, Timestamp>,
     round_ends: Timestamp,
     probes_in_round: usize,
-    /// When a round last had no room for more probes.
-    last_full_round: Option<Timestamp>,
+    /// When probes were last delayed, by a full round or by unread messages.
+    last_delay: Option<Timestamp>,
 }
 
 impl Timed for ProbedHost {
@@ -128,7 +129,7 @@ impl Hosts {
 
     /// Whether the host has answered since `then`, or may have lacked the chance because probes had to wait.
     pub(super) fn may_have_answered_since(&self, node: &NodeId, then: Timestamp) -> bool {
-        let were_delayed = self.last_full_round.is_some_and(|at| at >= then);
+        let were_delayed = self.last_delay.is_some_and(|at| at >= then);
         self.answered_since(node, then) || (were_delayed && !self.is_unreachable(node))
     }
 
@@ -145,16 +146,18 @@ impl Hosts {
         self.asked.first().is_some_and(|at| at <= now)
     }
 
-    /// Returns the hosts whose next probe is due, as far as the round has room. The longest wait comes first.
-    pub(super) fn due_probes(&mut self, now: Timestamp) -> Vec<NodeId> {
+    /// Returns the hosts whose next probe is due by `read`, as far as the round has room. The longest wait comes first.
+    pub(super) fn due_probes(&mut self, read: Timestamp, now: Timestamp) -> Vec<NodeId> {
         if self.round_ends <= now {
             (self.round_ends, self.probes_in_round) = (now + ROUND, 0);
         }
         let room = PROBES_PER_ROUND - self.probes_in_round;
-        let due = Vec::from_iter(self.probes.due_by(now).take(room));
+        let due = Vec::from_iter(self.probes.due_by(read).take(room));
         self.probes_in_round += due.len();
-        if self.probes_in_round == PROBES_PER_ROUND {
-            self.last_full_round = Some(now);
+        // A leader that catches up may reach a deadline before these probes are answered.
+        let are_late = !due.is_empty() && now.since(read) >= LATE;
+        if are_late || self.probes_in_round == PROBES_PER_ROUND {
+            self.last_delay = Some(now);
         }
         let next = due.iter().map(|node| (node.clone(), now + PERIOD));
         self.probes.extend(next);
@@ -192,16 +195,16 @@ mod tests {
         let ids = Vec::from_iter((0..150).map(|n| NodeId::from(n.to_string())));
         ids.iter().for_each(|id| hosts.start_probing_at(id, START));
         assert!(!hosts.may_have_answered_since(&ids[0], START));
-        assert_eq!(hosts.due_probes(START).len(), 100);
+        assert_eq!(hosts.due_probes(START, START).len(), 100);
         assert_eq!(
-            (hosts.due(), hosts.due_probes(START).len()),
+            (hosts.due(), hosts.due_probes(START, START).len()),
             (Some(START + ROUND), 0)
         );
         assert!(hosts.may_have_answered_since(&ids[0], START));
         assert!(!hosts.may_have_answered_since(&ids[0], START + ROUND));
         (0..FAILURES).for_each(|_| hosts.probe_failed(&ids[0]));
         assert!(!hosts.may_have_answered_since(&ids[0], START));
-        assert_eq!(hosts.due_probes(START + ROUND).len(), 50);
+        assert_eq!(hosts.due_probes(START + ROUND, START + ROUND).len(), 50);
         ids.iter().for_each(|id| hosts.rest(id));
         assert_eq!(hosts.due(), None);
     }

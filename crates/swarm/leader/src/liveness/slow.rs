@@ -15,7 +15,7 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(30);
 /// The delay before a slow node is checked again. It leaves time for another probe and its response.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// A leader that checks a deadline this late has not been reading its sessions either.
-const LATE: Duration = Duration::from_millis(250);
+pub(super) const LATE: Duration = Duration::from_millis(250);
 /// From the second verdict on, each one multiplies the node's timeout by this factor.
 const BACKOFF: u32 = 4;
 /// Verdicts are forgotten when a node has been punctual for this long.

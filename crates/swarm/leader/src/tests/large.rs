@@ -198,3 +198,26 @@ fn a_leader_that_reads_late_loses_only_the_node_that_is_dead() {
     }
     assert_eq!(h.state("n0"), NodeState::Down);
 }
+
+#[test]
+fn a_new_leader_that_catches_up_waits_for_the_answers_to_its_probes() {
+    let (mut h, ids) = of_size(5);
+    h.step(Input::LostLeadership);
+    h.step(Input::BecameLeader);
+    let elected = h.now;
+    h.now = elected + Duration::from_secs(5);
+    h.leader.has_read_until(elected);
+    ids[1..].iter().for_each(|id| h.connect(id));
+    h.settle();
+    for tenth in 1..=50 {
+        h.leader
+            .has_read_until(elected + Duration::from_millis(100 * tenth));
+        for output in h.leader.step(h.now, Input::Tick, &h.store, &mut h.ids) {
+            if let Output::Propose { token, proposal } = output {
+                h.queue.push((token, proposal));
+            }
+        }
+    }
+    h.settle();
+    assert_eq!(h.state("n0"), NodeState::Disconnected);
+}
