@@ -180,8 +180,10 @@ fn a_leader_that_reads_late_loses_only_the_node_that_is_dead() {
     h.advance(Duration::from_millis(100));
     h.supervised.remove("n0");
     let mut arrived = h.now;
-    // Each round of heartbeats takes longer to read than any timeout.
-    for _ in 0..10 {
+    // Each round of heartbeats takes longer to read than any timeout. The answers to probes wait in the same
+    // queue, so only the longest silence decides.
+    let end = arrived + Duration::from_secs(32);
+    while arrived < end {
         arrived = arrived + crate::HEARTBEAT_PERIOD;
         h.leader.has_read_until(arrived);
         for node in ids[1..].iter().cloned() {
