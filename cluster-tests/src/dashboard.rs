@@ -19,6 +19,10 @@ pub fn browse(web: &Path) -> Result<()> {
     let outside = cluster.host("w1");
     outside.kill_daemon()?;
     let command = [
+        // As root, Chromium would raise its priority above that of the other tests.
+        "setpriv",
+        "--bounding-set=-sys_nice",
+        "--inh-caps=-sys_nice",
         "env",
         // They end with the host.
         "HOME=/run",

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::service::{ids, serves, serving, settled, tasks};
+use cluster_tests::hosts::service::{ids, running, serves, serving, settled, tasks};
 use cluster_tests::hosts::{Background, Cluster, Host, IMAGE, Story, eventually};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -132,10 +132,11 @@ impl Site {
         Ok(load)
     }
 
-    /// Replaces all tasks of both services under load. Returns the finished load, and when the last old task stopped.
-    fn update(&self) -> Result<(Load, Duration)> {
+    /// Replaces all tasks of both services under load. Returns the load, and the answers of the old tasks of `www`.
+    fn update(&self) -> Result<(Load, BTreeSet<String>)> {
         let (manager, api) = (self.manager(), self.manager().api());
-        let mut load = self.load("update", REPLICAS)?;
+        let load = self.load("update", REPLICAS)?;
+        let old_answers = BTreeSet::from_iter(load.results(WWW, "ok"));
         let mut old = BTreeSet::new();
         let start = Instant::now();
         for service in SERVICES {
@@ -150,10 +151,14 @@ impl Site {
             })?;
         }
         println!("all tasks were replaced after {:.1?}", start.elapsed());
+        Ok((load, old_answers))
+    }
+
+    /// Ends the load after the old tasks have stopped.
+    fn finish(&self, mut load: Load) -> Result<Load> {
         for service in SERVICES {
-            settled(&api, service, REPLICAS, LIMIT)?;
+            settled(&self.manager().api(), service, REPLICAS, LIMIT)?;
         }
-        let stopped = start.elapsed();
         load.reaches(WWW, 2 * REPLICAS)?;
         // Requests after the last stop would find the connections that it left behind.
         let answered = load.results(API, "ok").len();
@@ -167,7 +172,7 @@ impl Site {
             let [ok, failed] = ["ok", "failed"].map(|it| load.results(name, it).len());
             println!("{name}: {failed} of {} requests failed", ok + failed);
         }
-        Ok((load, stopped))
+        Ok(load)
     }
 }
 
@@ -236,14 +241,28 @@ fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Si
 #[test]
 fn behind_traefik_updates_lose_no_request_and_certificates_last() -> Result<()> {
     let story = Story::begin("https");
-    let stop_delay = Duration::from_secs(10);
+    // On busy cores Traefik may take any time to apply a change, so the test ends the delay itself.
+    let stop_delay = Duration::from_secs(600);
     let Some(site) = start(&story, "500ms", stop_delay)? else {
         return Ok(());
     };
     let certificates = story.step("forced updates lose no request", || {
-        let (load, stopped) = site.update()?;
+        let (load, old_answers) = site.update()?;
+        eventually("Traefik uses only the new tasks", LIMIT, || {
+            let answers = load.results(WWW, "ok");
+            let recent = answers
+                .iter()
+                .rev()
+                .take_while(|it| !old_answers.contains(*it));
+            ensure!(recent.count() >= 10 * REPLICAS, "{answers:?}");
+            Ok(())
+        })?;
+        let running = running(&site.manager().api(), "site_www")?;
+        ensure!(running.len() == 2 * REPLICAS, "{running:?}");
+        site.manager()
+            .cli_words("service update -d --stop-delay 1s site_www", &[])?;
+        let load = site.finish(load)?;
         load.ensure_nothing_failed().with_context(|| site.log())?;
-        ensure!(stopped >= stop_delay, "stopped after {stopped:?}");
         Ok(load.certificates())
     })?;
     story.step(
@@ -278,7 +297,7 @@ fn with_traefik_s_default_poll_only_the_stop_delay_saves_requests() -> Result<()
         let Some(site) = start(&story, "15s", Duration::from_secs(seconds))? else {
             return Ok(());
         };
-        let (load, _) = story.step("forced updates", || site.update())?;
+        let load = story.step("forced updates", || site.finish(site.update()?.0))?;
         match seconds {
             0 => ensure!(
                 load.results(API, "failed").is_empty() && !load.results(WWW, "failed").is_empty()
