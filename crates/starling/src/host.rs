@@ -6,7 +6,7 @@ use api_types::system::{
     Commit, ComponentVersion, IndexInfo, Info, PlatformName, PluginsInfo, RegistryConfig, Runtime,
     VersionInfo,
 };
-use async_trait::async_trait;
+use async_impl::async_impl;
 use engine::host;
 use model::NodeDescription;
 use model::routing::RouteCounters;
@@ -191,7 +191,7 @@ fn cgroup_version() -> &'static str {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl api::backend::Host for Host {
     fn info(&self) -> Info {
         let (platform, resources) = (host::platform(), host::resources());

@@ -169,6 +169,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("migrate", &["notation", "api-types", "client", "console"]),
     ("dashboard", &["client", "console"]),
     ("disk", &[]),
+    ("async-impl", &[]),
     ("backoff", &[]),
     ("isolation", &[]),
     (
@@ -231,7 +232,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 const GROUPS: [&str; 5] = ["shared", "host", "builds", "swarm", "client"];
 
 /// The crates that need no arrow: every crate that is not pure may use them.
-const FOR_ALL: [&str; 2] = ["backoff", "isolation"];
+const FOR_ALL: [&str; 3] = ["async-impl", "backoff", "isolation"];
 
 /// The binary and the packages of tests may use every crate.
 const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];

@@ -12,7 +12,7 @@ use crate::routes::images::publish_image_event;
 use crate::{Api, ApiError};
 use api_types::StringMap;
 use api_types::system::VersionInfo;
-use async_trait::async_trait;
+use async_impl::async_impl;
 use build_server::{BuildServer, Rendezvous};
 use builder::{Builder, Error, ErrorKind};
 use http::StatusCode;
@@ -46,7 +46,7 @@ impl Builds {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl build_server::Host for Api {
     fn version(&self) -> VersionInfo {
         self.host.version()

@@ -4,7 +4,7 @@ use crate::backend::{Error, Init, Join, Local, Restore, SignedUser, Swarm};
 use api_types::backup::Restored;
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
-use async_trait::async_trait;
+use async_impl::async_impl;
 use futures_util::stream::BoxStream;
 use model::backup::Schedule;
 use model::change::RequestId;
@@ -42,7 +42,7 @@ impl Scoped {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Swarm for Scoped {
     /// The leader checks writes.
     async fn write(&self, actor: Arc<Actor>, write: Write) -> Result<Written, ControlError> {

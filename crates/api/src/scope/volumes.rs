@@ -2,7 +2,7 @@
 
 use crate::backend::{Error, ListedVolume, Volumes, WantedVolume};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use http::StatusCode;
 use model::Actor;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl Scoped {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Volumes for Scoped {
     async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
         let shown = |ListedVolume { volume, in_use }| {

@@ -33,7 +33,7 @@ pub(crate) struct CaService {
     pub(crate) sessions: Arc<Sessions>,
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Ca for CaService {
     async fn root(&self, _: Request<pb::RootRequest>) -> Result<Response<pb::RootReply>, Status> {
         let cluster = self.cluster().map_err(|e| status(&e))?;

@@ -1,6 +1,6 @@
 //! Channels to other nodes: TCP, mutual TLS, HTTP/2 with keep-alive.
 
-use async_trait::async_trait;
+use async_impl::async_impl;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -285,7 +285,7 @@ impl Connector {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl consensus::Connector for Connector {
     async fn channel(&self, member: &consensus::Member) -> io::Result<Channel> {
         // The node ID is a name in the member's certificate, so no other node can take over its address.

@@ -215,7 +215,7 @@ fn check_caller(caller: &NodeId, node: &str, forwarded: bool) -> Result<(), Stat
     ))
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Membership for MembershipService {
     async fn join(
         &self,

@@ -13,7 +13,7 @@ mod turns;
 pub use local::LocalBackups;
 
 use crate::Swarm;
-use async_trait::async_trait;
+use async_impl::async_impl;
 use backend::{Error, OnProgress, StoredBackup};
 use engine::Engine;
 use http::StatusCode;
@@ -66,7 +66,7 @@ fn shown(backup: repository::Backup) -> StoredBackup {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl backend::VolumeBackups for Backups {
     async fn open_target(&self, location: Location, passphrase: &str) -> Result<Target, Error> {
         let opened = backup::open_target(location, passphrase).await;

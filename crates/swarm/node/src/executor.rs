@@ -8,7 +8,7 @@ use crate::problems;
 use crate::table::Table;
 use agent::worker::{Existing, Exit, Health, JournalRecord, JournalWrite, SecretsAndConfigs};
 use agent::{ExecError, Executor, Journal, LogFrame, ProgressFn, Started};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use engine::host;
 use executor::outcome::existing;
 use executor::{NodeContext, Tasks};
@@ -58,7 +58,7 @@ impl EngineExecutor {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Executor for EngineExecutor {
     fn describe(&self) -> NodeDescription {
         NodeDescription {

@@ -14,7 +14,7 @@ use crate::swarm::Membership;
 use crate::table::Table;
 use crate::transfers::Transfers;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use backend::LocalState;
 use backend::events::{EventHub, of_leader};
 use engine::{Engine, Phase};
@@ -81,7 +81,7 @@ struct ManagerConnector {
     tunnels: mpsc::Sender<DuplexStream>,
 }
 
-#[async_trait]
+#[async_impl]
 impl Connector for ManagerConnector {
     async fn connect(&self, addr: &str) -> Result<Channel, ConnectError> {
         Ok(self.connector.session_channel(addr).await?)

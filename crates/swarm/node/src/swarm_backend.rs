@@ -7,7 +7,7 @@ use crate::membership::leave_nothing;
 use crate::swarm;
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;
-use async_trait::async_trait;
+use async_impl::async_impl;
 use backend::{Init, Join, Local};
 use executor::Tasks;
 use futures_util::stream::BoxStream;
@@ -77,7 +77,7 @@ impl SwarmBackend {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl backend::Swarm for SwarmBackend {
     async fn write(&self, actor: Arc<model::Actor>, write: Write) -> Result<Written, ControlError> {
         self.swarm.write_as(actor, write).await

@@ -6,7 +6,7 @@ use crate::membership::Parts;
 use crate::moves::{Grants, Moves};
 use crate::standbys::StandbyState;
 use agent::{AgentStatus, ProgressFn};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use executor::{NotSent, OtherNodes};
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
@@ -35,7 +35,7 @@ impl LeadersDirectory {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Directory for LeadersDirectory {
     async fn find(&self, image: &str) -> Result<Sources, Status> {
         self.managers.find_image(&self.leader()?, image).await

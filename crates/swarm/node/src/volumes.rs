@@ -4,7 +4,7 @@ use crate::Swarm;
 use crate::claims::Claims;
 use api_types::Timestamp;
 use api_types::volume::{Volume, VolumeCreateRequest, VolumePruneResponse};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use backend::{Error, ListedVolume, Volumes, WantedVolume};
 use engine::{Engine, LOCAL_DRIVER, Phase, RemoveError, VolumeError, VolumeRequest, VolumeView};
 use http::StatusCode;
@@ -42,7 +42,7 @@ fn shown(volume: &engine::Volume) -> Volume {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Volumes for EngineVolumes {
     async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
         let listed = |view: VolumeView| ListedVolume {

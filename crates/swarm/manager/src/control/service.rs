@@ -41,7 +41,7 @@ fn invalid(error: wire::DecodeError) -> Status {
     Status::invalid_argument(error.to_string())
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Control for ControlService {
     async fn write(
         &self,

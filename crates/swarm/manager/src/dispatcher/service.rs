@@ -54,7 +54,7 @@ pub(crate) struct DispatcherService {
 
 type Outgoing = BoxStream<'static, Result<ToAgent, Status>>;
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Dispatcher for DispatcherService {
     type SessionStream = Outgoing;
 

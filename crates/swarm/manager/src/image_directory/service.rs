@@ -94,7 +94,7 @@ fn source(source: Source) -> Option<pb::Source> {
     })
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl pb::image_directory_server::ImageDirectory for ImageDirectoryService {
     type FollowStream = ReceiverStream<Result<pb::Orders, Status>>;
 

@@ -33,7 +33,7 @@ impl LogsService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Logs for LogsService {
     type ReadStream = BoxStream<'static, Result<pb::Batch, Status>>;
 

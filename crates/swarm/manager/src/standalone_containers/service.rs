@@ -123,7 +123,7 @@ fn attachable<'a>(view: &'a Store, reference: &str) -> Result<&'a Network, Statu
     Ok(network)
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Guests for StandaloneContainerService {
     async fn find(
         &self,

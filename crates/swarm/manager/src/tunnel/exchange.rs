@@ -120,7 +120,7 @@ impl TunnelBroker {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl Tunnel for TunnelBroker {
     type OpenStream = Chunks;
     type AnswerStream = Chunks;

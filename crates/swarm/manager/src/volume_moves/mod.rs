@@ -150,7 +150,7 @@ impl VolumeMovesService {
     }
 }
 
-#[tonic::async_trait]
+#[async_impl::async_impl]
 impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
     type FollowStream = ReceiverStream<Result<pb::Orders, Status>>;
 

@@ -6,7 +6,7 @@ use super::{Backups, images};
 use crate::orders::{self, Call, REPORT_LIMIT};
 use crate::swarm::Membership;
 use agent::AgentStatus;
-use async_trait::async_trait;
+use async_impl::async_impl;
 use futures_util::stream::{StreamExt, try_unfold};
 use manager::Connector;
 use model::volume_backup::{Access, IMAGES_REPOSITORY, Order, Orders, Phase, Report};
@@ -36,7 +36,7 @@ impl Leader {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Owner for Leader {
     async fn tell(&self, report: Report) -> Answer {
         let Some(leader) = self.agent.borrow().leader.clone() else {
@@ -186,7 +186,7 @@ mod tests {
 
     struct Absent;
 
-    #[async_trait]
+    #[async_impl]
     impl Owner for Absent {
         async fn tell(&self, _: Report) -> Answer {
             Answer::Unknown

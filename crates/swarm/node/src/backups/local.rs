@@ -12,7 +12,7 @@ use super::Backups;
 use super::job::{Answer, Job, Owner};
 use super::run::{Identity, Run, Terms};
 use crate::host::unix_nanos;
-use async_trait::async_trait;
+use async_impl::async_impl;
 use backend::{Error, LocalState};
 use engine::{ContainerAction, ContainerEvent, VolumeMark};
 use futures_util::future::BoxFuture;
@@ -116,7 +116,7 @@ impl LocalBackups {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl Owner for LocalBackups {
     async fn tell(&self, report: Report) -> Answer {
         let (mut state, volume) = (lock(&self.0.state), report.volume.clone());

@@ -1,7 +1,7 @@
 //! The source of a move: it serves a volume only to the node that the leader's order names.
 
 use super::{Key, blocking, key};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use engine::Engine;
 use model::moves::{Order, Pass};
 use model::{Claim, NodeId};
@@ -109,7 +109,7 @@ async fn admit(
     Some((pass, turn.acquire_owned().await.ok()?))
 }
 
-#[async_trait]
+#[async_impl]
 impl VolumeSource for Grants {
     async fn open(
         &self,

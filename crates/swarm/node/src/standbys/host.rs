@@ -2,7 +2,7 @@
 
 use super::stored;
 use crate::moves::{Grants, ORDER_WAIT, blocking, socket_pair};
-use async_trait::async_trait;
+use async_impl::async_impl;
 use engine::{Engine, Lease, RoundOptions, StandbySource, VolumeMark, boot_time};
 use futures_util::future::join_all;
 use model::standby::lease::Leases;
@@ -232,7 +232,7 @@ impl StandbyState {
     }
 }
 
-#[async_trait]
+#[async_impl]
 impl peers::StandbyHost for StandbyState {
     async fn round(&self, node: &NodeId, request: RoundRequest) -> Result<UnixStream, String> {
         self.begin_round(node, request)
