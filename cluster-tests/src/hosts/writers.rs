@@ -29,6 +29,11 @@ pub struct Writers {
 impl Writers {
     /// Starts them; the names of their services begin with `prefix`.
     pub fn start(cluster: &Cluster, prefix: &str) -> Writers {
+        Writers::paced(cluster, prefix, Duration::ZERO)
+    }
+
+    /// Starts clients that pause after each write. Without a pause, they take all of the CPU.
+    pub fn paced(cluster: &Cluster, prefix: &str, pause: Duration) -> Writers {
         let stop = Arc::new(AtomicBool::new(false));
         let has_written = Arc::new(AtomicBool::new(false));
         let managers: Vec<Api> = cluster
@@ -39,7 +44,9 @@ impl Writers {
             let (stop, managers) = (Arc::clone(&stop), managers.clone());
             let prefix = format!("{prefix}-w{client}");
             let has_written = Arc::clone(&has_written);
-            std::thread::spawn(move || write_until(&stop, &has_written, &managers, client, &prefix))
+            std::thread::spawn(move || {
+                write_until(&stop, &has_written, &managers, client, &prefix, pause)
+            })
         });
         Writers {
             threads: threads.collect(),
@@ -79,6 +86,7 @@ fn write_until(
     managers: &[Api],
     client: usize,
     prefix: &str,
+    pause: Duration,
 ) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for (count, api) in managers.iter().cycle().skip(client).enumerate() {
@@ -90,6 +98,7 @@ fn write_until(
             acknowledged.push(name);
             has_written.store(true, Ordering::Relaxed);
         }
+        std::thread::sleep(pause);
     }
     acknowledged
 }

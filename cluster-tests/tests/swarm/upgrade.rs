@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::service::{
@@ -17,6 +18,8 @@ use test_support::DEADLINE;
 
 const PUBLISHED: u16 = 8000;
 const REPLICAS: usize = 10;
+/// Short compared to the restart of a daemon, so that writes meet each one.
+const WRITE_PAUSE: Duration = Duration::from_millis(100);
 /// Any public key of age.
 const RECIPIENT: &str = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p";
 const TURN_CLAIMS_ON: &str = "swarm update --volume-claims";
@@ -68,7 +71,7 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     }
     let containers = containers(&cluster);
     let mut database = has_claims.then(|| Database::start(&cluster)).transpose()?;
-    let writers = Writers::start(&cluster, "upgrade");
+    let writers = Writers::paced(&cluster, "upgrade", WRITE_PAUSE);
     let leader = cluster.leader()?.name().to_owned();
     // Upgrade the leader in the middle, so that each version follows a leader of the other version.
     let (leaders, others): (Vec<&Host>, Vec<&Host>) =
