@@ -17,9 +17,11 @@ build_without_warnings() {
     case $messages in *'"level":"warning"'*) die "the warnings above count as errors; scripts/fix corrects some of them" ;; esac
 }
 
+has_nextest() { cargo nextest --version >/dev/null 2>&1; }
+
 # run_tests CARGO-ARGUMENTS... -- FILTER...
 run_tests() {
-    if cargo nextest --version >/dev/null 2>&1; then
+    if has_nextest; then
         run cargo nextest run --locked "$@"
     else
         echo "cargo-nextest is not installed: the tests run one at a time, which takes about three times as long"
