@@ -193,12 +193,16 @@ impl Tables {
             let paths = by_host.entry(&route.host).or_default();
             paths.insert(&route.path, route);
         }
+        let with_secret = old
+            .into_iter()
+            .flat_map(|old| held(old))
+            .filter(|it| it.cert.is_some());
+        let with_secret = BTreeSet::from_iter(with_secret.map(|it| it.host.as_str()));
         by_host.iter().find_map(|(host, paths)| {
             let mut others = self.others(index.hosts.get(*host)?, id);
             let secure = paths.values().find(|it| it.https);
             // Services are updated one by one, so each may exchange one secret for the next while the others wait.
-            let has_secret = |it: &Route| it.host == *host && it.cert.is_some();
-            let may_exchange = old.is_some_and(|old| held(old).any(has_secret));
+            let may_exchange = with_secret.contains(host);
             others.find_map(|other| {
                 held(other).filter(|it| it.host == *host).find_map(|theirs| {
                     if paths.contains_key(theirs.path.as_str()) {
