@@ -1,6 +1,7 @@
 //! Managers in this process, on loopback, with real TLS and real disks.
 
 mod agent;
+mod async_methods;
 mod authorization;
 mod autolock;
 mod backups;

@@ -1,4 +1,4 @@
-//! The methods behave like those of `async_trait`.
+//! The methods of `async_impl` behave like those of `async_trait`. Tests in that crate would build `syn` a second time.
 
 use std::sync::Arc;
 
