@@ -18,6 +18,7 @@ pub fn eventually<T, E: Display>(
 ) -> Result<T> {
     let start = Instant::now();
     loop {
+        let asked = Instant::now();
         match look() {
             Ok(found) => return Ok(found),
             Err(seen) if start.elapsed() >= limit => {
@@ -26,7 +27,11 @@ pub fn eventually<T, E: Display>(
                     start.elapsed().as_secs_f64()
                 )
             }
-            Err(_) => std::thread::sleep(poll_pause(start.elapsed()).max(LOOK_EVERY)),
+            Err(_) => {
+                // A poll that starts a client would otherwise take most of a core from the work that it waits for.
+                let rest = (2 * asked.elapsed()).clamp(LOOK_EVERY, poll_pause(Duration::MAX));
+                std::thread::sleep(poll_pause(start.elapsed()).max(rest));
+            }
         }
     }
 }

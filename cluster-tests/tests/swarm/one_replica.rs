@@ -15,7 +15,7 @@ const ABSENCE_LIMIT: &str = "4s";
 /// Exits slowly, so that a replacement that does not wait overlaps with it.
 const SLOW_TO_END: &str = "trap 'sleep 1; exit 0' TERM; sleep 1000000 & wait";
 /// Short compared to that exit. Each count reads a file of every process of the machine.
-const COUNT_EVERY: Duration = Duration::from_millis(50);
+const COUNT_EVERY: Duration = Duration::from_millis(150);
 
 /// The first process of each container of the service.
 fn containers(cluster: &Cluster) -> Vec<Process> {

@@ -41,6 +41,9 @@ fn the_ca_is_rotated_without_a_failed_request() -> Result<()> {
     cluster.take_down()
 }
 
+/// Leaves the CPU to the rotation, whose steps each take longer.
+const WRITE_PAUSE: std::time::Duration = std::time::Duration::from_millis(25);
+
 fn write_until(api: &Api, done: &AtomicBool) -> Result<usize> {
     let mut writes = 0;
     while !done.load(Ordering::Relaxed) {
@@ -48,6 +51,7 @@ fn write_until(api: &Api, done: &AtomicBool) -> Result<usize> {
         api.post("/configs/create", &json!({"Name": name, "Data": "eA=="}))?;
         api.delete(&format!("/configs/{name}"))?;
         writes += 2;
+        std::thread::sleep(WRITE_PAUSE);
     }
     Ok(writes)
 }
