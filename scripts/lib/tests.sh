@@ -69,7 +69,7 @@ check_web_application() {
 
 # Format, lints, types and unit tests of the program behind scripts/bench.
 check_bench() (
-    tools=$target/python-lints
+    tools=$target/python
     need python3 python3-venv
     [ -x "$tools/bin/pip" ] || run python3 -m venv "$tools"
     run "$tools/bin/pip" install -q --disable-pip-version-check --no-compile ruff==0.14.0 mypy==1.18.2
