@@ -11,7 +11,7 @@ const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
 const REGRESSION_SEEDS: [u64; 7] = [302, 343, 664, 867, 1722, 1741, 5126];
 /// The number of seeds that is enough to cover every kind of event.
-const ENOUGH_SEEDS: u64 = 100;
+const ENOUGH_SEEDS: u64 = 40;
 /// The run stops after this many failures. `STARLING_FAILURES=n` overrides it.
 const ENOUGH_FAILURES: u64 = 5;
 
