@@ -26,6 +26,11 @@ impl Receiver {
         self.held.unwrap_or_default()
     }
 
+    /// Whether the host has facts, and has missed no change of them.
+    pub(crate) fn is_current(&self) -> bool {
+        self.held.as_ref().is_some_and(|it| it.index > 0)
+    }
+
     /// Takes a message from a leader up to 0.3.
     pub(crate) fn take_plain(&mut self, facts: pb::Facts) -> io::Result<Option<Facts>> {
         self.held = None;

@@ -216,8 +216,8 @@ impl Link {
             loop {
                 match inbound.message().await {
                     Ok(Some(message)) => {
-                        if let Some(leader) = self.take(message, &mut asked).await {
-                            return (Some(leader), "the manager is no longer the leader".into());
+                        if let Some((hint, why)) = self.take(message, &mut asked).await {
+                            return (hint, why.into());
                         }
                     }
                     Ok(None) => return (None, "the leader closed the session".into()),
@@ -247,10 +247,16 @@ impl Link {
         (hint.filter(|leader| !leader.is_empty()), search)
     }
 
-    /// Handles a message. Returns the new leader's address (possibly empty) if this manager is no longer the leader.
-    async fn take(&self, message: pb::ToAgent, asked: &mut LeaderRequests) -> Option<String> {
+    /// Handles a message. If that ends the session, returns whom to ask next, and the reason.
+    async fn take(
+        &self,
+        message: pb::ToAgent,
+        asked: &mut LeaderRequests,
+    ) -> Option<(Hint, &'static str)> {
         let event = match message.message? {
-            ToAgent::NotLeader(pb::NotLeader { leader }) => return Some(leader),
+            ToAgent::NotLeader(pb::NotLeader { leader }) => {
+                return Some((Some(leader), "the manager is no longer the leader"));
+            }
             ToAgent::Managers(pb::Managers { addrs }) => {
                 self.learn(addrs);
                 return None;
@@ -289,8 +295,17 @@ impl Link {
                 if !self.executor.reads_facts() {
                     part.chunks.clear();
                 }
-                self.inform(asked.facts.take(part, &|| self.executor.facts()));
-                return None;
+                let was_current = asked.facts.is_current();
+                let facts = asked.facts.take(part, &|| self.executor.facts());
+                // The next session begins with all facts. If those fail too, asking again would only load the leader.
+                let needs_all = was_current && facts.is_err();
+                self.inform(facts);
+                return needs_all.then(|| {
+                    (
+                        Some(asked.leader.clone()),
+                        "a change of network facts cannot be decoded",
+                    )
+                });
             }
             ToAgent::Routing(part) => {
                 asked.routing.take(part);
@@ -299,7 +314,7 @@ impl Link {
             ToAgent::Reported(reported) => Event::Reported(reported.sequence),
             ToAgent::Left(_) => {
                 self.status.send_modify(|status| status.left = true);
-                return Some(String::new());
+                return Some((None, "the leader knows that this node shuts down"));
             }
             ToAgent::Welcome(_) | ToAgent::NeedInventory(_) | ToAgent::Alive(_) => return None,
         };

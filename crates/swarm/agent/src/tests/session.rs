@@ -29,6 +29,32 @@ async fn a_session_sends_the_node_description_and_then_heartbeats() {
 }
 
 #[tokio::test]
+async fn the_agent_asks_once_for_all_facts_after_a_change_that_it_cannot_decode() {
+    let manager = Manager::start(SessionResponse::Lead).await;
+    let agent = Node::default().start(&[&manager.addr]).await;
+    let facts = |chunks| {
+        let end = Some(pb::BatchesEnd {
+            index: 2,
+            ..Default::default()
+        });
+        ToAgent::FactBatches(pb::FactBatches { chunks, end })
+    };
+    let (first, _) = manager.session().await;
+    first.send(facts(Vec::new())).await;
+    first.send(facts(vec!["damaged".into()])).await;
+    let (second, hello) = manager.session().await;
+    assert_eq!(hello.held_facts, Some(pb::HeldFacts::default()));
+    for _ in 0..2 {
+        second.send(facts(vec!["damaged".into()])).await;
+    }
+    let addrs = vec![manager.addr.clone(); 3];
+    second.send(ToAgent::Managers(Managers { addrs })).await;
+    let mut status = agent.status();
+    let read = status.wait_for(|it| it.managers.len() == 3);
+    in_time("the session goes on", read).await.unwrap();
+}
+
+#[tokio::test]
 async fn the_agent_never_returns_to_a_lower_epoch() {
     let manager = Manager::start(SessionResponse::Lead).await;
     let agent = Node::default().start(&[&manager.addr]).await;
