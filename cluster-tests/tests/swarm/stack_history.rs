@@ -129,6 +129,9 @@ fn a_release_is_one_unit() -> Result<()> {
         );
         shop.says("stack logs shop wbe", 1, &["no service wbe"])
     })?;
+    story.step("followed logs include a new service", || {
+        new_service(shop.0)
+    })?;
     story.step("a bad release says what runs, and is rolled back", || {
         bad_release(&cluster, &shop)
     })?;
@@ -147,6 +150,35 @@ fn a_release_is_one_unit() -> Result<()> {
         abandoned(&cluster)
     })?;
     cluster.take_down()
+}
+
+fn new_service(host: &Host) -> Result<()> {
+    let line = format!("{} stack logs -f -n 1 shop", host.binary()?.display());
+    let logs = host.follow("logs", &Vec::from_iter(line.split(' ')))?;
+    let shows = |text: &str| {
+        eventually(text, DEADLINE, || {
+            let all = logs.output();
+            ensure!(
+                all.matches(text).count() == 1 && !all.contains("bank"),
+                "{all}"
+            );
+            Ok(())
+        })
+    };
+    shows("| serving one")?;
+    for stack in ["bank", "shop"] {
+        let label = format!("com.docker.stack.namespace={stack}");
+        host.cli_words(
+            &format!("service create --mode replicated-job --name {stack}_new -l {label}"),
+            &[IMAGE, "seq", "71", "72"],
+        )?;
+    }
+    ["| 71", "| 72", "| serving one"]
+        .into_iter()
+        .try_for_each(shows)?;
+    logs.stop()?;
+    host.cli_words("service rm bank_new shop_new", &[])
+        .map(drop)
 }
 
 fn bad_release(cluster: &Cluster, shop: &Shop<'_>) -> Result<()> {

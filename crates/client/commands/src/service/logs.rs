@@ -6,12 +6,10 @@ use api_types::service::Service;
 use api_types::task::Task;
 use bytes::Bytes;
 use clap::Args;
-use client::{BoxedFuture, Download, Error, FrameDecoder, Result, Stream};
+use client::{Download, Error, FrameDecoder, Result, Stream};
 use console::session::{Session, object};
 use console::table::short_id;
 use console::while_read;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use http::Method;
 use std::collections::BTreeMap;
 
@@ -73,15 +71,15 @@ fn tail(text: &str) -> std::result::Result<String, String> {
     }
 }
 
-struct Target {
+pub(super) struct Target {
     path: String,
     tty: bool,
     /// The number of digits in the largest slot.
-    width: usize,
+    pub(super) width: usize,
 }
 
 impl Target {
-    fn of_service(name: &str, service: &Service) -> Result<Target> {
+    pub(super) fn of_service(name: &str, service: &Service) -> Result<Target> {
         let replicated = service.spec.mode.replicated.as_ref();
         let replicas = replicated.and_then(|mode| mode.replicas).unwrap_or(1);
         let container = service.spec.task_template.container_spec.as_ref();
@@ -109,49 +107,7 @@ pub(super) async fn logs(session: &mut Session, args: &LogsArgs) -> Result<()> {
     }
 }
 
-/// Prints the logs of several services as they arrive. One that cannot be read does not end the others.
-pub fn logs_of_all<'a>(
-    session: &'a mut Session,
-    services: &'a [Service],
-    args: &'a LogFlags,
-) -> BoxedFuture<'a, ()> {
-    Box::pin(async move {
-        let read =
-            |name: &'a str, mut log: Log| async move { (log.stream.next().await, name, log) };
-        let (mut reads, mut result) = (FuturesUnordered::new(), Ok(()));
-        let mut report = |session: &Session, name: &str, err: Error| {
-            session.console.line_err(format!("{name}: {err}"));
-            result = Err(Error::Silent);
-        };
-        let longest = services.iter().map(|it| it.spec.name.len()).max();
-        for service in services {
-            let (name, mut target) = (
-                service.spec.name.as_str(),
-                Target::of_service(&service.id, service)?,
-            );
-            target.width += longest.unwrap_or(0) - name.len();
-            match open(session, &target, args).await {
-                Ok(log) => reads.push(read(name, log)),
-                Err(err) => report(session, name, err),
-            }
-        }
-        let reader_gone = session.console.reader_gone();
-        tokio::pin!(reader_gone);
-        while let Some((chunk, name, mut log)) =
-            while_read(&mut reader_gone, async { Ok(reads.next().await) }).await?
-        {
-            match log.print(session, chunk, args).await {
-                Ok(true) => reads.push(read(name, log)),
-                Ok(false) => {}
-                Err(err @ Error::Output(_)) => return Err(err),
-                Err(err) => report(session, name, err),
-            }
-        }
-        result
-    })
-}
-
-async fn open(session: &Session, target: &Target, args: &LogFlags) -> Result<Log> {
+pub(super) async fn open(session: &Session, target: &Target, args: &LogFlags) -> Result<Log> {
     let flag = |on: bool| if on { "1" } else { "0" };
     let mut query = vec![
         ("stdout", "1"),
@@ -217,8 +173,8 @@ async fn find(session: &Session, name: &str) -> Result<Target> {
 }
 
 /// An open log of a service or a task.
-struct Log {
-    stream: Download,
+pub(super) struct Log {
+    pub(super) stream: Download,
     tty: bool,
     decoder: FrameDecoder,
     names: TaskNames,
@@ -226,7 +182,7 @@ struct Log {
 
 impl Log {
     /// Prints what was read from the stream, and returns whether more may follow.
-    async fn print(
+    pub(super) async fn print(
         &mut self,
         session: &mut Session,
         chunk: Result<Option<Bytes>>,

@@ -7,6 +7,7 @@ pub mod last_copies;
 pub mod list;
 mod list_flags;
 mod logs;
+mod merged_logs;
 mod own;
 mod pretty;
 pub mod progress;
@@ -23,7 +24,8 @@ mod update;
 mod tests;
 
 pub use create::CreateArgs;
-pub use logs::{LogFlags, LogsArgs, logs_of_all};
+pub use logs::{LogFlags, LogsArgs};
+pub use merged_logs::{NewServices, logs_of_all};
 pub use promote::PromoteArgs;
 pub use reach::ReachCommand;
 pub use revisions::{HistoryArgs, RollbackArgs, revision_cells};

@@ -8,7 +8,7 @@ use compose::stack::NAMESPACE;
 
 use super::{filtered, label, parts};
 use client::{Error, Result};
-use commands::service::{self, ListArgs, LogFlags};
+use commands::service::{self, ListArgs, LogFlags, NewServices};
 use commands::tasks::{self, PsFlags};
 use console::listing::{Format, Layout, natural_order, row};
 use console::session::Session;
@@ -67,6 +67,11 @@ pub(super) async fn logs(
     names: &[String],
     flags: &LogFlags,
 ) -> Result<()> {
+    let watch = if flags.follow && names.is_empty() {
+        Some(NewServices::watch(&session.client, Filters::new().add("label", label(stack)?)).await?)
+    } else {
+        None
+    };
     let mut services: Vec<Service> = parts(session, "/services", stack).await?;
     if services.is_empty() {
         return Err(Error::Failed(format!("nothing found in stack: {stack}")));
@@ -83,7 +88,7 @@ pub(super) async fn logs(
         )));
     }
     services.retain(|it| names.is_empty() || names.iter().any(|name| is_named(it, name)));
-    service::logs_of_all(session, &services, flags).await
+    service::logs_of_all(session, services, watch, flags.clone()).await
 }
 
 pub(super) async fn services(session: &mut Session, stack: &str, flags: &ListArgs) -> Result<()> {
