@@ -157,7 +157,11 @@ impl<'a> Swarm<'a> {
         let tasks = |key, value: &str| format!("/tasks?{}", filters(&[(key, value)]));
         for (key, path, meaning) in [
             ("node_ls_ms", "/nodes".to_owned(), "node ls"),
-("problems_ms", "/swarm/problems".to_owned(), "the list of problems"),
+            (
+                "problems_ms",
+                "/swarm/problems".to_owned(),
+                "the list of problems",
+            ),
             (
                 "service_ls_ms",
                 "/services?status=true".to_owned(),

@@ -8,6 +8,7 @@ use crate::driver::DriverHandle;
 use crate::logs::{KeptLogs, LogBroker};
 use crate::machine::Machine;
 use consensus::Raft;
+use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use leader::pacing::{Agent, Swarm};
 use leader::{Input, SessionId};
@@ -154,18 +155,23 @@ impl Dispatcher for DispatcherService {
         if let Some(now) = known_role().filter(|now| *now != role) {
             self.sessions.role_changed(id, now);
         }
-        self.driver
-            .session(Input::SessionOpened {
-                node: node.clone(),
-                session: id,
-                description,
-                addr,
-                absence_limit,
-                presence_port,
-                held,
-            })
-            .await;
-        isolation::plain::spawn(self.clone().serve(node, id, incoming, closed));
+        let opening = Input::SessionOpened {
+            node: node.clone(),
+            session: id,
+            description,
+            addr,
+            absence_limit,
+            presence_port,
+            held,
+        };
+        // The first poll takes a place in the driver's queue. That must precede the welcome, which renews an absence limit.
+        let mut serving = self
+            .clone()
+            .serve(node, id, opening, incoming, closed)
+            .boxed();
+        if (&mut serving).now_or_never().is_none() {
+            isolation::plain::spawn(serving);
+        }
         let outbound = ReceiverStream::new(outbound).flat_map(|it| stream::iter(split(it)));
         Ok(Response::new(outbound.boxed()))
     }
@@ -280,23 +286,35 @@ impl DispatcherService {
         self,
         node: NodeId,
         session: SessionId,
+        opening: Input,
         mut incoming: Streaming<ToManager>,
         closed: CancellationToken,
     ) {
+        let read = async {
+            self.forward(session, opening).await;
+            self.read(&node, session, &mut incoming).await
+        };
         let ended = tokio::select! {
             () = closed.cancelled() => None,
-            ended = self.read(&node, session, &mut incoming) => Some(ended),
+            ended = read => Some(ended),
         };
         if let Some(ended) = ended {
             tracing::debug!(%node, reason = %ended, "session ended");
             let node = node.clone();
             self.driver
-                .session(Input::SessionClosed { node, session })
+                .session(Input::SessionClosed { node, session }, || ())
                 .await;
         }
         self.sessions.close(session);
         self.logs.kept.forget(&node, session);
         self.doctor.hear(session, &node, Vec::new());
+    }
+
+    /// Keeps the agent while its input waits for a slow driver. If it left, the driver would also have to mark its node as
+    /// away, reconcile the node's services, and open another session, which would make more agents leave.
+    async fn forward(&self, session: SessionId, input: Input) {
+        let answer = || _ = self.sessions.send(session, ToAgentMessage::Alive(Alive {}));
+        self.driver.session(input, answer).await;
     }
 
     async fn read(
@@ -371,7 +389,7 @@ impl DispatcherService {
                 }
                 Some(Message::Hello(_)) | None => return "an unexpected message".into(),
             };
-            self.driver.session(input).await;
+            self.forward(session, input).await;
             heard_at = Some(Instant::now());
         }
     }

@@ -3,8 +3,13 @@
 use leader::{Input, Limits};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
-use std::time::Instant;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
+
+/// How often a waiting session checks that the queue moves. An agent waits at least three times as long for an answer.
+const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 
 /// A command for the driver.
 pub(super) enum Command {
@@ -37,6 +42,8 @@ pub(crate) enum ProposalError {
 pub(crate) struct DriverHandle {
     /// Each command has its time of arrival. Senders that must wait keep their order.
     commands: mpsc::Sender<(Instant, Command)>,
+    /// The number of session inputs that have entered the queue.
+    queued: Arc<AtomicU64>,
     limits: Limits,
     routers_follow: watch::Receiver<u64>,
 }
@@ -49,6 +56,7 @@ impl DriverHandle {
     ) -> DriverHandle {
         DriverHandle {
             commands,
+            queued: Arc::default(),
             limits,
             routers_follow,
         }
@@ -86,11 +94,47 @@ impl DriverHandle {
     }
 
     /// Sends a session input. Waits while the driver is busy, which applies backpressure to the session.
-    pub(crate) async fn session(&self, input: Input) {
-        // A driver that has stopped has closed all sessions.
-        let _ = self
-            .commands
-            .send((Instant::now(), Command::Session(input)))
-            .await;
+    /// Meanwhile it calls `on_progress` each [`PROGRESS_PERIOD`], unless the driver hangs.
+    pub(crate) async fn session(&self, input: Input, on_progress: impl Fn()) {
+        let mut send = std::pin::pin!(
+            self.commands
+                .send((Instant::now(), Command::Session(input)))
+        );
+        let mut seen = self.queued.load(Relaxed);
+        // An error of `send` needs no handling: a driver that has stopped has closed all sessions.
+        while tokio::time::timeout(PROGRESS_PERIOD, &mut send)
+            .await
+            .is_err()
+        {
+            let before = std::mem::replace(&mut seen, self.queued.load(Relaxed));
+            if seen != before {
+                on_progress();
+            }
+        }
+        self.queued.fetch_add(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_session_hears_of_progress_only_while_the_queue_moves() {
+        let (commands, mut inbox) = mpsc::channel(1);
+        let driver = DriverHandle::new(commands, Limits::default(), watch::channel(0).1);
+        let calls = Cell::new(0);
+        let earlier =
+            futures_util::future::join_all([(); 3].map(|()| driver.session(Input::Tick, || ())));
+        let last = driver.session(Input::Tick, || calls.update(|it| it + 1));
+        let read = async {
+            for taken in 0..3 {
+                tokio::time::sleep(PROGRESS_PERIOD * 10).await;
+                assert_eq!(calls.get(), taken);
+                inbox.recv().await;
+            }
+        };
+        tokio::join!(biased; earlier, last, read);
     }
 }
