@@ -54,14 +54,15 @@ install_web_tools() {
     fi
     [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
     has_recent_node || return 0
-    need chromium
+    need chromium-headless-shell
     run npm ci --prefix "$web" --ignore-scripts
 }
 
 # Types, lints, format and unit tests of the dashboard, and that its committed bundle is that of its sources.
 check_web_application() {
     if has_recent_node; then
-        run npm run --prefix "$web" check
+        # With a larger young generation, the type checker spends less time on garbage collection.
+        run env NODE_OPTIONS=--max-semi-space-size=128 npm run --prefix "$web" check
     else
         echo "node the dashboard's sources: Node 20.11 or later is missing" >>"$STARLING_NOT_CHECKED"
     fi
@@ -114,7 +115,7 @@ install_test_tools() {
         echo 'create_main_cluster = false' >/etc/postgresql-common/createcluster.d/starling-tests.conf
     fi
     # All in one call, since each runs the triggers of other packages again.
-    need age busybox docker docker-compose docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
+    need age busybox docker docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
         apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres mke2fs mkfs.xfs go go-gelf
     install_web_tools
     install_log_receivers
@@ -140,9 +141,6 @@ install_test_tools() {
     if [ -z "${STARLING_DOCKER_PLUGINS:-}" ] && [ ! -x "$target/docker-plugins/bin/docker-buildx" ] && have micromamba; then
         run micromamba create -y -q -p "$target/docker-plugins" -c conda-forge docker-compose=5.5.1 docker-buildx=0.34.1
     fi
-    if [ -z "${STARLING_TRAEFIK:-}" ] && [ ! -x "$target/traefik/bin/traefik" ] && have micromamba; then
-        run micromamba create -y -q -p "$target/traefik" -c conda-forge traefik=3.7.1
-    fi
     if [ -z "${STARLING_WEED:-}" ] && [ ! -x "$target/seaweedfs/bin/weed" ] && have micromamba; then
         run micromamba create -y -q -p "$target/seaweedfs" -c conda-forge seaweedfs=4.18
     fi
@@ -154,7 +152,6 @@ export_test_tools() {
     [ ! -d "$target/dockerd" ] || export STARLING_DOCKERD="${STARLING_DOCKERD:-$target/dockerd}"
     [ ! -d "$target/log-receivers" ] || export STARLING_LOG_RECEIVERS="${STARLING_LOG_RECEIVERS:-$target/log-receivers}"
     [ ! -d "$target/docker-plugins" ] || export STARLING_DOCKER_PLUGINS="${STARLING_DOCKER_PLUGINS:-$target/docker-plugins/bin}"
-    [ ! -x "$target/traefik/bin/traefik" ] || export STARLING_TRAEFIK="${STARLING_TRAEFIK:-$target/traefik/bin/traefik}"
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"
     [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
     [ ! -d crates/client/dashboard/web/node_modules ] || export STARLING_WEB="${STARLING_WEB:-$PWD/crates/client/dashboard/web}"

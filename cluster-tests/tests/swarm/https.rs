@@ -239,6 +239,7 @@ fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Si
 }
 
 #[test]
+#[ignore = "needs Traefik; scripts/try-https runs it"]
 fn behind_traefik_updates_lose_no_request_and_certificates_last() -> Result<()> {
     let story = Story::begin("https");
     // On busy cores Traefik may take any time to apply a change, so the test ends the delay itself.

@@ -12,7 +12,7 @@ export const HOSTILE = "<img id=hostile src=x onerror=alert(1)>";
 export const ATTEMPT = { timeout: 20_000 };
 
 const { PATH = "", STARLING_BUNDLE: bundle, STARLING_SCREENSHOTS: screenshots } = process.env;
-const programs = PATH.split(":").map((directory) => join(directory, "chromium"));
+const programs = ["chromium-headless-shell", "chromium"].flatMap((name) => PATH.split(":").map((directory) => join(directory, name)));
 export const browser = await chromium.launch({
   executablePath: programs.find(existsSync) ?? "chromium",
   args: ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"],
