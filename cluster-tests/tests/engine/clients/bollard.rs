@@ -1,6 +1,6 @@
 //! Common calls of bollard, a client library for Rust.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use bollard::Docker;
 use bollard::container::LogOutput;
 use bollard::exec::StartExecResults;
