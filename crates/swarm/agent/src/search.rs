@@ -194,6 +194,10 @@ impl Search {
             Failure::NotLeader(leader) => {
                 if is_last_leader {
                     self.last_leader = None;
+                    // It may win the election before this node's turn, and is then named by the others.
+                    if now < self.turn_at {
+                        round.asked.remove(addr);
+                    }
                 }
                 round.is_refused = Some(false);
                 if let Some(leader) = leader {
@@ -242,6 +246,22 @@ mod tests {
             let asked = search.step(delay, Input::Begin(vec![addr.clone()]));
             assert_eq!(asked, [Output::Ask { addr, timeout }]);
         }
+    }
+
+    #[test]
+    fn a_leader_that_is_elected_again_is_found_in_the_first_turn() {
+        let (start, turn) = (Duration::ZERO, Duration::from_secs(2));
+        let names = |addr: &str, leader: Option<&str>| {
+            Input::Failed(addr.into(), Failure::NotLeader(leader.map(String::from)))
+        };
+        let mut search = Search::after_session(start, "a".into(), turn, turn * 4);
+        search.step(start, Input::Begin(vec!["a".into(), "b".into()]));
+        assert_eq!(search.step(start, names("a", None)), [Output::WakeAt(turn)]);
+        search.step(turn, Input::Tick);
+        let next = search.step(turn, names("b", Some("a")));
+        assert!(matches!(&next[..], [Output::Ask { addr, .. }] if addr == "a"));
+        let next = search.step(turn, names("a", Some("b")));
+        assert!(matches!(next[..], [Output::RoundFailed { .. }]));
     }
 
     #[test]
