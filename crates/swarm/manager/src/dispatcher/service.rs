@@ -291,7 +291,7 @@ impl DispatcherService {
         closed: CancellationToken,
     ) {
         let read = async {
-            self.forward(session, opening).await;
+            self.driver.forward(&self.sessions, session, opening).await;
             self.read(&node, session, &mut incoming).await
         };
         let ended = tokio::select! {
@@ -308,13 +308,6 @@ impl DispatcherService {
         self.sessions.close(session);
         self.logs.kept.forget(&node, session);
         self.doctor.hear(session, &node, Vec::new());
-    }
-
-    /// Keeps the agent while its input waits for a slow driver. If it left, the driver would also have to mark its node as
-    /// away, reconcile the node's services, and open another session, which would make more agents leave.
-    async fn forward(&self, session: SessionId, input: Input) {
-        let answer = || _ = self.sessions.send(session, ToAgentMessage::Alive(Alive {}));
-        self.driver.session(input, answer).await;
     }
 
     async fn read(
@@ -389,7 +382,7 @@ impl DispatcherService {
                 }
                 Some(Message::Hello(_)) | None => return "an unexpected message".into(),
             };
-            self.forward(session, input).await;
+            self.driver.forward(&self.sessions, session, input).await;
             heard_at = Some(Instant::now());
         }
     }

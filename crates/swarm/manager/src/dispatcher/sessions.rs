@@ -413,16 +413,18 @@ mod tests {
     use model::network::{Fact, ServiceFact};
     use std::sync::Arc;
 
-    fn open(sessions: &Sessions, swarm: Swarm) -> Opened {
-        let welcome = |_: &[String], _| Message::Welcome(Default::default());
-        let pace = (Agent::Current, swarm);
-        sessions.open(
-            &"a".into(),
-            Capabilities::default(),
-            FactsEncoder::Plain(None),
-            pace,
-            welcome,
-        )
+    impl Sessions {
+        pub(crate) fn open_for_test(&self, swarm: Swarm) -> Opened {
+            let welcome = |_: &[String], _| Message::Welcome(Default::default());
+            let pace = (Agent::Current, swarm);
+            self.open(
+                &"a".into(),
+                Capabilities::default(),
+                FactsEncoder::Plain(None),
+                pace,
+                welcome,
+            )
+        }
     }
 
     fn facts(session: SessionId, index: u64) -> Update {
@@ -440,7 +442,7 @@ mod tests {
             window: pacing::window(nodes, wire::log::formats::NEWEST),
         };
         let sessions = Sessions::default();
-        let mut agent = open(&sessions, swarm(5000));
+        let mut agent = sessions.open_for_test(swarm(5000));
         let (mut pace, mut messages) = (
             encode_pace(swarm(5000).pace(Agent::Current, &"a".into())),
             0,
@@ -463,7 +465,7 @@ mod tests {
     #[test]
     fn facts_for_a_slow_agent_are_merged_and_sent_before_assignments() {
         let sessions = Sessions::default();
-        let mut agent = open(&sessions, Swarm::default());
+        let mut agent = sessions.open_for_test(Swarm::default());
         let mut now = Instant::now();
         let last = 10 * OUTBOUND_QUEUE as u64;
         for index in 1..=last {
@@ -498,7 +500,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn many_facts_are_sent_at_a_limited_rate_and_reach_every_agent() {
         let sessions = Sessions::default();
-        let mut agents = [(); 4].map(|()| open(&sessions, Swarm::default()));
+        let mut agents = [(); 4].map(|()| sessions.open_for_test(Swarm::default()));
         let change = |number: usize| {
             let fact = Fact::Service(Arc::new(ServiceFact {
                 service: number.to_string().into(),
@@ -546,7 +548,7 @@ mod tests {
     #[test]
     fn routes_follow_earlier_facts_and_are_merged_for_a_slow_agent() {
         let sessions = Sessions::default();
-        let mut agent = open(&sessions, Swarm::default());
+        let mut agent = sessions.open_for_test(Swarm::default());
         let update = |index| RoutingUpdate {
             index,
             complete: index == 1,
@@ -574,7 +576,7 @@ mod tests {
     #[test]
     fn a_full_set_of_routes_waits_for_its_round() {
         let sessions = Sessions::default();
-        let agent = open(&sessions, Swarm::default());
+        let agent = sessions.open_for_test(Swarm::default());
         let update = RoutingUpdate {
             complete: true,
             ..RoutingUpdate::default()
@@ -590,7 +592,8 @@ mod tests {
     #[test]
     fn routes_for_many_agents_are_sent_in_rounds() {
         let sessions = Sessions::default();
-        let agents = [(); ROUTING_ROUND_SESSIONS + 1].map(|()| open(&sessions, Swarm::default()));
+        let agents =
+            [(); ROUTING_ROUND_SESSIONS + 1].map(|()| sessions.open_for_test(Swarm::default()));
         for agent in &agents {
             sessions.route(agent.id, RoutingUpdate::default());
         }
@@ -606,7 +609,7 @@ mod tests {
     #[test]
     fn a_flood_of_assignments_is_merged_and_arrives_in_order() {
         let sessions = Sessions::default();
-        let mut agent = open(&sessions, Swarm::default());
+        let mut agent = sessions.open_for_test(Swarm::default());
         let (mut received, mut messages, mut digest) = (Vec::new(), 0, 0);
         let mut read = || {
             while let Ok(Ok(next)) = agent.outbound.try_recv() {

@@ -1,12 +1,14 @@
 //! The handle through which other tasks use the driver.
 
-use leader::{Input, Limits};
+use crate::dispatcher::Sessions;
+use leader::{Input, Limits, SessionId};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot, watch};
+use wire::pb::dispatcher::{Alive, to_agent::Message};
 
 /// How often a waiting session checks that the queue moves. An agent waits at least three times as long for an answer.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
@@ -93,6 +95,13 @@ impl DriverHandle {
         answer.await.unwrap_or(Err(ProposalError::Lost))
     }
 
+    /// Keeps the agent while its input waits for a slow driver. If it left, the driver would also have to mark its node as
+    /// away, reconcile the node's services, and open another session, which would make more agents leave.
+    pub(crate) async fn forward(&self, sessions: &Sessions, session: SessionId, input: Input) {
+        let answer = || _ = sessions.send(session, Message::Alive(Alive {}));
+        self.session(input, answer).await;
+    }
+
     /// Sends a session input. Waits while the driver is busy, which applies backpressure to the session.
     /// Meanwhile it calls `on_progress` each [`PROGRESS_PERIOD`], unless the driver hangs.
     pub(crate) async fn session(&self, input: Input, on_progress: impl Fn()) {
@@ -118,20 +127,21 @@ impl DriverHandle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::cell::Cell;
 
     #[tokio::test(start_paused = true)]
     async fn a_waiting_session_hears_of_progress_only_while_the_queue_moves() {
         let (commands, mut inbox) = mpsc::channel(1);
         let driver = DriverHandle::new(commands, Limits::default(), watch::channel(0).1);
-        let calls = Cell::new(0);
+        let sessions = Sessions::default();
+        let mut agent = sessions.open_for_test(Default::default());
+        agent.outbound.try_recv().expect("the welcome").unwrap();
         let earlier =
             futures_util::future::join_all([(); 3].map(|()| driver.session(Input::Tick, || ())));
-        let last = driver.session(Input::Tick, || calls.update(|it| it + 1));
+        let last = driver.forward(&sessions, agent.id, Input::Tick);
         let read = async {
             for taken in 0..3 {
                 tokio::time::sleep(PROGRESS_PERIOD * 10).await;
-                assert_eq!(calls.get(), taken);
+                assert_eq!(agent.outbound.len(), taken);
                 inbox.recv().await;
             }
         };
