@@ -3,6 +3,7 @@ import { once } from "node:events";
 import type { AddressInfo } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type WebSocketRoute, chromium } from "playwright-core";
+import { executablePath } from "../e2e/chromium.ts";
 import { GeneratedCluster, HOSTS, LARGEST } from "./cluster.ts";
 
 /** Each load lasts this many steps of 100 ms. */
@@ -13,7 +14,7 @@ const server = cluster.server().listen(0, "127.0.0.1");
 await once(server, "listening");
 const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const browser = await chromium.launch({
-  executablePath: "/usr/bin/chromium",
+  executablePath,
   args: ["--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"],
 });
 const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });

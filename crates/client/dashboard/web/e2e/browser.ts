@@ -1,9 +1,9 @@
 // Chromium, and the checks that hold on every page.
 import assert from "node:assert/strict";
-import { existsSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { type Locator, type Page, chromium } from "playwright-core";
+import { executablePath } from "./chromium.ts";
 import { DEADLINE, eventually, say } from "./cluster.ts";
 
 /** Goes into names, labels, errors and logs. As markup, it would be an element that `inspect` finds. */
@@ -11,10 +11,9 @@ export const HOSTILE = "<img id=hostile src=x onerror=alert(1)>";
 /** Milliseconds for one attempt of something that is repeated until the deadline. */
 export const ATTEMPT = { timeout: 20_000 };
 
-const { PATH = "", STARLING_BUNDLE: bundle, STARLING_SCREENSHOTS: screenshots } = process.env;
-const programs = ["chromium-headless-shell", "chromium"].flatMap((name) => PATH.split(":").map((directory) => join(directory, name)));
+const { STARLING_BUNDLE: bundle, STARLING_SCREENSHOTS: screenshots } = process.env;
 export const browser = await chromium.launch({
-  executablePath: programs.find(existsSync) ?? "chromium",
+  executablePath,
   args: ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"],
   timeout: DEADLINE,
 });
