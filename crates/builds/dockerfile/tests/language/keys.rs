@@ -93,12 +93,13 @@ proptest! {
 
     #[test]
     fn a_change_alters_only_the_keys_of_affected_steps(mut picks in any::<[bool; CHOICES.len()]>()) {
+        let mut before = keys(&picks);
         for (index, (name, _, want)) in CHOICES.into_iter().enumerate() {
-            let before = keys(&picks);
             picks[index] ^= true;
             let after = keys(&picks);
             let changed: String = "CWRL".char_indices().filter(|(at, _)| before[*at] != after[*at]).map(|(_, c)| c).collect();
             prop_assert_eq!(changed, want, "{}", name);
+            before = after;
         }
     }
 }
