@@ -11,7 +11,11 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
+
+/// The longest wait for a device to run. The kernel delays a change of carrier for up to a second.
+const RUNNING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connection. It keeps its namespace alive, so do not hold on to one for a container's namespace.
 pub(crate) struct Links {
@@ -168,11 +172,29 @@ impl Links {
 
     /// The device with this name, which must exist.
     pub(crate) async fn named(&self, name: &str) -> Result<Link, KernelError> {
+        self.describe(name).await.map(link)
+    }
+
+    /// Waits until the kernel has acted on a device's new carrier, which it does in the background. Until then a bridge
+    /// drops the frames of that port. From Linux 6.8 on, the first request completes that work.
+    pub(crate) async fn wait_until_running(&self, name: &str) -> Result<(), KernelError> {
+        let begun = Instant::now();
+        while begun.elapsed() < RUNNING_TIMEOUT {
+            let flags = self.describe(name).await?.header.flags;
+            if flags.contains(LinkFlags::Running) || !flags.contains(LinkFlags::LowerUp) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(())
+    }
+
+    async fn describe(&self, name: &str) -> Result<LinkMessage, KernelError> {
         let tried = || format!("find the network device {name}");
         let mut found = self.handle.link().get().match_name(name).execute();
         let missing = || io::Error::from_raw_os_error(libc::ENODEV);
         let message = found.try_next().await.tried(tried)?;
-        Ok(link(message.ok_or_else(missing).tried(tried)?))
+        message.ok_or_else(missing).tried(tried)
     }
 }
 

@@ -154,7 +154,8 @@ impl LocalNetworks {
             }
         }
         links.bring_up_silently(&end).await?;
-        inside.configure(endpoint).await
+        inside.configure(endpoint).await?;
+        Ok(links.wait_until_running(&name).await?)
     }
 
     /// Disables the bridge ports of exited containers that had one of this endpoint's addresses.

@@ -194,6 +194,9 @@ impl Container {
         }
         if !self.configured {
             configure(&self.namespace, &veths).await?;
+            for veth in &veths {
+                links.wait_until_running(&veth.end).await?;
+            }
             self.configured = true;
             // The routes were removed with the old devices.
             self.view = None;

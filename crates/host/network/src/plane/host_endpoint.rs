@@ -68,6 +68,7 @@ pub(crate) async fn follow(
     }
     links.bring_up_silently(&port).await?;
     links.bring_up_silently(&host_endpoint).await?;
+    links.wait_until_running(&end).await?;
     Ok(Some(host_endpoint))
 }
 

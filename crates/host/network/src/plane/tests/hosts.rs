@@ -135,7 +135,7 @@ impl Switch {
             .bring_up(&links.named(&name).await.unwrap())
             .await
             .unwrap();
-        let links = Links::open(&namespace).await.unwrap();
+        let (switch, links) = (links, Links::open(&namespace).await.unwrap());
         let uplink = links.named("eth0").await.unwrap();
         for (address, length) in [
             (address_of_host(number), 24),
@@ -147,6 +147,7 @@ impl Switch {
         for link in [uplink, links.named("lo").await.unwrap()] {
             links.bring_up(&link).await.unwrap();
         }
+        switch.wait_until_running(&name).await.unwrap();
         Host {
             namespace,
             number,

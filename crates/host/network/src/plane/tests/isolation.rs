@@ -167,6 +167,7 @@ fn vxlan_packets_are_accepted_only_from_nodes() {
             host.inside(forged_vxlan_sender("10.99.0.2:4789")).await;
             assert_delivery(&server, expected);
         };
+        // A new task gets its first packet. Many runs at once under `chrt -r 1` show whether its port was ready.
         inject_from(&hosts[0], true).await;
         inject_from(&hosts[2], false).await;
         // A task that is not on the network, sending from its host's address.
