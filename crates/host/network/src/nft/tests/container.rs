@@ -174,7 +174,7 @@ fn udp_flows_move_when_their_conntrack_entry_is_deleted() {
     ] {
         let family = if service.contains(':') { 64 } else { 24 };
         let [one, two] = [first, second].map(|address| {
-            members.ip(&format!("address add {address}/{family} dev eth0 nodad"));
+            members.add_address("eth0", &format!("{address}/{family}"));
             let address: IpAddr = address.parse().unwrap();
             let member = members.run(|| UdpSocket::bind((address, 80))).unwrap();
             member.set_read_timeout(Some(SHORT_TIMEOUT)).unwrap();

@@ -8,7 +8,8 @@ use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::process::Command;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use test_support::DEADLINE;
 
 /// The timeout for replies that normally arrive within milliseconds.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -68,13 +69,36 @@ impl Netns {
         self.ip(&format!(
             "link add {name} type veth peer name {there} netns {path}"
         ));
+        self.ip(&format!("link set {name} up"));
+        other.ip(&format!("link set {there} up"));
         for (netns, name, addresses) in [(self, name, addresses), (other, there, theirs)] {
-            netns.ip(&format!("link set {name} up"));
+            netns.wait_for(&format!("ip link show {name}"), "state UP");
             for address in addresses {
-                // Make the address usable immediately, as the kernel's own addresses nearly are.
-                let nodad = if address.contains(':') { "nodad" } else { "" };
-                netns.ip(&format!("address add {address} dev {name} {nodad}"));
+                netns.add_address(name, address);
             }
+        }
+    }
+
+    /// Returns once the address is usable.
+    pub(super) fn add_address(&self, device: &str, address: &str) {
+        if !address.contains(':') {
+            return self.ip(&format!("address add {address} dev {device}"));
+        }
+        self.ip(&format!("address add {address} dev {device} nodad"));
+        let route = format!("local {} ", address.split('/').next().unwrap());
+        self.wait_for("ip -6 route show table local", &route);
+    }
+
+    /// The kernel activates devices and IPv6 addresses in the background.
+    fn wait_for(&self, command: &str, wanted: &str) {
+        let begun = Instant::now();
+        loop {
+            let output = self.command(command);
+            if output.contains(wanted) {
+                return;
+            }
+            assert!(begun.elapsed() < DEADLINE, "no {wanted:?} in {output}");
+            thread::sleep(Duration::from_millis(5));
         }
     }
 
