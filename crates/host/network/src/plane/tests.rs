@@ -220,7 +220,7 @@ fn manually_removed_devices_are_restored() {
             let begin = Instant::now();
             let mut last = String::new();
             // A connection that was started earlier does not use the new route.
-            while begin.elapsed() < 2 * hosts::TIMEOUT {
+            while begin.elapsed() < test_support::DEADLINE {
                 let client = connect(&a, "10.0.1.3:80").await;
                 // A full accept queue would look like a missing route.
                 while server.accept().is_ok() {}
@@ -235,7 +235,7 @@ fn manually_removed_devices_are_restored() {
                 last = format!("{client:?}, {outside}");
             }
             assert_eq!(last, "", "without {name}");
-            timeout(hosts::TIMEOUT, repairs.changed())
+            timeout(test_support::DEADLINE, repairs.changed())
                 .await
                 .expect(name)
                 .unwrap();

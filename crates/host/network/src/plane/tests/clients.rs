@@ -171,7 +171,9 @@ fn tasks_reach_their_hosts_published_ports_where_bridged_frames_are_filtered() {
         for value in ["1", "0", "1"] {
             for (host, plane) in hosts.iter().zip(&planes) {
                 host.set(SETTING, value).await;
-                plane.apply([]).await.unwrap();
+                // As the patrol does, up to a period later.
+                let mut state = plane.0.state.lock().await;
+                plane.0.follow(&mut state).await.unwrap();
             }
             for from in [&a, &b] {
                 connect(from, "10.99.0.2:8080").await.expect(value);
