@@ -209,6 +209,12 @@ impl<'a> Swarm<'a> {
             );
             crash.join().ok().context("the crash panicked")?
         })?;
+        self.start_task(&api)?;
+        self.took(
+            "failover_first_task_s",
+            began,
+            "a task that was created then has started",
+        );
         self.wait_for_sessions()?;
         self.took("failover_agents_s", began, "all hosts are back");
         self.start_task(&api)?;
