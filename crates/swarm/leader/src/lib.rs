@@ -285,6 +285,8 @@ impl Leader {
         self.leading = true;
         self.dirty = Dirty::everything();
         self.loop_state = loops::LoopState::default();
+        let nodes = step.view.nodes().map(|node| node.id.clone());
+        self.loop_state.scheduler = scheduler::Scheduler::awaiting(nodes);
         self.deciding.clear();
         self.loop_state.stacks.start(step.now, step.view);
         self.due = Agenda::default();

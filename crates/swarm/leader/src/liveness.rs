@@ -273,6 +273,7 @@ impl Liveness {
 impl Leader {
     /// Marks a node that opened a session as ready, and records its description.
     pub(super) fn node_connected(&mut self, step: &mut Step<'_>, id: &NodeId, hello: NodeHello) {
+        self.loop_state.scheduler.node_returned(id);
         self.liveness.leaving.remove(id);
         self.liveness.hosts.rest(id);
         self.expect_heartbeats(step, id);

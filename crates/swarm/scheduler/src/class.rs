@@ -14,7 +14,7 @@ pub(crate) type ClassNo = u32;
 /// A node's position within its class: least loaded first, then by ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ClassPosition {
-    /// The number of active tasks.
+    /// The number of active tasks, plus the penalty of an awaited node.
     pub(crate) in_all: u32,
     /// A number that sorts like the node's ID.
     pub(crate) order: u64,

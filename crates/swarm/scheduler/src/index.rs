@@ -25,6 +25,8 @@ pub(crate) struct Host {
     /// The usage before the last decision. That decision is normally applied, after which the store agrees with what
     /// is already counted here.
     before: Option<Usage>,
+    /// The tasks that count for `position` although the host does not have them.
+    penalty: u64,
     /// The host's position within its class.
     pub(crate) position: ClassPosition,
     pub(crate) class: ClassNo,
@@ -33,7 +35,13 @@ pub(crate) struct Host {
 
 impl Host {
     /// Overwrites the task count in `position`.
-    fn new(view: &Store, node: &Arc<Node>, class: ClassNo, position: ClassPosition) -> Host {
+    fn new(
+        view: &Store,
+        node: &Arc<Node>,
+        class: ClassNo,
+        position: ClassPosition,
+        penalty: u64,
+    ) -> Host {
         let description = node.description.as_ref();
         let usage = view.node_usage(&node.id);
         Host {
@@ -41,8 +49,9 @@ impl Host {
             node: node.clone(),
             usage,
             before: None,
+            penalty,
             position: ClassPosition {
-                in_all: count(usage.active),
+                in_all: count(usage.active + penalty),
                 ..position
             },
             class,
@@ -61,6 +70,10 @@ const MAX_SHAPES: usize = 4_096;
 
 /// Above this many labels, only those currently in use define classes, because each label can add classes.
 const MAX_KEYS: usize = 64;
+
+/// The tasks that are added to the load of an awaited node. Evenly loaded nodes differ by one, so this puts it behind the
+/// others. More would pile a mass start on the first nodes that return, and tasks stay where they are placed.
+const AWAITED_PENALTY: u64 = 2;
 
 /// All nodes.
 #[derive(Clone, Debug, Default)]
@@ -89,11 +102,30 @@ pub(crate) struct Index {
     /// The host ports that this decision assigned.
     ports: BTreeSet<(HostNo, HostPort)>,
     journal: Journal,
+    /// See [`crate::Scheduler::awaiting`]. The store does not have this.
+    awaited: BTreeSet<NodeId>,
     /// A reusable buffer for one node's traits.
     text: String,
 }
 
 impl Index {
+    pub(crate) fn awaiting(awaited: BTreeSet<NodeId>) -> Index {
+        Index {
+            awaited,
+            ..Index::default()
+        }
+    }
+
+    pub(crate) fn node_returned(&mut self, id: &NodeId) {
+        if self.awaited.remove(id)
+            && let Some(no) = self.find(id)
+            && let Some(host) = &mut self.hosts[no as usize]
+        {
+            host.penalty = 0;
+            self.reposition(no);
+        }
+    }
+
     /// Updates the index to `view`, with classes that distinguish all labels in `rules`.
     pub(crate) fn follow<'w>(
         &mut self,
@@ -143,6 +175,7 @@ impl Index {
         *self = Index {
             keys: keys.into_iter().collect(),
             journal,
+            awaited: std::mem::take(&mut self.awaited),
             ..Index::default()
         };
         let mut last = None;
@@ -205,7 +238,8 @@ impl Index {
             order,
             host: no,
         };
-        let host = Host::new(view, node, class, position);
+        let penalty = AWAITED_PENALTY * u64::from(self.awaited.contains(&node.id));
+        let host = Host::new(view, node, class, position, penalty);
         self.classes.add_to(class, host.position, host.is_open);
         self.hosts[no as usize] = Some(host);
         self.by_address.insert(address(&node.id), no);
@@ -232,7 +266,7 @@ impl Index {
             return;
         };
         let class = self.class_for(node);
-        let host = Host::new(view, node, class, old.position);
+        let host = Host::new(view, node, class, old.position, old.penalty);
         self.classes.take_from(old.class, old.position, old.is_open);
         self.classes.add_to(class, host.position, host.is_open);
         if class != old.class {
@@ -309,9 +343,17 @@ impl Index {
             return;
         }
         host.usage = usage;
-        self.journal.note(no);
         self.journal.note_room();
-        let in_all = count(usage.active);
+        self.reposition(no);
+    }
+
+    /// Moves a host to the position for its load.
+    fn reposition(&mut self, no: HostNo) {
+        let Some(host) = &mut self.hosts[no as usize] else {
+            return;
+        };
+        self.journal.note(no);
+        let in_all = count(host.usage.active + host.penalty);
         if in_all != host.position.in_all {
             let (class, is_open) = (host.class, host.is_open);
             self.classes.take_from(class, host.position, is_open);

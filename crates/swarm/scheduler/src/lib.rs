@@ -7,7 +7,7 @@
 //! A task with a claimed volume runs on that volume's node or waits. Its first placement creates the claim.
 //!
 //! [`reconcile`] scans all nodes for each decision. A [`Scheduler`] keeps them indexed between decisions and gives the
-//! same results.
+//! same results, except that it prefers nodes that have reached a new leader.
 #![forbid(unsafe_code)]
 
 mod addresses;
@@ -40,7 +40,7 @@ use index::Index;
 use labels::push_part;
 use model::service::EndpointSpec;
 use model::task::{GenericValue, TaskSpec};
-use model::{Change, Features, ServiceId, Task, Timestamp};
+use model::{Change, Features, NodeId, ServiceId, Task, Timestamp};
 use place::{Group, Memory, Placer};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -125,7 +125,21 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
 }
 
 impl Scheduler {
-    /// Like the function [`reconcile`], and always with the same result.
+    /// The scheduler of a new leader, to which these nodes have yet to connect. Until then a task would wait there, so
+    /// they count as slightly more loaded. The spread of a service still comes first, and tasks with claims ignore this.
+    pub fn awaiting(nodes: impl IntoIterator<Item = NodeId>) -> Scheduler {
+        Scheduler {
+            index: Index::awaiting(nodes.into_iter().collect()),
+            ..Scheduler::default()
+        }
+    }
+
+    /// Notes that a node has connected.
+    pub fn node_returned(&mut self, node: &NodeId) {
+        self.index.node_returned(node);
+    }
+
+    /// Like the function [`reconcile`], and with the same result unless nodes are awaited.
     pub fn reconcile(&mut self, ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
         let mut decision = Decision::default();
         let mut tasks = Vec::new();

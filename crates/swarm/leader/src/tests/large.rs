@@ -37,6 +37,17 @@ fn a_new_leader_lets_nodes_take_turns_and_then_finds_the_dead_one() {
 }
 
 #[test]
+fn a_new_task_does_not_wait_for_the_turn_of_a_host() {
+    let (mut harness, _) = of_size(3);
+    harness.step(Input::LostLeadership);
+    harness.step(Input::BecameLeader);
+    harness.connect(&"n2".into());
+    harness.create(replicated("web", 1));
+    harness.settle();
+    assert_eq!(facts::assigned_to_run(&harness, "n2"), 1);
+}
+
+#[test]
 fn a_stop_after_an_election_waits_for_the_turns_of_the_hosts() {
     let (mut harness, ids) = large();
     harness.execute(facts::overlay("shop", &[])).unwrap();

@@ -1,3 +1,4 @@
+mod awaited;
 mod caches;
 mod devices;
 mod lab;
