@@ -215,6 +215,16 @@ impl<'a> Swarm<'a> {
             began,
             "a task that was created then has started",
         );
+        self.wait_for_hosts("a third of the hosts have a session", |all| {
+            all.connected * 3 >= all.joined
+        })?;
+        let created = Instant::now();
+        self.start_task(&api)?;
+        self.took(
+            "failover_busy_task_s",
+            created,
+            "a task's wait when a third of the hosts are back",
+        );
         self.wait_for_sessions()?;
         self.took("failover_agents_s", began, "all hosts are back");
         self.start_task(&api)?;
