@@ -284,9 +284,7 @@ impl Leader {
     fn become_leader(&mut self, step: &mut Step<'_>) {
         self.leading = true;
         self.dirty = Dirty::everything();
-        self.loop_state = loops::LoopState::default();
-        let nodes = step.view.nodes().map(|node| node.id.clone());
-        self.loop_state.scheduler = scheduler::Scheduler::awaiting(nodes);
+        self.loop_state = loops::LoopState::of_new_leader(step.now, step.view);
         self.deciding.clear();
         self.loop_state.stacks.start(step.now, step.view);
         self.due = Agenda::default();
@@ -348,6 +346,7 @@ impl Leader {
             self.due.first(),
             self.loop_state.backlog.due(),
             self.rebalance.due(),
+            self.loop_state.places_from,
             self.loop_state.moves_due,
             self.loop_state.stacks.due.first(),
             self.loop_state.backups.due,

@@ -20,16 +20,35 @@ const MANY_EVENTS: usize = 100;
 /// How long such progress accumulates before a pass, which is how late a service that depends on it may start.
 const PROGRESS_DELAY: Duration = Duration::from_secs(5);
 
+/// Where nodes take turns, a new leader places no task until it has this many sessions, which is more than there are
+/// managers. Before that, it cannot tell a node that returns first from one that returns last.
+const FIRST_SESSIONS: usize = 16;
+/// The limit of that wait. Agents notice the loss of their leader sooner.
+const FIRST_SESSIONS_WAIT: Duration = Duration::from_secs(3);
+
 /// The state that the loops keep between runs. It is reset when leadership changes.
 #[derive(Default)]
 pub(crate) struct LoopState {
     pub(crate) scheduler: Scheduler,
+    /// Present while the scheduler waits for [`FIRST_SESSIONS`].
+    pub(crate) places_from: Option<Timestamp>,
     pub(crate) allocator: allocator::Memory,
     /// When the first time limit of a move ends.
     pub(crate) moves_due: Option<Timestamp>,
     pub(crate) backups: Backups,
     pub(crate) backlog: Backlog,
     pub(crate) stacks: crate::stacks::Stacks,
+}
+
+impl LoopState {
+    pub(crate) fn of_new_leader(now: Timestamp, view: &Store) -> LoopState {
+        let has_turns = !crate::liveness::turns(view).is_zero();
+        LoopState {
+            scheduler: Scheduler::awaiting(view.nodes().map(|node| node.id.clone())),
+            places_from: has_turns.then(|| now + FIRST_SESSIONS_WAIT),
+            ..LoopState::default()
+        }
+    }
 }
 
 /// The changes that the loops propose, and when they must run again without an event.
@@ -78,13 +97,15 @@ pub(crate) fn decide(
     postponed.extend(allocated.postponed);
     proposals.push(allocated.changes);
 
-    let mut context = scheduler::Context {
-        now,
-        limits: &limits.scheduler,
-    };
-    let placed = loop_state.scheduler.reconcile(&mut context, view, dirty);
-    postponed.extend(placed.postponed);
-    proposals.push(placed.changes);
+    if loop_state.places_from.is_none() {
+        let mut context = scheduler::Context {
+            now,
+            limits: &limits.scheduler,
+        };
+        let placed = loop_state.scheduler.reconcile(&mut context, view, dirty);
+        postponed.extend(placed.postponed);
+        proposals.push(placed.changes);
+    }
     proposals.retain(|changes| !changes.is_empty());
     Decided {
         proposals,
@@ -159,6 +180,8 @@ impl Leader {
 
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
+        let is_over = |at: &mut Timestamp| *at <= step.now || self.sessions.len() >= FIRST_SESSIONS;
+        self.dirty.room |= self.loop_state.places_from.take_if(is_over).is_some();
         if self.awaits_outcome() || self.awaits_nodes(step) || self.judges_stacks(step) {
             return;
         }

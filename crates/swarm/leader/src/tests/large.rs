@@ -48,6 +48,23 @@ fn a_new_task_does_not_wait_for_the_turn_of_a_host() {
 }
 
 #[test]
+fn a_task_from_before_the_first_turns_goes_to_an_early_host_however_few_return() {
+    for (early, wait) in [(16, Duration::ZERO), (1, Duration::from_secs(3))] {
+        let (mut harness, ids) = of_size(201);
+        harness.step(Input::LostLeadership);
+        harness.step(Input::BecameLeader);
+        harness.create(replicated("web", 1));
+        harness.settle();
+        ids[100..][..early]
+            .iter()
+            .for_each(|id| harness.connect(id));
+        harness.advance(wait);
+        harness.settle();
+        assert_eq!(facts::assigned_to_run(&harness, "n100"), 1, "{early}");
+    }
+}
+
+#[test]
 fn a_stop_after_an_election_waits_for_the_turns_of_the_hosts() {
     let (mut harness, ids) = large();
     harness.execute(facts::overlay("shop", &[])).unwrap();
