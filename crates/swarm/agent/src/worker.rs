@@ -206,7 +206,7 @@ impl Worker {
 
     fn session_down(&mut self) {
         self.session = false;
-        self.outbox.clear();
+        self.outbox.lose_session();
         self.ask_complete_at = None;
     }
 

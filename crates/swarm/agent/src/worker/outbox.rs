@@ -63,10 +63,16 @@ impl Outbox {
         self.sent.iter_mut().for_each(|sent| sent.at = sent.at - by);
     }
 
-    /// Drops all reports in flight when the session is lost.
+    /// Drops all reports in flight.
     pub(super) fn clear(&mut self) {
         self.sent.clear();
-        self.backoffs = 0;
+    }
+
+    /// The next report has all tasks, and waits in a new leader's queue among those of all other nodes. So it gets the
+    /// longest timeout.
+    pub(super) fn lose_session(&mut self) {
+        self.clear();
+        self.backoffs = MAX_BACKOFFS;
     }
 
     /// When the oldest report is overdue.

@@ -123,7 +123,7 @@ fn a_lost_session_stops_nothing_and_reports_wait_for_the_next() {
     );
     assert_eq!(
         fixture.up(),
-        "report a:running b:failed(task: non-zero exit (1)); wake +2000ms"
+        "report a:running b:failed(task: non-zero exit (1)); wake +32000ms"
     );
 }
 
