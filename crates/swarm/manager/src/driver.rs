@@ -6,6 +6,7 @@
 mod admission;
 mod batch;
 mod handle;
+mod inbox;
 mod pause;
 mod slice;
 
@@ -18,6 +19,7 @@ use crate::machine::{AppliedEntry, Machine};
 use admission::Admission;
 use batch::{Batch, InFlight, Origin};
 use consensus::{Leadership, ProposeError, Raft};
+use inbox::Inbox;
 use leader::pacing::Swarm;
 use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::control::{ControlError, Written};
@@ -34,10 +36,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use wire::log::formats;
 
-/// The capacity of the command queue. Senders wait when it is full.
+/// The capacity of each command queue. Senders wait when it is full.
 const COMMAND_QUEUE: usize = 4096;
-/// The maximum number of commands handled between flushes. Commands that arrive together are committed together.
-const COMMAND_BATCH: usize = 256;
 /// The pause before this manager acts as leader again after Raft refused a proposal. The notification that it has lost
 /// leadership may still be in transit.
 const LEAD_AGAIN_PAUSE: Duration = Duration::from_millis(50);
@@ -84,7 +84,7 @@ impl Driver {
         max_entry: usize,
         own: NodeId,
     ) -> (DriverHandle, tokio::task::JoinHandle<()>) {
-        let (commands, inbox) = mpsc::channel(COMMAND_QUEUE);
+        let (commands, inbox) = inbox::channel(COMMAND_QUEUE);
         let (finished, failures) = mpsc::channel(1);
         let (answers, answering) = mpsc::channel(COMMAND_QUEUE);
         let (refused_later, refusals) = mpsc::unbounded_channel();
@@ -122,7 +122,7 @@ impl Driver {
 
     async fn run(
         mut self,
-        mut inbox: mpsc::Receiver<(std::time::Instant, Command)>,
+        mut inbox: Inbox<Command>,
         mut applied: mpsc::UnboundedReceiver<AppliedEntry>,
         mut failures: mpsc::Receiver<(u64, ProposeError)>,
         mut answering: mpsc::Receiver<Input>,
@@ -133,7 +133,6 @@ impl Driver {
         let mut members = self.raft.watch_members();
         // Members recovered from disk would not trigger a change notification.
         members.mark_changed();
-        let mut commands = Vec::with_capacity(COMMAND_BATCH);
         self.follow_leadership(&mut leadership);
         let mut slice = TimeSlice::default();
         loop {
@@ -174,14 +173,16 @@ impl Driver {
                     Ok(()) => self.members_changed(),
                     Err(_) => return,
                 },
-                count = inbox.recv_many(&mut commands, COMMAND_BATCH) => {
-                    if count == 0 {
+                first = inbox.recv() => {
+                    let Some(first) = first else {
                         return;
-                    }
+                    };
                     // The senders may have learned before this task that this manager is the leader.
                     self.follow_leadership(&mut leadership);
-                    for (arrived, command) in commands.drain(..) {
-                        self.leader.has_read_until(self.clock.at(arrived));
+                    for (arrived, command) in inbox.batch(first) {
+                        if let Some(arrived) = arrived {
+                            self.leader.has_read_until(self.clock.at(arrived));
+                        }
                         let began = Instant::now();
                         self.command(command);
                         slice.spend(began).await;
@@ -200,9 +201,8 @@ impl Driver {
         }
     }
 
-    /// An empty queue is not enough: senders that have waited may hold its places and not have run yet.
-    fn note_if_all_read<T>(&mut self, inbox: &mpsc::Receiver<T>) {
-        if inbox.capacity() == inbox.max_capacity() {
+    fn note_if_all_read(&mut self, inbox: &Inbox<Command>) {
+        if inbox.has_read_all_sessions() {
             self.leader.has_read_until(self.clock.now());
         }
     }

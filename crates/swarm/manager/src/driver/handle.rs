@@ -1,13 +1,14 @@
 //! The handle through which other tasks use the driver.
 
+use super::inbox::Senders;
 use crate::dispatcher::Sessions;
 use leader::{Input, Limits, SessionId};
 use model::control::{ControlError, WriteRequest, Written};
 use model::{Change, Refusal};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::time::{Duration, Instant};
-use tokio::sync::{mpsc, oneshot, watch};
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
 use wire::pb::dispatcher::{Alive, to_agent::Message};
 
 /// How often a waiting session checks that the queue moves. An agent waits at least three times as long for an answer.
@@ -42,8 +43,7 @@ pub(crate) enum ProposalError {
 /// Sends commands to the driver. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct DriverHandle {
-    /// Each command has its time of arrival. Senders that must wait keep their order.
-    commands: mpsc::Sender<(Instant, Command)>,
+    commands: Arc<Senders<Command>>,
     /// The number of session inputs that have entered the queue.
     queued: Arc<AtomicU64>,
     limits: Limits,
@@ -52,7 +52,7 @@ pub(crate) struct DriverHandle {
 
 impl DriverHandle {
     pub(super) fn new(
-        commands: mpsc::Sender<(Instant, Command)>,
+        commands: Arc<Senders<Command>>,
         limits: Limits,
         routers_follow: watch::Receiver<u64>,
     ) -> DriverHandle {
@@ -79,7 +79,7 @@ impl DriverHandle {
         let command = Command::Write { request, reply };
         let stopped = || ControlError::Unavailable("this manager is shutting down".into());
         self.commands
-            .send((Instant::now(), command))
+            .send_write(command)
             .await
             .map_err(|_| stopped())?;
         answer.await.unwrap_or_else(|_| Err(stopped()))
@@ -89,7 +89,7 @@ impl DriverHandle {
         let (reply, answer) = oneshot::channel();
         let command = Command::Propose { changes, reply };
         self.commands
-            .send((Instant::now(), command))
+            .send(command)
             .await
             .map_err(|_| ProposalError::Lost)?;
         answer.await.unwrap_or(Err(ProposalError::Lost))
@@ -105,10 +105,7 @@ impl DriverHandle {
     /// Sends a session input. Waits while the driver is busy, which applies backpressure to the session.
     /// Meanwhile it calls `on_progress` each [`PROGRESS_PERIOD`], unless the driver hangs.
     pub(crate) async fn session(&self, input: Input, on_progress: impl Fn()) {
-        let mut send = std::pin::pin!(
-            self.commands
-                .send((Instant::now(), Command::Session(input)))
-        );
+        let mut send = std::pin::pin!(self.commands.send(Command::Session(input)));
         let mut seen = self.queued.load(Relaxed);
         // An error of `send` needs no handling: a driver that has stopped has closed all sessions.
         while tokio::time::timeout(PROGRESS_PERIOD, &mut send)
@@ -130,7 +127,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_waiting_session_hears_of_progress_only_while_the_queue_moves() {
-        let (commands, mut inbox) = mpsc::channel(1);
+        let (commands, mut inbox) = crate::driver::inbox::channel(1);
         let driver = DriverHandle::new(commands, Limits::default(), watch::channel(0).1);
         let sessions = Sessions::default();
         let mut agent = sessions.open_for_test(Default::default());
