@@ -167,7 +167,8 @@ impl Updates {
             }
             let leaves_gently = |task: &Arc<Task>| {
                 let node = task.node.as_ref().and_then(|id| step.view.node(id));
-                node.is_some_and(|node| is_drained_start_first(node))
+                // The leader may have decided just before the drain ended.
+                node.is_some_and(|it| is_drained_start_first(it) || step.is_fresh(it.meta.changed))
             };
             let crowded = |tasks: &[Arc<Task>]| {
                 // A decision in this commit may have been made before a task ended.
