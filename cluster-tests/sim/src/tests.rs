@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/soak` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 8] = [302, 343, 664, 867, 1722, 1741, 5126, 971_251_012];
+const REGRESSION_SEEDS: [u64; 9] = [302, 343, 664, 867, 1722, 1741, 5126, 70_039, 971_251_012];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;
 /// The run stops after this many failures. `STARLING_FAILURES=n` overrides it.

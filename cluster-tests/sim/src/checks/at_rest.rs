@@ -449,12 +449,13 @@ impl AtRest<'_> {
             TaskState::Running if self.is_up_to_date(task) || self.is_paused() => {
                 Ok(SlotOutcome::Runs)
             }
-            // Its successor has exited permanently.
+            // Its successor has exited permanently or, under stop-first, was never prepared.
             TaskState::Running
-                if config_of(self.service).order == UpdateOrder::StartFirst
-                    && tasks
-                        .iter()
-                        .any(|t| is_finished_permanently(t) && self.has_current_spec(t)) =>
+                if tasks.iter().any(|t| {
+                    let keeps_old = config_of(self.service).order == UpdateOrder::StartFirst
+                        || t.predecessor.as_ref() == Some(&task.id);
+                    keeps_old && is_finished_permanently(t) && self.has_current_spec(t)
+                }) =>
             {
                 Ok(SlotOutcome::Runs)
             }
