@@ -13,13 +13,15 @@ pub enum Release {
     V0_3,
     /// 0.4.0.
     V0_4,
+    /// 0.5.0.
+    V0_5,
 }
 
 impl Release {
     /// All of them, oldest first.
-    pub const ALL: [Release; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
+    pub const ALL: [Release; 5] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
     /// This version.
-    pub const CURRENT: Release = Release::V0_4;
+    pub const CURRENT: Release = Release::V0_5;
     /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
     pub const OLDEST_IN_SWARM: Release = Release::V0_1;
 
@@ -30,6 +32,7 @@ impl Release {
             Release::V0_2 => 3,
             Release::V0_3 => 4,
             Release::V0_4 => 5,
+            Release::V0_5 => 6,
         }
     }
 

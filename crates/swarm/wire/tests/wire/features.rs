@@ -72,13 +72,13 @@ fn each_feature_begins_with_the_format_that_its_row_names() {
 fn each_release_announces_its_features_in_the_fields_that_it_has() {
     let later = 1 << 63;
     let of_0_4 = 1 << 22 | 1 << 26 | 1 << 27 | 1 << 28 | 1 << 29 | 1 << 30;
-    let current = Release::CURRENT.features();
+    let known = Release::V0_4.features();
     for (features, flags, bits) in [
         (Release::V0_1.features(), [false; 4], 0),
         (Release::V0_2.features(), [true, false, false, false], 0),
         (Release::V0_3.features(), [true; 4], 0),
         (Release::V0_4.features(), [true; 4], of_0_4),
-        (Features(current.0 | later), [true; 4], of_0_4 | later),
+        (Features(known.0 | later), [true; 4], of_0_4 | later),
     ] {
         let description = NodeDescription {
             features,
