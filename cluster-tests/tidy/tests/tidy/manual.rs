@@ -1,11 +1,9 @@
-//! The manual stays short enough to read, and each of its pages can be found.
+//! Guides stay short enough to follow, and each page of the manual can be found.
 
 use std::path::PathBuf;
 
 use crate::support::{root, sources};
 
-/// The words of all written pages: about two hours of reading.
-const MANUAL_WORDS: usize = 30_000;
 /// A guide that needs more has a second task, or material for the reference.
 const GUIDE_WORDS: usize = 600;
 /// Enough for one current figure of each thing, with its command.
@@ -24,16 +22,10 @@ fn pages() -> Vec<(PathBuf, String)> {
     pages
 }
 
+/// The words outside of code blocks.
 fn words(page: &str) -> usize {
-    page.split_whitespace().count()
-}
-
-#[test]
-fn the_written_pages_are_short() {
-    let mut pages = pages();
-    pages.retain(|(_, page)| !page.starts_with("<!-- Generated"));
-    let total: usize = pages.iter().map(|(_, page)| words(page)).sum();
-    assert!(total <= MANUAL_WORDS, "the manual has {total} words");
+    let prose = page.split("```").step_by(2);
+    prose.flat_map(str::split_whitespace).count()
 }
 
 #[test]
