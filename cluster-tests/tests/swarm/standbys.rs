@@ -5,6 +5,7 @@ mod faults;
 mod hosts;
 mod measure;
 mod postgres;
+mod remedies;
 mod writer;
 
 use std::time::Duration;

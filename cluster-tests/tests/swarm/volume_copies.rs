@@ -79,10 +79,14 @@ fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<(
     story.step(
         "the manual's commands start the database with the archive",
         || {
+            w2.cli_words("volume create data", &[])?;
+            fs::write(volume(w2).join("_data/own"), "never claimed")?;
             for line in manual("# Recover from a lost host", &archive)? {
                 m1.cli_words(&line, &[])?;
             }
             has_started(w2, 2)?;
+            let retired = volume(w2).with_file_name(listed(m1, "retired on w2")?);
+            ensure!(retired.join("_data/own").exists());
             listed(m1, "released on w1 (down)")
         },
     )?;

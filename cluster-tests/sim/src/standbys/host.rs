@@ -104,6 +104,7 @@ impl Host {
                 snapshot,
                 reserved_for: copy.reserved_for.clone(),
                 error: String::new(),
+                is_blocked: false,
             }
         });
         Report {

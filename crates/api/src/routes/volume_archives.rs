@@ -9,9 +9,9 @@ use engine::contents::VolumeImport;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::BodyExt;
 use model::control::{Found, Query, Selector, Write};
-use model::copies::{VolumeCopy, chain, chain_after, import_command};
+use model::copies::{VolumeCopy, chain, chain_after};
 use model::volume_backup::MAX_PAUSE;
-use model::{Claim, Feature, Node, NodeState, TaskId};
+use model::{Claim, Feature, Node, NodeState, TaskId, restore};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::io::{StreamReader, SyncIoBridge};
@@ -20,6 +20,8 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 const MARK_HEADER: &str = "starling-claim";
 /// The header with the marks that it succeeds, separated by spaces. Nodes up to 0.3.0 ignore it.
 const CHAIN_HEADER: &str = "starling-chain";
+/// The header that says that the claim comes from another node. Nodes up to 0.4.0 ignore it.
+const ARRIVES_HEADER: &str = "starling-claim-arrives";
 
 /// The node that a request is for, and the volume's claim on any node.
 struct Destination {
@@ -56,9 +58,9 @@ impl Destination {
             && let Some(lost) = loss(&found, claim)
         {
             return Err(conflict(format!(
-                "volume {name} is claimed on {}, which {lost}: bring it back, or restore an archive on another node with {}",
+                "volume {name} is claimed on {}, which {lost}: bring it back, or {}",
                 claim.host,
-                import_command(name)
+                restore::advice(name)
             )));
         }
         let reference = match (named, &claim) {
@@ -74,38 +76,20 @@ impl Destination {
         self.node.id.as_str() != api.swarm.local().node_id
     }
 
-    /// Whether an import replaces the volume's claim. It does if the claim's host is lost, or its copy is in doubt.
+    /// Whether an import replaces the volume's claim.
     async fn takes_over(&self, api: &Api, claim: &Claim, force: bool) -> Result<bool, ApiError> {
-        let (name, host) = (&claim.volume, self.node.hostname());
         let mut known = copies::all(&self.found.nodes);
-        let is_in_doubt = known.any(|(_, copy)| copy.volume == *name && !copy.is_settled);
-        if let Some(objection) = claim.objection_of_move() {
-            return Err(conflict(objection));
-        }
-        if claim.node == self.node.id {
-            // Under the same mark, the import would give way to a copy that a node has yet to report after a restore.
-            let cluster = api.swarm.query(Query::Cluster).await?.cluster;
-            let recovery = cluster.as_ref().and_then(|it| it.backups.recovery.as_ref());
-            return Ok(is_in_doubt || recovery.is_some_and(|it| !it.awaited.is_empty()));
-        }
-        let why = if loss(&self.found, claim).is_none() && !is_in_doubt {
-            format!(
-                "so no task would use it on {host}: omit --node, or run 'starling volume move {name} {host}' first"
-            )
-        } else if self.node.copies.list.iter().any(|it| it.name == *name) {
-            format!(
-                "and the import would replace another copy on {host}: use that one with 'starling volume claim {name} {host}', or choose another node"
-            )
-        } else if !force {
-            "whose copy may be newer than the archive: use --force to put the archive in its place"
-                .into()
-        } else {
-            return Ok(true);
+        let cluster = api.swarm.query(Query::Cluster).await?.cluster;
+        let recovery = cluster.as_ref().and_then(|it| it.backups.recovery.as_ref());
+        let import = restore::Import {
+            claim,
+            node: &self.node,
+            force,
+            is_lost: loss(&self.found, claim).is_some(),
+            is_in_doubt: known.any(|(_, copy)| copy.volume == claim.volume && !copy.is_settled),
+            awaits_nodes: recovery.is_some_and(|it| !it.awaited.is_empty()),
         };
-        Err(conflict(format!(
-            "volume {name} is claimed on {}, {why}",
-            claim.host
-        )))
+        import.replaces_claim().map_err(conflict)
     }
 
     /// The chain of a volume that gets a new claim with this mark.
@@ -200,6 +184,7 @@ impl Import {
     pub(super) async fn prepare(call: &mut Call, name: &str) -> Result<Import, ApiError> {
         if !matches!(call.peer, Peer::Manager { .. }) {
             call.headers.remove(MARK_HEADER);
+            call.headers.remove(ARRIVES_HEADER);
         }
         let mut import = Import {
             api: call.api.clone(),
@@ -225,6 +210,9 @@ impl Import {
         };
         if is_to_be_claimed || to.claim.is_some() {
             answer.claimed_on = host.into();
+        }
+        if to.claim.as_ref().is_some_and(|it| it.node != to.node.id) {
+            (call.headers).insert(ARRIVES_HEADER, HeaderValue::from_static("1"));
         }
         // The mark is written with the files, so that a restored swarm learns of the import even if no task has run since.
         import.new_mark = is_to_be_claimed.then(|| copies::new_mark(api));
@@ -294,6 +282,7 @@ pub(super) fn import_options(call: &Call) -> VolumeImport {
         labels: call.query.all("label").into_iter().map(label).collect(),
         mark: mark.map(str::to_owned),
         follows: chain(mark.unwrap_or_default(), &follows),
+        retires_existing: header(ARRIVES_HEADER).is_some(),
     }
 }
 

@@ -133,11 +133,6 @@ pub fn bounded(mut list: Vec<VolumeCopy>) -> Vec<VolumeCopy> {
     list
 }
 
-/// The command that puts an archive in the place of a volume whose host is lost.
-pub fn import_command(volume: &str) -> String {
-    format!("'starling volume import --force --node NODE {volume} FILE'")
-}
-
 /// Why the tasks of a volume with unsettled copies wait, and what ends that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
@@ -169,8 +164,8 @@ impl Doubt {
         };
         let remedy = match unsettled.iter().all(|(_, copy)| copy.is_retired()) {
             true => format!(
-                "bring back the host that it was moved to, restore an archive with {}, or give up the data with 'starling volume release {volume}'",
-                import_command(volume)
+                "bring back the host that it was moved to, {}, or give up the data with 'starling volume release {volume}'",
+                crate::restore::advice(volume)
             ),
             false => format!(
                 "compare the copies in 'starling volume ls', and choose one with 'starling volume claim {volume} NODE'"

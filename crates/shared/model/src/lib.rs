@@ -34,6 +34,7 @@ pub mod notify;
 pub mod plan;
 pub mod problem;
 pub mod replicas;
+pub mod restore;
 pub mod route;
 pub mod routing;
 pub mod schedule;

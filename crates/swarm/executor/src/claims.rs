@@ -3,7 +3,7 @@
 use crate::NODE_ID_LABEL;
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeMark, VolumeRequest};
-use model::{Claim, ClaimState};
+use model::{Claim, ClaimState, restore};
 use std::io;
 use std::sync::Arc;
 
@@ -49,10 +49,8 @@ pub(crate) async fn secure(
     Ok(())
 }
 
-fn outdated(Claim { volume, host, .. }: &Claim) -> ExecError {
-    ExecError::permanent(format!(
-        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or delete the file volumes/{volume}/leaving in the data root to use this copy"
-    ))
+fn outdated(claim: &Claim) -> ExecError {
+    ExecError::permanent(restore::outdated(claim))
 }
 
 /// Checks that this host has the claim's volume. A copy that has moved here is installed, and a volume that is not
@@ -61,7 +59,7 @@ fn outdated(Claim { volume, host, .. }: &Claim) -> ExecError {
 /// # Errors
 /// When the volume is missing, or is another one.
 pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
-    let Claim { volume, host, .. } = claim;
+    let volume = &claim.volume;
     let failed =
         |error| ExecError::transient(format!("cannot check the claimed volume {volume}: {error}"));
     let installed = engine.install_copy(claim.task.as_str(), volume);
@@ -78,9 +76,7 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
             return marked.and_then(|()| record_chain()).map_err(failed);
         }
     };
-    Err(ExecError::permanent(format!(
-        "the claimed volume {volume} on host {host} {problem}: stop the service, and on a manager choose a copy from 'starling volume ls' with 'starling volume claim {volume} NODE', restore an archive with 'starling volume import', or start without the data after 'starling volume release {volume}'"
-    )))
+    Err(ExecError::permanent(restore::unusable(claim, problem)))
 }
 
 /// Checks that no global task runs with a volume that is to move. The leader stops only the tasks that follow a claim.

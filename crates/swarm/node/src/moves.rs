@@ -167,7 +167,7 @@ impl Moves {
                 images,
             } => {
                 let job = jobs.entry((id, volume)).or_insert_with_key(|key| {
-                    Job::Receiving(self.receiving(key, source.clone(), pass, images))
+                    Job::Receiving(self.receiving(key, source.clone(), pass, images, ""))
                 });
                 if let Job::Receiving(receiving) = job {
                     receiving.update(source, pass);

@@ -3,6 +3,7 @@
 
 mod copy;
 mod host;
+mod plain;
 mod stored;
 
 pub(crate) use host::StandbyState;
@@ -157,13 +158,17 @@ impl Standbys {
                 (snapshot, copy.reserved_for.map(Into::into)),
             );
         }
+        let obstacles = self.obstacles().await;
         let copies = all
             .into_iter()
             .map(|(id, (snapshot, reserved_for))| CopyReport {
                 since_grant: self
                     .state
                     .change(|it| it.since_grant(&id, snapshot.as_ref(), boot_time())),
-                error: kept.get(&id).map(Keeping::error).unwrap_or_default(),
+                error: (obstacles.get(&id).cloned())
+                    .or_else(|| kept.get(&id).map(Keeping::error))
+                    .unwrap_or_default(),
+                is_blocked: obstacles.contains_key(&id),
                 id,
                 snapshot,
                 reserved_for,
@@ -174,6 +179,22 @@ impl Standbys {
             copies: copies.collect(),
         };
         (report, is_whole)
+    }
+
+    /// What would stop the promotion of each copy now, so that the leader can choose another node in time.
+    async fn obstacles(&self) -> BTreeMap<StandbyId, String> {
+        let orders = self.state.leases.borrow().orders().standbys.clone();
+        let found = blocking(&self.moves.engine, move |engine| {
+            Ok(BTreeMap::from_iter(orders.into_iter().filter_map(|it| {
+                let mut names = it.volumes.iter();
+                let why = names.find_map(|name| engine.check_can_vacate(name).err())?;
+                Some((
+                    it.primary.copy,
+                    format!("the copy cannot be promoted: {why}"),
+                ))
+            })))
+        });
+        found.await.unwrap_or_default()
     }
 
     /// Asks the standbys for the leases that the leader does not renew.

@@ -76,9 +76,12 @@ fn of_replicas(
     let cause = open.iter().find_map(|it| it.cause(view));
     let cause = cause.or_else(|| is_late.then(|| "a task has not started".into()))?;
     let text = format!("service {name} has {healthy} of {desired} healthy tasks ({cause})");
+    let mut waiting = open.iter().filter_map(|it| it.wanted);
+    let remedy = waiting.find_map(|it| volumes::on_inactive_node(view, it));
+    let remedy = remedy.unwrap_or_else(|| see_tasks(name));
     Some(match running {
-        0 => Kind::ServiceReplicas.error(name, text, see_tasks(name)),
-        _ => Kind::ServiceReplicas.warning(name, text, see_tasks(name)),
+        0 => Kind::ServiceReplicas.error(name, text, remedy),
+        _ => Kind::ServiceReplicas.warning(name, text, remedy),
     })
 }
 

@@ -1,6 +1,6 @@
 //! The standby copies of volumes.
 
-use crate::volumes::TURN_ON;
+use crate::volumes::{TURN_ON, restore_advice};
 use crate::{Kind, on_host, since};
 use model::problem::Problem;
 use model::standby::{CopyStatus, Policy, Status};
@@ -51,7 +51,8 @@ pub(crate) fn of_claim(
     if !why.is_empty() {
         let text = format!("the host of {volume} is down, but no standby takes over ({why})");
         let remedy = format!(
-            "bring the host back, or accept the loss of writes with 'starling volume failover {volume}'"
+            "bring the host back, accept the loss of writes with 'starling volume failover {volume}', or {}",
+            restore_advice(claim, now)
         );
         all.push(Kind::FailoverBlocked.error(volume, text, remedy));
     }

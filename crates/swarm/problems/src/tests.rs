@@ -396,7 +396,7 @@ fn a_late_backup_and_a_frozen_service_are_problems() {
 }
 
 #[test]
-fn a_standby_protects_a_volume_and_is_offered_for_a_lost_host() {
+fn a_standby_and_a_backup_with_its_age_are_offered_for_a_lost_host() {
     let store = swarm();
     let mut claim = Claim::clone(store.claim("data").unwrap());
     assert!(is_unprotected(&claim));
@@ -408,12 +408,11 @@ fn a_standby_protects_a_volume_and_is_offered_for_a_lost_host() {
     claim.standbys.get_or_insert_default().members.push(member);
     assert!(!is_unprotected(&claim));
     claim.node = "removed".into();
-    assert!(
-        volumes::stranded(&store, &claim)
-            .unwrap()
-            .remedy
-            .contains("'starling volume failover data'")
-    );
+    claim.backups.get_or_insert_default().last_good = Some(Default::default());
+    let found = volumes::stranded(&store, &claim, Timestamp(0) + 3 * HOUR);
+    let remedy = found.unwrap().remedy;
+    let first = "bring the host back, promote a standby with 'starling volume failover data', restore its backup, which is 3 hours old, with 'starling volume backup restore --force --node NODE data'";
+    assert!(remedy.starts_with(first), "{remedy}");
 }
 
 #[test]

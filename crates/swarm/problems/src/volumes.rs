@@ -2,11 +2,17 @@
 
 use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
 use leader::backups::{images, obstacle};
-use model::copies::{Doubt, import_command};
+use model::claim::LocalVolume;
+use model::copies::Doubt;
 use model::problem::Problem;
+use model::restore::{advice, backup_command, import_command};
 use model::standby::{STANDBY_LABEL, Status};
 use model::volume_backup::{BACKUP_LABEL, Failure, Policy, VolumeBackups};
-use model::{Claim, ClaimState, Cluster, Feature, NodeState, Service, ServiceSpec, Timestamp};
+use model::{
+    Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, ServiceSpec, Task,
+    Timestamp,
+};
+use notation::units::human_duration;
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -57,7 +63,7 @@ pub(crate) fn of_swarm(
             .flat_map(|it| it.volumes.iter().map(move |name| (name, it))),
     );
     for claim in view.claims() {
-        let lost = stranded(view, claim).filter(|_| are_on);
+        let lost = stranded(view, claim, now).filter(|_| are_on);
         let mut own = standbys::of_claim(
             claim,
             heard.get(&claim.volume).copied(),
@@ -119,7 +125,33 @@ fn unprotected(volume: &str, state: &VolumeBackups) -> Problem {
     Kind::VolumeUnprotected.note(volume, text, remedy)
 }
 
-pub(crate) fn stranded(view: &Store, claim: &Claim) -> Option<Problem> {
+/// The remedy for a task that waits for a volume on a drained or paused node.
+pub(crate) fn on_inactive_node(view: &Store, task: &Task) -> Option<String> {
+    let volumes = task.node.is_none().then(|| task.local_volumes())?;
+    volumes.iter().find_map(|LocalVolume { name, .. }| {
+        let node = view.node(&view.claim(name)?.node)?;
+        let (host, is_up) = (node.hostname(), node.status.state == NodeState::Ready);
+        (is_up && node.spec.availability != Availability::Active).then(|| {
+            format!("run 'starling volume move {name} NODE', or 'starling node activate {host}'")
+        })
+    })
+}
+
+/// Advises to restore the volume, with the age of its last backup if that is known.
+pub(crate) fn restore_advice(claim: &Claim, now: Timestamp) -> String {
+    let volume = &claim.volume;
+    let Some(saved) = claim.backups.as_ref().and_then(|it| it.last_good.as_ref()) else {
+        return advice(volume);
+    };
+    format!(
+        "restore its backup, which is {} old, with {} or an archive with {}",
+        human_duration(now.since(saved.at)).to_lowercase(),
+        backup_command(volume),
+        import_command(volume)
+    )
+}
+
+pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Problem> {
     let (host, status, at) = match view.node(&claim.node) {
         None => (claim.host.as_str(), "removed", None),
         Some(node) if node.status.state == NodeState::Down => {
@@ -136,8 +168,8 @@ pub(crate) fn stranded(view: &Store, claim: &Claim) -> Option<Problem> {
         false => String::new(),
     };
     let remedy = format!(
-        "bring the host back, {promote}restore an archive with {}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
-        import_command(volume)
+        "bring the host back, {promote}{}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
+        restore_advice(claim, now)
     );
     Some(since(
         at,

@@ -27,7 +27,7 @@ messages! {
     Member = objects::StandbyMember { id, node, host }
     Failover = objects::Failover { id, from, to: MEMBER, is_forced, since, age, error }
     Report = pb::StandbyReport { intact, leased, copies }
-    CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error }
+    CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked }
     Snapshot = pb::StandbySnapshot { term, age, bytes = size }
     Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire }
     Primary = pb::PrimaryOrder { term, volumes, standbys, every, max_pause, needs_lease, is_granted }

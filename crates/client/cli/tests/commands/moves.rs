@@ -144,7 +144,8 @@ fn a_release_and_the_removal_of_a_node_name_what_is_given_up() {
     let daemon = start("give-up", |request| match request.path.as_str() {
         "/nodes/w1" => json(r#"{"ID":"n1","Description":{"Hostname":"w1"}}"#),
         _ => json(
-            r#"{"Starling":{"Claims":[{"Volume":"data","NodeID":"n1","Host":"w1","Services":["db","dump"]}],
+            r#"{"Starling":{"Claims":[{"Volume":"data","NodeID":"n1","Host":"w1","Services":["db","dump"],
+                "Backups":{"LastGood":{"Time":"2020-01-01T00:00:00Z"}}}],
                 "Copies":[{"Name":"wal","State":"released","NodeID":"n1"},{"Name":"logs","State":"retired","NodeID":"n2"}]}}"#,
         ),
     });
@@ -152,6 +153,8 @@ fn a_release_and_the_removal_of_a_node_name_what_is_given_up() {
     assert_eq!((cmd.code, cmd.out.as_str()), (0, "data\n"));
     let named = "services db, dump will start with an empty volume";
     assert!(cmd.err.contains(named), "{}", cmd.err);
+    let backup = "years old, in its place, stop the services that mount it, run 'starling volume backup restore --force --node NODE data'";
+    assert!(cmd.err.contains(backup), "{}", cmd.err);
     let warnings = run(&daemon, &["node", "rm", "--force", "w1"]).err;
     assert!(
         warnings.contains("volume data of") && warnings.contains("the released copy wal is on w1"),

@@ -42,7 +42,10 @@ fn neither_a_failure_nor_another_failover_counts_as_success() {
             r#""ID":"f","Phase":"failed","Error":"w1 is back""#,
             "cannot fail over data: w1 is back",
         ),
-        (r#""ID":"g","Phase":"done""#, "has failed over again"),
+        (
+            r#""ID":"g","Phase":"done""#,
+            "another failover, to w2, has taken its place",
+        ),
     ] {
         let daemon = start("no-failover", move |request| match request.path.as_str() {
             "/volumes?claims=1" => failover(fields),

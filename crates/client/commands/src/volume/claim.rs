@@ -1,12 +1,14 @@
 //! `volume claim` and `volume release`: an operator says which copy of a volume counts, or that none does.
 
 use super::claims::WITH_CLAIMS;
+use api_types::Timestamp;
 use api_types::starling::VolumeClaim;
 use api_types::volume::VolumeList;
 use clap::Args;
 use client::{Error, Result};
 use console::confirm::confirmed;
 use console::session::{Session, object};
+use notation::units::human_duration;
 use std::io::IsTerminal;
 
 /// Flags of `volume claim`.
@@ -39,7 +41,7 @@ pub(crate) async fn claim(session: &mut Session, args: &ClaimArgs) -> Result<()>
 }
 
 /// What the release of a volume gives up. `claim` is absent if it has none, or the claims could not be read.
-fn warning(volume: &str, claim: Option<&VolumeClaim>) -> String {
+fn warning(volume: &str, claim: Option<&VolumeClaim>, now: Timestamp) -> String {
     let who = match claim.map_or(&[][..], |it| it.services.as_slice()) {
         [] => "the next service that mounts it".into(),
         [service] => format!("service {service}"),
@@ -52,8 +54,15 @@ fn warning(volume: &str, claim: Option<&VolumeClaim>) -> String {
         ),
         None => ("on its hosts".into(), "on a node with a copy"),
     };
+    let backup = match claim.and_then(|it| it.backups.as_ref()?.last_good.as_ref()) {
+        Some(saved) => format!(
+            "its backup, which is {} old,",
+            human_duration(now.since(saved.time)).to_lowercase()
+        ),
+        None => "a backup".into(),
+    };
     format!(
-        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore an archive in its place, stop the services that mount it, run 'starling volume import --force --node NODE {volume} FILE', and start them again."
+        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore {backup} in its place, stop the services that mount it, run 'starling volume backup restore --force --node NODE {volume}', and start them again. For an archive, use 'starling volume import --force --node NODE {volume} FILE'."
     )
 }
 
@@ -66,7 +75,11 @@ pub(crate) async fn release(session: &mut Session, args: &ReleaseArgs) -> Result
     let release = async |session: &mut Session, name: &str| {
         let path = object("/swarm/claims", name, "")?;
         let mut claims = ours.iter().flat_map(|it| &it.claims);
-        let warning = warning(name, claims.find(|claim| claim.volume == name));
+        let warning = warning(
+            name,
+            claims.find(|claim| claim.volume == name),
+            Timestamp::now(),
+        );
         if asks && !confirmed(session, &warning)? {
             return Err(Error::Failed(format!("volume {name} was not released")));
         }

@@ -51,11 +51,15 @@ pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Res
     let (mut lines, mut aside) = (ProgressLines::default(), session.console.aside(false));
     let end = poll(session, async |session: &mut Session| {
         let mut group = claims(session).await?;
+        let own = group.iter().find(|claim| claim.volume == *volume);
+        let why = match own.map(|claim| (claim, failover(claim))) {
+            None => "it has been released".into(),
+            Some((claim, None)) => format!("it has got a new claim, on {}", claim.host),
+            Some((_, Some(it))) => format!("another failover, to {}, has taken its place", it.to),
+        };
         group.retain(|claim| failover(claim).is_some_and(|it| it.id == begun.id));
         let Some(it) = group.first().and_then(failover) else {
-            return Err(Error::Failed(format!(
-                "volume {volume} has been released or has failed over again: see 'starling volume ls'"
-            )));
+            return Err(failed(&format!("{why}: see 'starling volume ls'")));
         };
         match it.phase.as_str() {
             "done" => Ok(Some(outcome(&group, it))),

@@ -39,6 +39,8 @@ pub struct VolumeImport {
     pub mark: Option<String>,
     /// The marks of the copies that it succeeds.
     pub follows: Vec<String>,
+    /// Retire a volume of that name instead of replacing its files, since it is not the one that the archive is for.
+    pub retires_existing: bool,
 }
 
 /// The directory of an import. Dropping it discards what it holds: the unused archive, or the replaced content.
@@ -143,7 +145,12 @@ impl Engine {
         mut tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
         let (engine, volume, force) = (self.clone(), name.to_owned(), how.force);
+        let retires_existing = how.retires_existing;
         let staging = blocking(move || {
+            if retires_existing {
+                let vacated = engine.make_vacant(&volume);
+                vacated.map_err(|error| FilesError::Conflict(error.to_string()))?;
+            }
             if let Ok(view) = engine.volume(&volume) {
                 refuse_device(&view.volume)?;
             }

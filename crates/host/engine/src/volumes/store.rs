@@ -2,6 +2,7 @@
 
 mod moves;
 mod replace;
+mod vacate;
 
 use super::standby::Standbys;
 use super::{

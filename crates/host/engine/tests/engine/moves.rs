@@ -125,7 +125,7 @@ async fn a_released_copy_makes_room_for_a_move_and_keeps_its_files_and_its_chain
     let user = using(&host, "user", "echo rows > /data/rows; sleep 1000");
     engine.create(user).await.unwrap();
     assert!(engine.volume_copies().unwrap().is_empty());
-    assert!(refusal(engine.make_vacant("data")).contains("with other data"));
+    assert!(refusal(engine.make_vacant("data")).contains("the container user mounts"));
 
     // Version 0.3.0 writes only marks.
     engine.mark_volume("data", "a").unwrap();
@@ -144,6 +144,24 @@ async fn a_released_copy_makes_room_for_a_move_and_keeps_its_files_and_its_chain
     eventually("the name is free", || engine.make_vacant("data").is_ok()).await;
     assert_eq!(only_copy(), r#"data.retired-b b ["a"] false"#);
     assert!(has_rows("data.retired-b"));
+}
+
+#[tokio::test]
+async fn a_volume_that_never_had_a_claim_is_retired_with_its_files() {
+    let mut host = Host::new().await;
+    let view = host.engine().create_volume(request()).await.unwrap();
+    std::fs::write(view.volume.mountpoint.join("document"), "only").unwrap();
+    host.engine().check_can_vacate("data").unwrap();
+    host.engine().make_vacant("data").unwrap();
+    restart(&mut host).await;
+    let [copy] = &host.engine().volume_copies().unwrap()[..] else {
+        panic!("not one copy");
+    };
+    assert!(copy.is_retired() && copy.is_settled && copy.volume == "data");
+    assert_eq!(host.names_in("volumes"), [copy.name.clone()].into());
+    let retired = host.engine().volume(&copy.name).unwrap().volume;
+    let document = std::fs::read_to_string(retired.mountpoint.join("document"));
+    assert_eq!(document.unwrap(), "only");
 }
 
 #[tokio::test]

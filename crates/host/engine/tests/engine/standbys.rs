@@ -162,10 +162,6 @@ async fn a_standby_is_reserved_and_installed_through_restarts() {
     .await;
 
     to.engine().create_volume(request("data")).await.unwrap();
-    assert_fails(
-        to.engine().reserve_standby("one", "first"),
-        "already has a volume",
-    );
     to.engine().mark_volume("data", "earlier").unwrap();
     to.engine().reserve_standby("one", "first").unwrap();
     to.engine().reserve_standby("one", "new").unwrap();

@@ -28,8 +28,10 @@ pub struct CopyReport {
     pub reserved_for: Option<MoveId>,
     /// The time since it last granted a lease, or had to assume so.
     pub since_grant: Duration,
-    /// Why its last job has failed, if it has.
+    /// Why it is blocked, or else why its last job has failed, if it has.
     pub error: String,
+    /// Whether it cannot be promoted, because its host has a volume of the same name that cannot be retired.
+    pub is_blocked: bool,
 }
 
 /// The complete snapshot of a standby.

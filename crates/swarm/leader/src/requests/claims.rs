@@ -2,9 +2,11 @@
 
 use super::{Planned, Rejected, not_found, precondition};
 use crate::copies::settle_all;
+use crate::recovery::dismiss;
 use model::control::Written;
-use model::copies::{VolumeCopy, chain, import_command};
-use model::{Change, Claim, ClaimState, Feature, NodeId, Task, TaskId};
+use model::copies::{VolumeCopy, chain};
+use model::standby::StandbyChange;
+use model::{Change, Claim, ClaimState, Feature, NodeId, Task, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -75,17 +77,41 @@ pub(super) fn create(
         if !replace {
             return precondition(format!("volume {volume} is claimed on {}", old.host));
         }
-        if let Some(why) = view.why_not_releasable(old) {
-            return precondition(why);
-        }
+        changes.extend(remove(view, old, old.node == node.id)?);
         new.service.clone_from(&old.service);
         if view.has(Feature::Copies) {
             new.follows = chain(new.task.as_str(), VolumeCopy::of(old).marks());
         }
-        changes.push(Change::RemoveClaim { volume });
     }
     changes.push(Change::CreateClaim(Box::new(new)));
     Ok((changes, Written::Done))
+}
+
+/// Ends the claim's failover, if one is under way. It may never succeed, and an operator has chosen otherwise.
+pub(super) fn end_failover(claim: &Claim) -> Option<Change> {
+    let id = claim.failing_over()?.id.clone();
+    let error = "an operator has chosen other data".into();
+    Some(Change::Standbys(StandbyChange::Fail { id, error }))
+}
+
+/// Removes a claim at an operator's request. `stays` tells whether its node gets the next one.
+fn remove(view: &Store, claim: &Claim, stays: bool) -> Result<Vec<Change>, Rejected> {
+    let mut changes = Vec::from_iter(end_failover(claim));
+    let mut ended = claim.clone();
+    ended.standbys = None;
+    let tasks = Vec::from_iter(view.tasks_using(claim).filter(|task| task.is_wanted()));
+    let is_idle = claim.moving().is_none()
+        && !claim.is_paused()
+        && tasks.iter().all(|it| it.status.state < TaskState::Running);
+    if stays && is_idle {
+        // A service that keeps failing always has such a task, and an import has replaced the files by now.
+        changes.extend(tasks.into_iter().map(dismiss));
+    } else if let Some(why) = view.why_not_releasable(&ended) {
+        return precondition(why);
+    }
+    let volume = ended.volume;
+    changes.push(Change::RemoveClaim { volume });
+    Ok(changes)
 }
 
 /// Gives up the claim and all copies, so that the next task may start anywhere.
@@ -94,10 +120,7 @@ pub(super) fn release(view: &Store, volume: String) -> Planned {
     match view.claim(&volume) {
         None if changes.is_empty() => return not_found("claim of volume", &volume),
         None => {}
-        Some(claim) => match view.why_not_releasable(claim) {
-            Some(why) => return precondition(why),
-            None => changes.push(Change::RemoveClaim { volume }),
-        },
+        Some(claim) => changes.extend(remove(view, claim, false)?),
     }
     Ok((changes, Written::Done))
 }
@@ -135,9 +158,9 @@ pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected
     let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
     if !volumes.is_empty() {
         return precondition(format!(
-            "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', restore archives of them with {}, or use --force, after which their tasks wait until you import or release them",
+            "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', {}, or use --force, after which their tasks wait until you restore or release them",
             volumes.join(", "),
-            import_command("VOLUME")
+            model::restore::advice("VOLUME")
         ));
     }
     Ok(())

@@ -25,7 +25,7 @@ pub(super) fn begin(
             "volume {volume} has no standby on that node: 'starling volume ls' lists those that the label {STANDBY_LABEL} has made"
         ));
     };
-    refuse_if(claim.objection_of_move().or_else(|| unsuited(node)))?;
+    refuse_if((claim.moving().and(claim.objection_of_move())).or_else(|| unsuited(node)))?;
     let mounters = scheduler::mounters(view, &state.volumes.iter().cloned().collect());
     refuse_if(misfit(view, mounters.iter(), node))?;
     let (from, to) = (&claim.host, &member.host);
@@ -47,5 +47,7 @@ pub(super) fn begin(
         standby: member.id.clone(),
         is_forced: force,
     };
-    Ok((vec![Change::Standbys(begin)], Written::Done))
+    let mut changes = Vec::from_iter(super::claims::end_failover(claim));
+    changes.push(Change::Standbys(begin));
+    Ok((changes, Written::Done))
 }

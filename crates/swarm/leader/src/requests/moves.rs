@@ -3,7 +3,6 @@
 use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use crate::moves::{IF_FAILED, absence, must_keep_running, unavailability};
 use model::control::{ControlError, Written};
-use model::copies::import_command;
 use model::moves::{Move, MoveChange, Phase};
 use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState, TaskState};
 use std::collections::BTreeSet;
@@ -58,9 +57,9 @@ pub(super) fn begin(
             ));
         }
         return precondition(format!(
-            "node {} {state}, and it has the volume: bring it back, or restore an archive with {}",
+            "node {} {state}, and it has the volume: bring it back, or {}",
             claim.host,
-            import_command(volume)
+            model::restore::advice(volume)
         ));
     };
     let volumes = scheduler::tied_volumes(view, claim);

@@ -7,6 +7,7 @@ use super::groups::{Group, Wanted};
 use super::members::Round;
 use super::{Coordinator, is_down};
 use crate::recovery::dismiss;
+use model::moves::Move;
 use model::standby::lease::EXPIRY;
 use model::standby::{Failover, Member, StandbyChange};
 use model::{Change, MoveId};
@@ -16,7 +17,7 @@ use store::Store;
 
 /// How long a standby has to reserve its copy, for which it may have to finish applying a round.
 const RESERVE_LIMIT: Duration = Duration::from_secs(60);
-/// The least time from the beginning of one automatic failover to that of the next attempt.
+/// The least time from the failure of one failover to the next automatic one. A client that waits sees the failure.
 const BEGIN_AGAIN: Duration = Duration::from_secs(5);
 
 impl Coordinator {
@@ -93,6 +94,9 @@ impl Coordinator {
             self.current_report(round.view, member, round.now),
         );
         let report = report.ok_or_else(|| format!("{host} does not report its copy"))?;
+        if report.is_blocked {
+            return Err(Move::error_on(host, &report.error));
+        }
         let snapshot = (report.snapshot).ok_or_else(|| format!("{host} has no complete copy"))?;
         if !group.state.is_fenced_by(&snapshot) {
             return Err(unfenced(group, member));
@@ -122,7 +126,10 @@ impl Coordinator {
         let id = it.id.clone();
         match self.promotable_age(view, group, it, now) {
             Ok(None) => Vec::new(),
-            Err(error) => vec![Change::Standbys(StandbyChange::Fail { id, error })],
+            Err(error) => {
+                self.notes(group).failover = Some((id.clone(), now));
+                vec![Change::Standbys(StandbyChange::Fail { id, error })]
+            }
             Ok(Some(age)) => {
                 // If the primary returned before the orchestrator's next pass, that would let them run on.
                 let tasks = group

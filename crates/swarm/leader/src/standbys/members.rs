@@ -185,7 +185,8 @@ impl Coordinator {
             .dropped
             .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
         let mut kept = state.members.clone();
-        kept.retain(|it| !round.needs_replacing(wanted, it));
+        let is_blocked = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_blocked);
+        kept.retain(|it| !round.needs_replacing(wanted, it) && !is_blocked(it));
         kept.sort_by_key(|it| !has_copy(it));
         kept.truncate(copies);
         let is_complete = kept.len() == copies && kept.iter().all(has_copy);

@@ -44,7 +44,7 @@ struct Notes {
     granted: Duration,
     /// When the primary reported that it has the volumes, if its last report says so.
     intact: Option<Duration>,
-    /// The last failover, and when it was first seen.
+    /// The last failover, and when it was first seen or has failed.
     failover: Option<(MoveId, Duration)>,
     images: Vec<Image>,
     shortage: String,

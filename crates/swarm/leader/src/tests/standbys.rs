@@ -1,5 +1,7 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
+mod remedies;
+
 use super::claims::{db, harness_with_db, mounting, on};
 use super::moves::copied;
 use super::*;
@@ -24,6 +26,9 @@ struct Swarm {
     /// The age of all snapshots, if there are any.
     age: Option<Duration>,
     is_intact: bool,
+    /// The nodes on which another volume is in the way, and those that cannot reserve their copies.
+    blocked: &'static str,
+    damaged: &'static str,
 }
 
 fn labelled(mut spec: ServiceSpec, label: &str) -> ServiceSpec {
@@ -38,6 +43,7 @@ fn copy(id: &StandbyId) -> CopyReport {
         reserved_for: None,
         since_grant: SECOND * 600,
         error: String::new(),
+        is_blocked: false,
     }
 }
 
@@ -59,6 +65,8 @@ impl Swarm {
             orders: BTreeMap::new(),
             age: Some(SECOND),
             is_intact: true,
+            blocked: "",
+            damaged: "",
         };
         swarm.deploy(labelled(db(1), label));
         swarm
@@ -90,10 +98,12 @@ impl Swarm {
                 bytes: 1,
             }),
             reserved_for: if let Job::Reserve(id) = it.job {
-                Some(id)
+                Some(id).filter(|_| !self.damaged.contains(node))
             } else {
                 None
             },
+            is_blocked: self.blocked.contains(node),
+            error: String::from_iter(self.blocked.contains(node).then_some("in use")),
             ..copy(&it.primary.copy)
         });
         let dropped = self
@@ -222,7 +232,9 @@ fn a_primary_that_returns_before_the_promotion_keeps_its_volume_and_its_task() {
     let tasks = s.h.running(&s.db);
     s.lose("a", 17);
     let id = s.claim().failing_over().unwrap().id.clone();
-    assert!(s.h.execute(Write::ReleaseClaim("data".into())).is_err());
+    assert!(s.h.is_refused(Change::RemoveClaim {
+        volume: "data".into()
+    }));
     s.h.reconnect("a");
     s.h.settle();
     assert!(s.h.is_refused(Change::Standbys(StandbyChange::Promote { id, age: SECOND })));

@@ -23,14 +23,14 @@ const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 type Ordered = (Source, Pass);
 
 /// Dropping it ends the transfer and deletes the copy, unless that is sealed.
-pub(super) struct Receiving {
+pub(crate) struct Receiving {
     ordered: watch::Sender<Ordered>,
     transfer: Arc<Transfer>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Receiving {
-    pub(super) fn update(&self, source: Source, pass: Pass) {
+    pub(crate) fn update(&self, source: Source, pass: Pass) {
         self.ordered.send_modify(|ordered| {
             // A new leader may not know the address yet.
             let addr = source.addr.or(ordered.0.addr);
@@ -79,12 +79,14 @@ async fn unless_last<T>(
 }
 
 impl Moves {
-    pub(super) fn receiving(
+    /// `if_full` is added to the error of a full disk.
+    pub(crate) fn receiving(
         &self,
         key: &Key,
         source: Source,
         pass: Pass,
         images: Vec<Image>,
+        if_full: &'static str,
     ) -> Receiving {
         let (ordered, order) = watch::channel((source, pass));
         let transfer = Arc::<Transfer>::default();
@@ -94,7 +96,8 @@ impl Moves {
                 Ok(()) => copied(Pass::Last, &shared),
                 Err(error) => {
                     tracing::warn!(volume = key.1, %error, "cannot receive a volume");
-                    News::Failed(error.to_string())
+                    let is_full = error.kind() == io::ErrorKind::StorageFull;
+                    News::Failed(format!("{error}{}", if is_full { if_full } else { "" }))
                 }
             };
             moves.repeat(&key, news).await;

@@ -1,8 +1,8 @@
 //! Keeps one standby copy: fetches its rounds, and reserves it for a move or a failover.
 
-use super::StandbyState;
+use super::{StandbyState, plain};
 use crate::moves::{Moves, blocking, copied, socket_pair};
-use engine::{Engine, StandbyCopy, Transfer, VolumeMark};
+use engine::{Engine, StandbyCopy, Transfer};
 use futures_util::future::join_all;
 use model::MoveId;
 use model::moves::{News, Pass};
@@ -62,14 +62,6 @@ impl Keeping {
     pub(super) fn error(&self) -> String {
         self.error.borrow().clone()
     }
-}
-
-/// Tells in advance what would stop a promotion: only a volume that once had a claim is retired to make room.
-fn check_names(engine: &Engine, volumes: &[String]) -> io::Result<()> {
-    volumes.iter().try_for_each(|name| match engine.volume_mark(name)? {
-VolumeMark::Unmarked => Err(io::Error::other(format!("the copy cannot be promoted while its host has another volume named {name}: remove that one"))),
-VolumeMark::Missing | VolumeMark::Marked(_) => Ok(()),
-})
 }
 
 impl Keeper {
@@ -176,19 +168,24 @@ impl Keeper {
         };
         let round = async {
             sleep(pause).await;
-            self.round(order, &Arc::default()).await?;
-            let volumes = order.volumes.clone();
-            blocking(&self.moves.engine, move |it| check_names(it, &volumes)).await
+            self.round(order, &Arc::default()).await
         };
         self.while_ordered(order, round).await.unwrap_or(Ok(()))
     }
 
     /// Makes a pass, and repeats its result until the order is replaced.
     async fn receive_move(&self, order: &Standby, id: &MoveId, pass: Pass) {
+        if plain::is_sealed(&self.moves, order, id).await {
+            return plain::receive(&self.moves, self.order.clone(), id).await;
+        }
         let transfer = Arc::default();
         let news = match self.pass(order, id, pass, &transfer).await {
             Ok(false) => return,
             Ok(true) => copied(pass, &transfer),
+            Err(error) if pass == Pass::First => {
+                tracing::warn!(%error, "cannot move volumes by rounds: copying them in full");
+                return plain::receive(&self.moves, self.order.clone(), id).await;
+            }
             Err(error) => News::Failed(error.to_string()),
         };
         let keys = Vec::from_iter(order.volumes.iter().map(|it| (id.clone(), it.clone())));

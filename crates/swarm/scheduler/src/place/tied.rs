@@ -240,8 +240,8 @@ impl<'a> Placer<'a> {
         }
         let Some((no, host)) = self.host(&claim.node) else {
             return Err(waits(&format!(
-                "the node was removed; {} restores an archive, and 'starling volume release {}' lets the task start without the data",
-                model::copies::import_command(&claim.volume),
+                "the node was removed; {}; 'starling volume release {}' lets the task start without the data",
+                model::restore::advice(&claim.volume),
                 claim.volume
             )));
         };

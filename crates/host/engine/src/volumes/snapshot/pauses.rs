@@ -24,10 +24,10 @@ fn text(duration: Duration) -> String {
 fn remedy(has_reflinks: bool) -> &'static str {
     match has_reflinks {
         true => {
-            "set a larger max-pause or mode=stop in the label starling.snapshot (for an export, use --max-pause)"
+            "set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
         }
         false => {
-            "keep the data root on XFS, where files are cloned instead of read, or set a larger max-pause or mode=stop in the label starling.snapshot (for an export, use --max-pause)"
+            "keep the data root on XFS, where files are cloned instead of read, or set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
         }
     }
 }

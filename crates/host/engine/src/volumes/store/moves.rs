@@ -41,7 +41,7 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
 }
 
 /// Writes one of a volume's two records. A full disk is a common reason for a move, so the old file may have to make room.
-fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> io::Result<()> {
+pub(super) fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> io::Result<()> {
     let write = || write_record(directory, volume, name, disk::Durability::Full);
     write().or_else(|error| match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
@@ -106,7 +106,7 @@ impl Store {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the target already has a volume named {name}, with other data: choose another node, or save that volume with 'starling volume export --node' before you remove it"
+            "the target already has a volume named {name}, with other data: try again, or choose another node"
         )))
     }
 
@@ -192,6 +192,29 @@ impl Store {
         self.install(&mut lock(&self.index), tree, &volume.name)
     }
 
+    /// Gives a volume the name and the label of a retired one. Its first record is left to the caller.
+    pub(super) fn rename_retired(
+        &self,
+        index: &mut Index,
+        name: &str,
+        retired: &str,
+    ) -> io::Result<Volume> {
+        let (old, new) = (self.directory(name)?, self.directory(retired)?);
+        let mut volume = read(&old)?;
+        (volume.name, volume.mountpoint) = (retired.into(), new.join("_data"));
+        volume.labels.remove(ANONYMOUS_LABEL);
+        volume.labels.insert(RETIRED_LABEL.into(), name.into());
+        // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
+        rewrite_record(&old, &volume, COPY)?;
+        rename(&old, &new)?;
+        index.entries.remove(name);
+        let entry = Arc::new(Entry::new(volume.clone()));
+        index.entries.insert(retired.into(), entry);
+        self.emit(event(name, "destroy", None));
+        self.emit(event(retired, "create", None));
+        Ok(volume)
+    }
+
     fn install(&self, index: &mut Index, sealed: &Path, name: &str) -> io::Result<()> {
         let directory = self.directory(name)?;
         self.check_vacant(name)?;
@@ -275,26 +298,6 @@ impl Engine {
         Ok(())
     }
 
-    /// Makes room for a volume that moves here: a copy that an earlier claim has left under its name is retired.
-    ///
-    /// # Errors
-    /// When something uses that copy, or this host has a volume of that name that never had a claim.
-    pub fn make_vacant(&self, name: &str) -> io::Result<()> {
-        let entry = lock(&self.0.volumes.index).entries.get(name).cloned();
-        if let Some(entry) = entry.filter(|it| it.volume.options.is_empty())
-            && let VolumeMark::Marked(mark) = self.volume_mark(name)?
-        {
-            let _busy = lock(&entry.busy);
-            if entry.is_in_use() || entry.has_uploads() {
-                return Err(io::Error::other(format!(
-                    "a container uses the target's own copy of volume {name}: stop it, or choose another node"
-                )));
-            }
-            self.retire_volume(name, &mark, &model::moves::retired_name(name, &mark))?;
-        }
-        self.0.volumes.check_vacant(name)
-    }
-
     /// Whether the move `id` has a sealed copy or a reserved standby copy here, which may be installed already.
     ///
     /// # Errors
@@ -355,18 +358,7 @@ impl Engine {
         let mut index = lock(&store.index);
         if self.volume_mark(name)? == mark {
             write_chain(&old, mark_text, &[]);
-            let mut volume = read(&old)?;
-            (volume.name, volume.mountpoint) = (retired.into(), new.join("_data"));
-            volume.labels.remove(ANONYMOUS_LABEL);
-            volume.labels.insert(RETIRED_LABEL.into(), name.into());
-            // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
-            rewrite_record(&old, &volume, COPY)?;
-            rename(&old, &new)?;
-            index.entries.remove(name);
-            let entry = Arc::new(Entry::new(volume));
-            index.entries.insert(retired.into(), entry);
-            store.emit(event(name, "destroy", None));
-            store.emit(event(retired, "create", None));
+            store.rename_retired(&mut index, name, retired)?;
         }
         if self.volume_mark(retired)? == mark {
             rewrite_record(&new, &read_file(&new.join(COPY), &new)?, META)?;

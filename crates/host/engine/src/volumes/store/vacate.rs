@@ -1,0 +1,88 @@
+//! Frees a name for a claimed volume that comes from another host. The volume that has the name is retired, never deleted.
+
+use super::{Entry, META, lock};
+use crate::engine::Engine;
+use crate::record::Phase;
+use crate::volumes::VolumeMark;
+use model::moves::retired_name;
+use std::io;
+
+/// All of these block.
+impl Engine {
+    /// Tells in advance whether [`Engine::make_vacant`] would be refused.
+    ///
+    /// # Errors
+    /// When this host has a volume of that name that cannot be retired now.
+    pub fn check_can_vacate(&self, name: &str) -> io::Result<()> {
+        let entry = lock(&self.0.volumes.index).entries.get(name).cloned();
+        match entry {
+            Some(entry) => self.mark_to_retire(&entry).map(drop),
+            None => self.0.volumes.check_vacant(name),
+        }
+    }
+
+    /// Retires this host's volume of that name, if it has one.
+    ///
+    /// # Errors
+    /// When something uses that volume, its files are on a device or a share, or on an I/O error.
+    pub fn make_vacant(&self, name: &str) -> io::Result<()> {
+        let store = &self.0.volumes;
+        let entry = lock(&store.index).entries.get(name).cloned();
+        if let Some(entry) = entry {
+            // First without the lock, which the mount of a share may hold forever.
+            self.mark_to_retire(&entry)?;
+            let _busy = lock(&entry.busy);
+            match self.mark_to_retire(&entry)? {
+                Some(mark) => drop(self.retire_volume(name, &mark, &retired_name(name, &mark))?),
+                None => self.retire_unclaimed(&entry)?,
+            }
+        }
+        store.check_vacant(name)
+    }
+
+    /// The mark of a volume that may be retired; `None` if it never had a claim.
+    fn mark_to_retire(&self, entry: &Entry) -> io::Result<Option<String>> {
+        let name = &entry.volume.name;
+        let refuse = |why: String| Err(io::Error::other(why));
+        if !entry.volume.options.is_empty() {
+            return refuse(format!(
+                "the target already has a volume named {name}, which mounts a device or a share: choose another node"
+            ));
+        }
+        if entry.is_in_use() || entry.has_uploads() {
+            return refuse(format!(
+                "a container uses the target's own copy of volume {name}: stop it, or choose another node"
+            ));
+        }
+        if let VolumeMark::Marked(mark) = self.volume_mark(name)? {
+            return Ok(Some(mark));
+        }
+        // At its next start, such a container would get the claimed volume instead of its own. A task runs only once.
+        let users = self.0.volumes.get(name).map_err(io::Error::other)?.users;
+        let mut users = users.iter().filter_map(|id| self.0.get(id));
+        match users.find(|it| !it.record().config.managed || it.phase() != Phase::Exited) {
+            Some(container) => refuse(format!(
+                "the target already has a volume named {name}, which the container {} mounts: remove that container, or choose another node",
+                container.record().config.name
+            )),
+            None => Ok(None),
+        }
+    }
+
+    fn retire_unclaimed(&self, entry: &Entry) -> io::Result<()> {
+        let (store, name) = (&self.0.volumes, &entry.volume.name);
+        let retired = retired_name(name, &crate::create::new_id()?);
+        let mut index = lock(&store.index);
+        let current = index.entries.get(name).map(std::sync::Arc::as_ptr);
+        if current != Some(std::ptr::from_ref(entry)) {
+            return Ok(());
+        }
+        let volume = store.rename_retired(&mut index, name, &retired)?;
+        tracing::warn!(
+            volume = name,
+            retired,
+            "renamed this host's own volume, because the claimed one of that name comes here"
+        );
+        super::moves::rewrite_record(&store.directory(&retired)?, &volume, META)
+    }
+}

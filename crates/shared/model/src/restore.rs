@@ -1,0 +1,86 @@
+//! Putting a backup or an archive in the place of a claimed volume: when that is allowed, and the advice that names it.
+//! The simulator's operator follows these texts, so each must lead to a running service.
+
+use crate::{Claim, Node};
+
+/// The command that puts a backup in the place of a volume whose host is lost.
+pub fn backup_command(volume: &str) -> String {
+    format!("'starling volume backup restore --force --node NODE {volume}'")
+}
+
+/// The same for an archive.
+pub fn import_command(volume: &str) -> String {
+    format!("'starling volume import --force --node NODE {volume} FILE'")
+}
+
+/// Advises both. A claim does not know all backups: some are from before it, or on another target.
+pub fn advice(volume: &str) -> String {
+    let (backup, import) = (backup_command(volume), import_command(volume));
+    format!("restore a backup with {backup} or an archive with {import}")
+}
+
+/// Why a task is rejected whose claimed volume is missing or was replaced, which `problem` says.
+pub fn unusable(Claim { volume, host, .. }: &Claim, problem: &str) -> String {
+    format!(
+        "the claimed volume {volume} on host {host} {problem}: stop the service, and on a manager promote a standby with 'starling volume failover --force {volume}', choose a copy from 'starling volume ls' with 'starling volume claim {volume} NODE', restore it with 'starling volume backup restore --force {volume}' or 'starling volume import', or start without the data after 'starling volume release {volume}'"
+    )
+}
+
+/// Why a task is rejected whose claimed volume is marked as leaving.
+pub fn outdated(Claim { volume, host, .. }: &Claim) -> String {
+    format!(
+        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or delete the file volumes/{volume}/leaving in the data root to use this copy"
+    )
+}
+
+/// A request to import or restore a claimed volume, with what the swarm knows at that time.
+#[derive(Clone, Copy, Debug)]
+pub struct Import<'a> {
+    /// The volume's claim.
+    pub claim: &'a Claim,
+    /// The node that gets the files.
+    pub node: &'a Node,
+    /// Whether the operator accepts that they replace newer ones.
+    pub force: bool,
+    /// Whether the claim's node is down or removed.
+    pub is_lost: bool,
+    /// Whether the volume has unsettled copies.
+    pub is_in_doubt: bool,
+    /// Whether a restored swarm still waits for nodes.
+    pub awaits_nodes: bool,
+}
+
+impl Import<'_> {
+    /// Whether the volume gets a new claim. That also ends its failover.
+    ///
+    /// # Errors
+    /// Says why the import is refused, and what to do instead.
+    pub fn replaces_claim(&self) -> Result<bool, String> {
+        let (claim, node) = (self.claim, self.node);
+        let (name, host) = (&claim.volume, node.hostname());
+        if let Some(objection) = claim.moving().and(claim.objection_of_move()) {
+            return Err(objection);
+        }
+        if claim.node == node.id {
+            // Under the same mark, the import would give way to a standby's copy of the replaced files, or to a copy
+            // that a node has yet to report after a restore.
+            let has_standby = claim.standbys.iter().any(|it| !it.members.is_empty());
+            return Ok(has_standby || self.is_in_doubt || self.awaits_nodes);
+        }
+        let why = if !self.is_lost && !self.is_in_doubt {
+            format!(
+                "so no task would use it on {host}: omit --node, or run 'starling volume move {name} {host}' first"
+            )
+        } else if node.copies.list.iter().any(|it| it.name == *name) {
+            format!(
+                "and the import would replace another copy on {host}: use that one with 'starling volume claim {name} {host}', or choose another node"
+            )
+        } else if !self.force {
+            "whose copy may be newer than the archive: use --force to put the archive in its place"
+                .into()
+        } else {
+            return Ok(true);
+        };
+        Err(format!("volume {name} is claimed on {}, {why}", claim.host))
+    }
+}

@@ -1,0 +1,48 @@
+//! A move to a standby whose rounds fail. The plain copy needs no snapshot, so neither room for one nor a freeze. The
+//! source serves it under the same order, and the standby's copy stays as it is.
+
+use crate::moves::{Moves, blocking};
+use model::MoveId;
+use model::moves::Source;
+use model::standby::{Job, Standby};
+use tokio::sync::watch;
+
+/// Added to the error of a full disk.
+const IF_FULL: &str = ". The target also has a standby copy, which is deleted if you remove the label starling.standby";
+
+/// Whether an earlier daemon has completed the move's last pass for one of the volumes.
+pub(super) async fn is_sealed(moves: &Moves, order: &Standby, id: &MoveId) -> bool {
+    let (id, volumes) = (id.clone(), order.volumes.clone());
+    let has_one = blocking(&moves.engine, move |engine| {
+        // After an error, the pass that follows reports it.
+        Ok((volumes.iter()).any(|it| engine.has_copy(id.as_str(), it).unwrap_or(false)))
+    });
+    has_one.await.unwrap_or(false)
+}
+
+/// Receives the volumes and reports about them, until the move `id` is no longer ordered.
+pub(super) async fn receive(moves: &Moves, mut orders: watch::Receiver<Standby>, id: &MoveId) {
+    let mut all = Vec::new();
+    loop {
+        let order = orders.borrow_and_update().clone();
+        let pass = match order.job {
+            Job::Move { id: ordered, pass } if ordered == *id => pass,
+            _ => return,
+        };
+        let source = Source {
+            node: order.primary.node,
+            hostname: "the primary".into(),
+            addr: order.primary.addr,
+        };
+        if all.is_empty() {
+            all.extend(order.volumes.into_iter().map(|volume| {
+                let key = (id.clone(), volume);
+                moves.receiving(&key, source.clone(), pass, order.images.clone(), IF_FULL)
+            }));
+        }
+        all.iter().for_each(|it| it.update(source.clone(), pass));
+        if orders.changed().await.is_err() {
+            return;
+        }
+    }
+}
