@@ -128,6 +128,7 @@ impl Host {
         Copies {
             is_reported: true,
             list: self.disk.iter().map(copy).collect(),
+            named: None,
         }
     }
 }

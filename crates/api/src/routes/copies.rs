@@ -102,6 +102,7 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
         (Some(claim), _) if claim.state == model::ClaimState::Adopted => claim.task.clone(),
         (Some(claim), None) if !node.has(Feature::Copies) => claim.task.clone(),
         (_, Some(_)) => new_mark(&call.api),
+        (_, None) if node.copies.named.iter().any(|it| it.has_data(volume)) => new_mark(&call.api),
         (_, None) => {
             return Err(ApiError::not_found(format!(
                 "no copy of volume {volume} is known on {}: 'starling volume ls' lists the copies; export and import a retired one",

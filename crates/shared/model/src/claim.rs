@@ -14,6 +14,9 @@
 
 use crate::container::{Mount, MountKind};
 use crate::moves::{Leftover, Move};
+use crate::network::PublishMode;
+use crate::standby::STANDBY_LABEL;
+use crate::volume_backup::BACKUP_LABEL;
 use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
 use notation::template::{Budget, Value, service};
 use std::cell::LazyCell;
@@ -110,12 +113,20 @@ pub struct LocalVolume {
 impl LocalVolume {
     /// Whether a task of `service` claims this volume. Other tasks only follow an existing claim.
     pub fn is_claimed_by(&self, service: &ServiceSpec) -> bool {
+        let shares = service.asks_for_protection() && service.needs_several_hosts().is_none();
+        // A template can yield any text. The node rejects such a task, and its claim would stay.
+        self.writable
+            && (!self.is_shared_in(service) || shares)
+            && crate::validate::is_volume_name(&self.name)
+    }
+
+    /// Whether it does not belong to a single slot of `service`. Without a claim, each host then has its own.
+    pub fn is_shared_in(&self, service: &ServiceSpec) -> bool {
         let single = match service.mode {
             Mode::Replicated { .. } => service.replicas() == 1,
             _ => service.completions().is_some_and(|(_, total)| total == 1),
         };
-        // A template can yield any text. The node rejects such a task, and its claim would stay.
-        self.writable && (single || self.per_slot) && crate::validate::is_volume_name(&self.name)
+        !single && !self.per_slot
     }
 }
 
@@ -128,6 +139,34 @@ impl Task {
 }
 
 impl ServiceSpec {
+    /// Whether a label asks for backups or standbys of its volumes.
+    pub fn asks_for_protection(&self) -> bool {
+        self.labels.contains_key(BACKUP_LABEL) || self.labels.contains_key(STANDBY_LABEL)
+    }
+
+    /// The most tasks that it runs at once, when it is not stopped; 0 for a global service.
+    pub fn concurrent_tasks(&self) -> u64 {
+        let replicas = self.replicas().max(self.stopped.unwrap_or(0));
+        (self.completions()).map_or(replicas, |(concurrent, total)| concurrent.min(total))
+    }
+
+    /// The setting that puts its tasks on several hosts, if any, as a message names it.
+    pub fn needs_several_hosts(&self) -> Option<&'static str> {
+        let (tasks, placement) = (self.concurrent_tasks(), self.task.placement.as_ref());
+        let mut ports = self.endpoint.iter().flat_map(|endpoint| &endpoint.ports);
+        if tasks <= 1 {
+            None
+        } else if placement.is_some_and(|it| (1..tasks).contains(&it.max_replicas)) {
+            Some("the limit of replicas per node")
+        } else if placement.is_some_and(|it| !it.preferences.is_empty()) {
+            Some("the placement preference")
+        } else if ports.any(|port| port.mode == PublishMode::Host && port.published != 0) {
+            Some("the port in host mode")
+        } else {
+            None
+        }
+    }
+
     /// As [`Task::local_volumes`], for the first slot of the service `id`.
     pub fn local_volumes(&self, id: &ServiceId) -> Vec<LocalVolume> {
         self.volumes_of_slot(id, 1)
@@ -166,6 +205,15 @@ fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolu
         }
     }
     volumes
+}
+
+impl Mount {
+    /// Whether it is a named volume that a claim can tie to a node, so its name has neither the node nor the task in it.
+    pub fn is_claimable(&self) -> bool {
+        let is_per_task = [".Node.", ".Task.ID", ".Task.Name"].map(|it| self.source.contains(it));
+        let is_per_task = self.source.contains("{{") && is_per_task.contains(&true);
+        is_local(self) && !self.source.is_empty() && !is_per_task
+    }
 }
 
 /// Whether the mount's data is stored in the node's data root and the mount has not opted out of claims.

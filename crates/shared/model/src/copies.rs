@@ -11,6 +11,7 @@
 //! and the store assigns no task with the volume of an unsettled copy until `leader::copies` or an operator has settled
 //! it.
 
+use crate::named_volumes::NamedVolumes;
 use crate::validate::is_volume_name;
 use crate::{Claim, Timestamp};
 use std::collections::BTreeSet;
@@ -30,6 +31,8 @@ pub struct Copies {
     pub is_reported: bool,
     /// The copies, with different names.
     pub list: Arc<[VolumeCopy]>,
+    /// All named volumes; absent until a node of 0.5.0 or later has reported them.
+    pub named: Option<NamedVolumes>,
 }
 
 /// A volume on a node that has or once had a claim.

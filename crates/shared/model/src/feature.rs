@@ -120,6 +120,7 @@ features! {
     Standbys:         "standby copies of volumes",            V0_4, Managers | OwnNode;
     Stacks:           "the history of stacks",                V0_4, Managers;
     Notifications:    "notifications",                        V0_4, Managers;
+    NamedVolumes:     "reports of all named volumes",         V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -28,6 +28,7 @@ pub mod id;
 pub mod image;
 pub mod logs;
 pub mod moves;
+pub mod named_volumes;
 pub mod network;
 pub mod node;
 pub mod notify;

@@ -1,10 +1,48 @@
-//! The command that runs in a task before each snapshot. Setting it is like `exec`, so the same tasks are open to it.
+//! The labels of volumes. The scheduler confines those of a marked template to the volumes that the stack owns.
+//!
+//! Setting the command that runs before each snapshot is like `exec`, so the same tasks are open to it.
 
-use crate::{Verdict, references, service, volumes};
+use crate::{Verdict, references, require, service, volumes};
 use model::actor::Grant;
-use model::volume_backup::BEFORE_LABEL;
+use model::volume_backup::{BEFORE_LABEL, is_backup_label};
 use model::{Service, ServiceSpec};
+use std::collections::BTreeSet;
 use store::Store;
+
+/// Whether `new` adds or changes a label for backups, snapshots or standbys.
+pub(crate) fn has_new_labels(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut labels = new.labels.iter();
+    labels.any(|(key, value)| is_backup_label(key) && old.labels.get(key) != Some(value))
+}
+
+/// Checks new or changed labels. A rollback keeps them, even an automatic one, and may bring back an admin's template,
+/// which has no mark.
+pub(crate) fn labels(view: &Store, stack: &str, old: &Service, spec: &ServiceSpec) -> Verdict {
+    if !has_new_labels(&old.spec, spec) {
+        return Ok(());
+    }
+    let earlier = old.history.iter().map(|revision| &revision.spec);
+    let specs = earlier.chain(&old.previous_spec).chain([&old.spec]);
+    let slots = BTreeSet::from_iter(
+        view.tasks_of_service(&old.id)
+            .map(|task| task.slot)
+            .chain([1]),
+    );
+    for spec in specs.filter(|it| it.task.volumes_of.is_none()) {
+        let volumes = slots
+            .iter()
+            .flat_map(|slot| spec.volumes_of_slot(&old.id, *slot));
+        for claim in volumes.filter_map(|volume| view.claim(&volume.name)) {
+            require(view.stack_owns(stack, claim), || {
+                format!(
+                    "an admin gave this service the volume {}, which stack {stack} does not own: ask an admin to set the labels for backups and standbys",
+                    claim.volume
+                )
+            })?;
+        }
+    }
+    Ok(())
+}
 
 /// Checks a new or changed command. `spec` is as it will be stored. A change of labels replaces no task, so the command
 /// may run in one from an earlier template.

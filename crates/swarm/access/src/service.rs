@@ -35,7 +35,8 @@ pub(crate) fn update(
     credentials(old, spec)?;
     routes::sent(view, grant, stack, Some(old), spec)?;
     aliases::check(view, grant, Some(&old.spec), spec)?;
-    settle(view, grant, stack, Some(&old.spec.task), spec)?;
+    backups::labels(view, stack, old, spec)?;
+    settle(view, grant, stack, Some(&old.spec), spec)?;
     backups::command(view, grant, stack, Some(old), spec)
 }
 
@@ -224,14 +225,17 @@ fn credentials(old: &Service, spec: &ServiceSpec) -> Verdict {
 }
 
 /// Checks the names that a spec starts to use, and marks its template so that nodes check the volumes. An unchanged
-/// template keeps its mark, so that scaling an admin's service does not replace its tasks.
+/// template keeps its mark, so that scaling an admin's service does not replace its tasks. The mark also confines
+/// the labels of volumes to the stack, so setting one of those counts as a change.
 fn settle(
     view: &Store,
     grant: &Grant,
     stack: &str,
-    old: Option<&TaskSpec>,
+    old: Option<&ServiceSpec>,
     spec: &mut Arc<ServiceSpec>,
 ) -> Verdict {
+    let sets_labels = old.is_some_and(|old| backups::has_new_labels(old, spec));
+    let old = old.map(|old| &*old.task);
     let mut task = TaskSpec::clone(&spec.task);
     let known = BTreeSet::from_iter(old.into_iter().flat_map(volumes::named));
     let is_new = |source: &&str| !known.contains(source);
@@ -251,7 +255,7 @@ fn settle(
         task.image_pin = None;
     }
     task.volumes_of = old.and_then(|old| old.volumes_of.clone());
-    if old != Some(&task) {
+    if old != Some(&task) || sets_labels {
         let has_volumes = volumes::named(&task).next().is_some();
         task.volumes_of = has_volumes.then(|| stack.to_owned());
     }

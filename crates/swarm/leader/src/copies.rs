@@ -6,6 +6,7 @@
 
 use crate::recovery::{dismiss, freeze_mounters, is_unconfirmed};
 use model::copies::{Copies, MAX_COPIES, VolumeCopy, bounded};
+use model::named_volumes::NamedVolumes;
 use model::{Change, Claim, ClaimState, Feature, Node, NodeId, NodeState, Role, Task, TaskState};
 use std::collections::BTreeMap;
 use store::Store;
@@ -19,9 +20,15 @@ type Held<'a> = (&'a Node, &'a VolumeCopy);
 /// The change for a node's report, or `None` if it has no news or older managers could not read it.
 pub fn report(view: &Store, id: &NodeId, copies: &Copies) -> Option<Change> {
     let node = view.node(id)?;
+    let list = bounded(copies.list.to_vec());
+    let named = copies
+        .named
+        .as_ref()
+        .filter(|_| view.has(Feature::NamedVolumes));
     let copies = Copies {
         is_reported: copies.is_reported,
-        list: bounded(copies.list.to_vec()).into(),
+        named: named.map(|named| NamedVolumes::bounded(named.list.to_vec(), &list)),
+        list: list.into(),
     };
     let is_news = view.copies_after(node, &copies) != node.copies;
     let id = id.clone();

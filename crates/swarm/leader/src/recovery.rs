@@ -177,6 +177,7 @@ pub fn copies_of_tasks(
     let copies = Copies {
         is_reported: is_all,
         list: copies.into_values().collect(),
+        named: None,
     };
     crate::copies::report(view, node, &copies)
 }

@@ -85,6 +85,7 @@ fn adopted(view: &Store, service: &Service, task: &Task) -> Vec<Claim> {
     let volumes = task.local_volumes().into_iter();
     volumes
         .filter(|v| v.is_claimed_by(&service.spec) && view.claim(&v.name).is_none())
+        .filter(|v| !v.is_shared_in(&service.spec) || !view.is_split(&service.id, &v.name))
         .map(|v| Claim::new(v.name, task, node, ClaimState::Adopted))
         .collect()
 }

@@ -22,6 +22,7 @@ mod moves;
 mod order;
 mod place;
 mod ports;
+mod protection;
 mod ranking;
 mod rebalance;
 mod search;
@@ -33,6 +34,7 @@ pub use moves::{
     tied_volumes,
 };
 pub use place::next_chance;
+pub use protection::{Protection, VolumeGroups};
 pub use rebalance::rebalance;
 
 use filter::PlacementRules;

@@ -3,6 +3,7 @@
 use crate::explain::{Tally, refusal};
 use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::ports;
+use crate::protection::{self, Protection};
 use model::{Claim, Node, NodeId, Service, ServiceSpec, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
@@ -21,6 +22,8 @@ pub struct Mounter<'a> {
     pub volumes: BTreeSet<String>,
     /// Those of them that it may write to.
     pub written: BTreeSet<String>,
+    /// What its labels ask for, as far as they may.
+    pub protection: Protection,
     /// Whether it has a task on some node, whose reservations move with it.
     is_placed: bool,
     demand: Demand<'a>,
@@ -54,6 +57,7 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
         };
         let mut slots: BTreeSet<u64> = (1..=last.clamp(1, MAX_EMPTY_SLOTS)).collect();
         slots.extend(view.tasks_of_service(&service.id).map(|task| task.slot));
+        let asked = Protection::asked_by(&service.spec);
         for slot in slots {
             let tasks = view.tasks_in_slot(&service.id, &SlotKey::Replica(slot));
             let canary = service.canary.as_ref();
@@ -77,11 +81,13 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
                 spec,
                 written: written.map(|volume| volume.name.clone()).collect(),
                 volumes: volumes.into_iter().map(|volume| volume.name).collect(),
+                protection: asked.clone(),
                 is_placed,
                 demand: Demand::of(spec),
             });
         }
     }
+    protection::confine(view, &mut found);
     found
 }
 

@@ -91,6 +91,7 @@ impl Tables {
         Copies {
             is_reported: report.is_reported || !is_first,
             list: report.list.iter().map(merge).collect(),
+            named: report.named.clone().or_else(|| node.copies.named.clone()),
         }
     }
 }

@@ -18,6 +18,7 @@ mod failures;
 mod find;
 mod guard;
 mod indexes;
+mod named_volumes;
 mod object;
 mod read;
 mod removed;

@@ -3,10 +3,12 @@
 //! `<data root>/volumes/<name>/chain` has one mark on each line: the copy's own, and then those that it succeeds. It
 //! counts only if its first line is the mark in `claim`, which 0.3.0 changes alone. A retired copy has no `claim`.
 
-use super::Volume;
-use super::mark::MARK;
+use super::mark::{MARK, WRITING};
+use super::{ANONYMOUS_LABEL, Volume};
 use crate::engine::Engine;
 use model::copies::{Usage, VolumeCopy};
+use model::named_volumes::NamedVolume;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -34,6 +36,7 @@ fn read_marks(path: &Path) -> io::Result<Vec<String>> {
 pub(super) fn write_chain(directory: &Path, mark: &str, follows: &[String]) {
     let path = directory.join(CHAIN);
     let write = || -> io::Result<()> {
+        let _turn = isolation::lock(&WRITING);
         let known = read_marks(&path)?;
         if known.first().is_some_and(|it| it == mark) && known.len() > follows.len() {
             return Ok(());
@@ -111,6 +114,22 @@ impl Engine {
             copies.extend(self.read_copy(&name, former)?);
         }
         Ok(copies)
+    }
+
+    /// All volumes but the anonymous ones. One that cannot be read, or whose files are elsewhere, is not empty.
+    pub fn named_volumes(&self) -> Vec<NamedVolume> {
+        let containers = self.0.all();
+        let written = BTreeSet::from_iter(containers.iter().flat_map(|it| self.written_by(it)));
+        let volumes = self.volumes().into_iter().map(|view| view.volume);
+        let named = volumes.filter(|volume| !volume.labels.contains_key(ANONYMOUS_LABEL));
+        let describe = |volume: Volume| NamedVolume {
+            is_empty: volume.options.is_empty()
+                && !written.contains(&volume.name)
+                && std::fs::read_dir(&volume.mountpoint).is_ok_and(|mut it| it.next().is_none()),
+            stack: model::stack::of(&volume.labels).unwrap_or_default().into(),
+            name: volume.name,
+        };
+        named.map(describe).collect()
     }
 
     /// Visits all files of a volume. Returns `None` if it is missing, or its files are on a device or a server.

@@ -6,8 +6,11 @@ use super::store::MODE;
 use crate::engine::Engine;
 use crate::files;
 use std::io;
+use std::sync::Mutex;
 
 pub(super) const MARK: &str = "claim";
+/// The replicas of a service mark their volume at the same time, and would share the temporary file.
+pub(super) static WRITING: Mutex<()> = Mutex::new(());
 
 /// What is on disk under a volume's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,6 +46,7 @@ impl Engine {
     /// When its directory cannot be written.
     pub fn mark_volume(&self, name: &str, mark: &str) -> io::Result<()> {
         let directory = self.0.volumes.directory(name)?;
+        let _turn = isolation::lock(&WRITING);
         for (path, mode) in [
             (&directory, MODE),
             (&directory.join("_data"), files::PUBLIC),

@@ -65,6 +65,10 @@ impl Backups {
                 let key = |it: &Arc<Claim>| it.meta.version;
                 self.has_policies && old.as_ref().map(key) != new.as_ref().map(key)
             }
+            // A node's report tells which stack owns a volume.
+            Event::Node(Changed { old, new, .. }) if self.has_policies => {
+                old.as_ref().map(|it| &it.copies) != new.as_ref().map(|it| &it.copies)
+            }
             // A task may be the last one that has a volume of a former slot or spec.
             Event::Task(Changed {
                 old: Some(old),

@@ -16,11 +16,12 @@ pub fn has_labels(labels: &Labels) -> bool {
         .any(|key| labels.contains_key(*key))
 }
 
-/// Who writes to the claimed volumes. Readers neither set a policy nor tie volumes together, or a job that reads the
-/// volumes of several databases would have them all stopped at once.
+/// A slot's service, the policy of its labels, and the claims that it writes to.
+type Slot<'a> = (&'a Service, Option<Policy>, Vec<&'a Claim>);
+
+/// Who writes to the claimed volumes.
 pub(super) struct Writers<'a> {
-    /// For each slot that writes to claimed volumes: its service, and their claims.
-    slots: Vec<(&'a Service, Vec<&'a Claim>)>,
+    slots: Vec<Slot<'a>>,
     /// The positions in `slots`, by volume.
     of_volume: BTreeMap<&'a str, Vec<usize>>,
 }
@@ -29,18 +30,21 @@ impl<'a> Writers<'a> {
     pub(super) fn of(view: &'a Store) -> Writers<'a> {
         let (mut slots, mut of_volume) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for mounter in scheduler::all_mounters(view) {
-            let claims = mounter.written.iter().filter_map(|name| view.claim(name));
+            let claims = mounter
+                .backed_up_together()
+                .into_iter()
+                .filter_map(|name| view.claim(name));
             let claims: Vec<&Claim> = claims.map(AsRef::as_ref).collect();
             for claim in &claims {
                 let positions = of_volume.entry(claim.volume.as_str()).or_default();
                 positions.push(slots.len());
             }
-            slots.push((mounter.service, claims));
+            slots.push((mounter.service, mounter.protection.backup, claims));
         }
         Writers { slots, of_volume }
     }
 
-    fn slots_of(&self, claim: &Claim) -> impl Iterator<Item = &(&'a Service, Vec<&'a Claim>)> {
+    fn slots_of(&self, claim: &Claim) -> impl Iterator<Item = &Slot<'a>> {
         let positions = self.of_volume.get(claim.volume.as_str());
         positions.into_iter().flatten().map(|at| &self.slots[*at])
     }
@@ -51,7 +55,7 @@ impl<'a> Writers<'a> {
         let mut tied = BTreeMap::from([(&claim.volume, claim)]);
         let mut left = vec![claim];
         while let Some(next) = left.pop() {
-            for other in self.slots_of(next).flat_map(|(_, claims)| claims) {
+            for other in self.slots_of(next).flat_map(|(.., claims)| claims) {
                 if other.node == *node && tied.insert(&other.volume, other).is_none() {
                     left.push(other);
                 }
@@ -60,18 +64,16 @@ impl<'a> Writers<'a> {
         tied.into_values().collect()
     }
 
-    /// The policies of the services that write to one of `claims` and have the label `key`, by name. Labels that an
-    /// older version has accepted may be invalid; the doctor reports those.
+    /// The policies of the services that write to one of `claims` and have the label `key`, by name.
     fn policies(&self, claims: &[&Claim], key: &str) -> Vec<Policy> {
         let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
-        let services = slots.filter(|(it, _)| it.spec.labels.contains_key(key));
-        let by_name = BTreeMap::from_iter(services.map(|(it, _)| (&it.spec.name, *it)));
-        let policy = |service: &Service| {
-            let mut policy = Policy::of_labels(&service.spec.labels).ok().flatten()?;
+        let slots = slots.filter(|(service, ..)| service.spec.labels.contains_key(key));
+        let by_name = BTreeMap::from_iter(slots.filter_map(|(service, policy, _)| {
+            let mut policy = policy.clone()?;
             policy.snapshot.before_service = service.id.to_string();
-            Some(policy)
-        };
-        by_name.into_values().filter_map(policy).collect()
+            Some((&service.spec.name, policy))
+        }));
+        by_name.into_values().collect()
     }
 
     /// The options for a snapshot of tied volumes: stop if any service says so, the shortest pause, and the command of

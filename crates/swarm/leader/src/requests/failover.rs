@@ -26,7 +26,9 @@ pub(super) fn begin(
         ));
     };
     refuse_if((claim.moving().and(claim.objection_of_move())).or_else(|| unsuited(node)))?;
-    let mounters = scheduler::mounters(view, &state.volumes.iter().cloned().collect());
+    let mut mounters = scheduler::all_mounters(view);
+    mounters
+        .retain(|it| (it.failing_over_together().iter()).any(|name| state.volumes.contains(name)));
     refuse_if(misfit(view, mounters.iter(), node))?;
     let (from, to) = (&claim.host, &member.host);
     let is_up = view

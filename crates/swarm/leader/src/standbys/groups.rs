@@ -71,16 +71,15 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// The groups that have a policy or standbys. A service with the label ties all its volumes, since it needs them after a
-/// failover. Any other ties those that it writes, so a job that reads several databases does not join them.
+/// The groups that have a policy or standbys.
 pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wanted<'a>> {
-    let slots = Vec::from_iter(mounters.iter().map(|it| {
-        let policy = Policy::of_labels(&it.service.spec.labels).ok().flatten();
-        (it, policy, policy.map_or(&it.written, |_| &it.volumes))
-    }));
+    let slots = mounters
+        .iter()
+        .map(|it| (it, it.protection.standby, it.failing_over_together()));
+    let slots = Vec::from_iter(slots);
     let mut of_volume = BTreeMap::<&String, Vec<usize>>::new();
     for (at, (_, _, volumes)) in slots.iter().enumerate() {
-        for volume in *volumes {
+        for volume in volumes {
             of_volume.entry(volume).or_default().push(at);
         }
     }

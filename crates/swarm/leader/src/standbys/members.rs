@@ -4,7 +4,7 @@ use super::Coordinator;
 use super::groups::{Group, Wanted, active};
 use crate::moves::{absence, images, unavailability};
 use model::feature::Outdated;
-use model::standby::{Member, Policy, STANDBY_LABEL, StandbyChange, Standbys};
+use model::standby::{Member, Policy, StandbyChange, Standbys};
 use model::{Change, Claim, Feature, IdSource, Node, NodeId, NodeState, StandbyId, Timestamp};
 use scheduler::Mounter;
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ pub(crate) fn misfit<'a>(
     mounters: impl Iterator<Item = &'a Mounter<'a>>,
     node: &Node,
 ) -> Option<String> {
-    let labelled = mounters.filter(|it| it.service.spec.labels.contains_key(STANDBY_LABEL));
+    let labelled = mounters.filter(|it| it.protection.standby.is_some());
     scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
 }
 

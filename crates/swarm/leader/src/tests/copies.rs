@@ -29,6 +29,7 @@ impl Harness {
         let copies = Copies {
             is_reported: true,
             list: list.into(),
+            named: None,
         };
         let change = crate::copies::report(&self.store, &node.into(), &copies);
         self.write(Vec::from_iter(change));

@@ -23,6 +23,7 @@ mod ports;
 mod rebalance;
 mod recovery;
 mod refusals;
+mod replicas;
 mod reports;
 mod requests;
 mod rotation;

@@ -1,5 +1,6 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
+mod labels;
 mod remedies;
 
 use super::claims::{db, harness_with_db, mounting, on};

@@ -224,8 +224,17 @@ impl pb::volume_moves_server::VolumeMoves for VolumeMovesService {
             is_reported: true,
             ..copies.map_err(|error| Status::invalid_argument(error.to_string()))?
         };
+        let is_whole =
+            copies.named.is_none() || self.here.machine.view().has(Feature::NamedVolumes);
         let change = leader::copies::report(&self.here.machine.view(), &node, &copies);
-        self.commit(change).await
+        let told = self.commit(change).await?;
+        match is_whole {
+            true => Ok(told),
+            // The node repeats its report until all of it is recorded.
+            false => Err(Status::unimplemented(
+                "some managers do not know named volumes",
+            )),
+        }
     }
 
     async fn release(&self, request: Request<pb::Removal>) -> Result<Response<pb::Told>, Status> {

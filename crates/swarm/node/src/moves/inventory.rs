@@ -1,9 +1,10 @@
-//! Tells each leader which copies of claimed volumes this node has.
+//! Tells each leader which copies of claimed volumes this node has, and which other named volumes.
 
 use super::{CALL_AGAIN, Moves, REPORT_LIMIT, blocking};
 use crate::copies::back_off;
 use engine::Engine;
 use model::copies::{Copies, MAX_COPIES, Usage, VolumeCopy, bounded};
+use model::named_volumes::{NamedVolume, NamedVolumes};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -28,6 +29,10 @@ fn measure(engine: &Engine) -> io::Result<Measured> {
         Some(((copy.name, copy.mark), usage))
     };
     Ok(copies.filter_map(usage).collect())
+}
+
+fn list(engine: &Engine) -> io::Result<(Vec<VolumeCopy>, Vec<NamedVolume>)> {
+    Ok((engine.volume_copies()?, engine.named_volumes()))
 }
 
 /// Keeps the figures that were reported already, since each new one is an entry in the log. A size that has more than
@@ -78,7 +83,7 @@ impl Moves {
         loop {
             changes.mark_unchanged();
             let (leader, began) = (leaders.borrow_and_update().clone(), Instant::now());
-            let listed = blocking(&self.engine, Engine::volume_copies).await;
+            let listed = blocking(&self.engine, list).await;
             let rest = began.elapsed() * LIST_REST;
             let usage = measured.borrow_and_update().clone();
             let is_done = match (leader, listed) {
@@ -107,7 +112,7 @@ impl Moves {
     async fn tell(
         &self,
         leader: &str,
-        list: Vec<VolumeCopy>,
+        (list, named): (Vec<VolumeCopy>, Vec<NamedVolume>),
         usage: &Measured,
         told: &mut Option<Copies>,
     ) -> bool {
@@ -118,6 +123,7 @@ impl Moves {
         }
         let copies = Copies {
             is_reported: true,
+            named: Some(NamedVolumes::bounded(named, &list)),
             list: list.into(),
         };
         if told.as_ref() != Some(&copies) {

@@ -85,7 +85,11 @@ impl<'a> Placer<'a> {
             volumes.retain(|volume| {
                 self.claim(&volume.name).is_some()
                     || self.view.is_in_doubt(&volume.name)
-                    || service.is_some_and(|s| volume.is_claimed_by(&s.spec))
+                    || service.is_some_and(|s| {
+                        volume.is_claimed_by(&s.spec)
+                            && !(volume.is_shared_in(&s.spec)
+                                && self.view.is_split(&s.id, &volume.name))
+                    })
             });
         }
         let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
@@ -100,6 +104,23 @@ impl<'a> Placer<'a> {
     fn claim(&self, volume: &str) -> Option<&Claim> {
         let known = self.view.claim(volume).map(AsRef::as_ref);
         known.or_else(|| self.claimed.get(volume))
+    }
+
+    /// The claims that replicas will make where their shared volumes already have data.
+    fn expected_claims(&self, ties: &PlacementTies<'_>) -> Vec<Claim> {
+        let (task, service) = (ties.task, self.view.service(&ties.task.service));
+        let shared = ties.volumes.iter().filter(|volume| {
+            self.claim(&volume.name).is_none()
+                && service.is_some_and(|s| volume.is_shared_in(&s.spec))
+        });
+        let claim = |volume: &LocalVolume| {
+            let node = self
+                .view
+                .hosts_of_volume(&task.service, &volume.name)
+                .next()?;
+            Some(Claim::new(volume.name.clone(), task, node, ClaimState::New))
+        };
+        shared.filter_map(claim).collect()
     }
 
     pub(super) fn place_tied(
@@ -119,7 +140,8 @@ impl<'a> Placer<'a> {
                 continue;
             }
             let claims = ties.volumes.iter().filter_map(|v| self.claim(&v.name));
-            let claims: Vec<&Claim> = claims.collect();
+            let expected = self.expected_claims(ties);
+            let claims: Vec<&Claim> = claims.chain(&expected).collect();
             let choice = match claims.as_slice() {
                 [] => self.choose(ties, demand, &spread, &failing),
                 claims => self.follow(ties, claims, demand, &spread),
@@ -225,7 +247,17 @@ impl<'a> Placer<'a> {
         // The cause comes first, because tables show only the beginning.
         let waits = |why: &str| format!("{why} (waits for {})", place(claim));
         if let Some(other) = claims.iter().find(|other| other.node != claim.node) {
-            let why = format!("it needs {} too; release one of them", place(other));
+            // A volume with standbys has probably failed over, and left the other one behind.
+            let (left, to) = match claim.standbys.is_none() && other.standbys.is_some() {
+                true => (claim, *other),
+                false => (*other, claim),
+            };
+            let why = format!(
+                "it needs {} too; run 'starling volume move {} {}'",
+                place(other),
+                left.volume,
+                to.host
+            );
             return Err(waits(&why));
         }
         if claims.iter().any(|it| it.is_paused_for_backup()) {

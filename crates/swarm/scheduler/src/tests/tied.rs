@@ -88,7 +88,7 @@ fn a_task_that_waits_for_its_volume_says_why() {
         (
             "a",
             "writes=logs",
-            "it needs volume logs on host b too; release one of them",
+            "it needs volume logs on host b too; run 'starling volume move logs a'",
         ),
     ] {
         let mut f = Fixture::with_claims(&format!("{node}\nb mem=1"));
@@ -121,6 +121,7 @@ fn no_task_starts_with_a_volume_that_moves_or_may_have_a_newer_copy() {
         copies: Copies {
             is_reported: true,
             list: [copy].into(),
+            named: None,
         },
     }]);
     f.service("reader", "reads=logs", 1..=1);

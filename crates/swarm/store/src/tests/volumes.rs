@@ -109,6 +109,7 @@ fn report(node: &str, list: &[VolumeCopy]) -> [Change; 1] {
         copies: Copies {
             is_reported: true,
             list: list.into(),
+            named: None,
         },
     }]
 }

@@ -4,13 +4,16 @@ use super::rules::Required;
 use crate::pb::objects as pb;
 use model::Claim;
 use model::copies::{Copies, Usage, VolumeCopy};
+use model::named_volumes::{NamedVolume, NamedVolumes};
 
 messages! {
     Claim = pb::Claim {
         volume, meta: Required("the metadata of a claim"), node, host, service, task, follows, state, moved, retired,
         discarded, backups, standbys,
     }
-    Copies = pb::VolumeCopies { is_reported, list }
+    Copies = pb::VolumeCopies { is_reported, list, named }
+    NamedVolumes = pb::NamedVolumes { list }
+    NamedVolume = pb::NamedVolume { name, stack, is_empty }
     VolumeCopy = pb::VolumeCopy { name, volume, mark, follows, usage, is_settled }
     Usage = pb::CopyUsage { bytes = size, written_at }
 }

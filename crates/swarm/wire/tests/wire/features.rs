@@ -49,6 +49,7 @@ fn evidence(feature: Feature) -> &'static str {
         Notifications => "Change.receivers ",
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
+        NamedVolumes => "VolumeCopies.named ",
     }
 }
 

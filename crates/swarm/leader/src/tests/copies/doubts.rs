@@ -19,6 +19,7 @@ fn a_duplicate_gives_way_only_while_the_claimed_node_is_known_to_have_the_volume
             id: "a".into(),
             copies: Copies {
                 is_reported: has_reported,
+                named: None,
                 list,
             },
         }]);

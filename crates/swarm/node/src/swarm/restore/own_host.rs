@@ -86,6 +86,7 @@ pub(super) fn add(
     let copies = Copies {
         is_reported: true,
         list: host.copies.into(),
+        named: None,
     };
     let report = leader::copies::report(&store, me, &copies);
     apply(&mut store, Vec::from_iter(report));
@@ -161,6 +162,7 @@ mod tests {
                 manager: None,
                 copies: Copies {
                     is_reported: false,
+                    named: None,
                     list: list.into(),
                 },
             };

@@ -3,6 +3,7 @@
 use super::{claim, id, registry_auth, text, texts, time};
 use model::copies::{Copies, Usage, VolumeCopy};
 use model::moves::*;
+use model::named_volumes::{NamedVolume, NamedVolumes};
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;
@@ -166,7 +167,15 @@ pub fn copies() -> impl Strategy<Value = Copies> {
         usage: it.4,
         is_settled: it.5,
     });
-    (any::<bool>(), vec(copy, 0..3)).prop_map(|(is_reported, list)| Copies {
+    let volume = (text(), text(), any::<bool>());
+    let volume = volume.prop_map(|(name, stack, is_empty)| NamedVolume {
+        name,
+        stack,
+        is_empty,
+    });
+    let named = vec(volume, 0..3).prop_map(|list| NamedVolumes { list: list.into() });
+    (any::<bool>(), vec(copy, 0..3), of(named)).prop_map(|(is_reported, list, named)| Copies {
+        named,
         is_reported,
         list: list.into(),
     })

@@ -1,0 +1,179 @@
+//! Replicas that share a volume, which a label for backups or standbys claims for all of them.
+
+use super::claims::{db, on};
+use super::*;
+use model::Feature;
+use model::copies::{Copies, VolumeCopy};
+use model::named_volumes::{NamedVolume, NamedVolumes};
+use model::network::{Port, Protocol, PublishMode};
+use model::service::EndpointSpec;
+use model::task::Placement;
+use model::volume_backup::BACKUP_LABEL;
+
+fn labelled(mut spec: ServiceSpec) -> ServiceSpec {
+    spec.labels.insert(BACKUP_LABEL.into(), "every=1h".into());
+    spec
+}
+
+fn harness() -> Harness {
+    let mut h = Harness::new(&["a", "b", "c"]);
+    let format = Feature::NamedVolumes.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.set_volume_claims(true).unwrap();
+    h
+}
+
+impl Harness {
+    /// The node reports these volumes, each with its stack and whether it is empty, and the copies of its claims.
+    pub(super) fn has_volumes(&mut self, node: &str, volumes: &[(&str, &str, bool)]) {
+        let volumes = volumes.iter().map(|&(name, stack, is_empty)| NamedVolume {
+            name: name.into(),
+            stack: stack.into(),
+            is_empty,
+        });
+        let claims = self.store.claims().filter(|it| it.node.as_str() == node);
+        let copies = Copies {
+            is_reported: true,
+            list: claims.map(|claim| VolumeCopy::of(claim)).collect(),
+            named: Some(NamedVolumes {
+                list: volumes.collect(),
+            }),
+        };
+        let change = crate::copies::report(&self.store, &node.into(), &copies);
+        self.write(Vec::from_iter(change));
+        self.settle();
+    }
+
+    fn claimed_on(&self) -> Option<&str> {
+        self.store.claim("data").map(|claim| claim.node.as_str())
+    }
+
+    fn redeploy(&mut self, id: &ServiceId, spec: ServiceSpec) {
+        self.update(id, spec).unwrap();
+        self.advance(Duration::from_secs(30));
+    }
+}
+
+fn forced(spec: ServiceSpec) -> ServiceSpec {
+    changed(&spec, |task| task.force_update += 1)
+}
+
+#[test]
+fn labelled_replicas_share_one_host_through_updates_and_get_backups() {
+    let mut h = harness();
+    let id = h.start(labelled(db(3)));
+    assert_eq!(
+        (h.placements(&id).as_str(), h.claimed_on()),
+        ("a:3", Some("a"))
+    );
+    let before = h.running(&id);
+    h.redeploy(&id, forced(labelled(db(3))));
+    assert_eq!(h.placements(&id), "a:3");
+    assert!(h.running(&id).iter().all(|task| !before.contains(task)));
+    let backups = h.store.claim("data").unwrap().backups.as_ref().unwrap();
+    assert_eq!(backups.policy.every, Some(Duration::from_secs(3600)));
+}
+
+#[test]
+fn a_placement_on_several_hosts_wins_over_the_label() {
+    let placed = |placement| changed(&db(2), |task| task.placement = Some(placement));
+    let port = Port {
+        name: String::new(),
+        protocol: Protocol::Tcp,
+        target: 80,
+        published: 8080,
+        mode: PublishMode::Host,
+        address: None,
+    };
+    let endpoint = Some(EndpointSpec {
+        mode: None,
+        ports: vec![port],
+    });
+    let limited = |max_replicas| {
+        placed(Placement {
+            max_replicas,
+            ..Placement::default()
+        })
+    };
+    let preferences = vec!["node.labels.zone".into()];
+    for (spec, placements, claim) in [
+        (limited(2), "a:2", Some("a")),
+        (limited(1), "a:1 b:1", None),
+        (
+            placed(Placement {
+                preferences,
+                ..Placement::default()
+            }),
+            "a:1 b:1",
+            None,
+        ),
+        (ServiceSpec { endpoint, ..db(2) }, "a:1 b:1", None),
+    ] {
+        let mut h = harness();
+        let id = h.start(labelled(spec));
+        assert_eq!(
+            (h.placements(&id).as_str(), h.claimed_on()),
+            (placements, claim)
+        );
+    }
+}
+
+#[test]
+fn a_label_moves_no_task_and_claims_only_data_that_is_on_one_host() {
+    for (spec, claim) in [(on(&db(2), "c"), Some("c")), (db(2), None)] {
+        let mut h = harness();
+        let id = h.start(spec.clone());
+        let before = h.running(&id);
+        h.redeploy(&id, labelled(spec));
+        assert_eq!((h.running(&id), h.claimed_on()), (before, claim));
+    }
+}
+
+#[test]
+fn only_an_operator_chooses_among_split_data_even_without_the_tasks_that_wrote_it() {
+    let mut h = harness();
+    for node in ["b", "c"] {
+        h.has_volumes(node, &[("data", "", false)]);
+    }
+    let id = h.start(labelled(db(2)));
+    h.redeploy(&id, forced(labelled(db(2))));
+    assert_eq!((h.running(&id).len(), h.claimed_on()), (2, None));
+    h.execute(Write::ClaimVolume {
+        volume: "data".into(),
+        node: "c".into(),
+        mark: "chosen".into(),
+        replace: true,
+    })
+    .unwrap();
+    h.redeploy(&id, forced(forced(labelled(db(2)))));
+    assert_eq!(h.placements(&id), "c:2");
+}
+
+#[test]
+fn replicas_wait_for_the_only_host_with_data_and_ignore_empty_volumes() {
+    let mut h = harness();
+    h.has_volumes("a", &[("data", "", true)]);
+    h.has_volumes("c", &[("data", "", false)]);
+    h.cut_off("c");
+    let id = h.start(labelled(db(2)));
+    assert_eq!(
+        h.reason(&id),
+        "host-c is down (waits for volume data on host host-c)"
+    );
+    h.reconnect("c");
+    h.settle();
+    assert_eq!(
+        (h.placements(&id).as_str(), h.claimed_on()),
+        ("c:2", Some("c"))
+    );
+}
+
+#[test]
+fn named_volumes_are_not_logged_while_an_older_manager_remains() {
+    let mut h = Harness::new(&["a"]);
+    let format = Feature::NamedVolumes.format() - 1;
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.has_volumes("a", &[("data", "", false)]);
+    let copies = &h.store.node(&"a".into()).unwrap().copies;
+    assert_eq!((copies.is_reported, &copies.named), (true, &None));
+}

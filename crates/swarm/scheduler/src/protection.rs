@@ -1,0 +1,154 @@
+//! What the labels of services ask for their volumes. Backups and standbys read labels only through this module.
+//!
+//! A deployer's labels affect only the volumes that its stack owns. Volumes that share a writer are backed up and fail
+//! over together, so its service ties no other volume to those, and its labels do not count if someone else's does.
+
+use crate::Mounter;
+use model::container::MountKind;
+use model::{ServiceSpec, stack, standby, volume_backup};
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// The labels of one slot that count. Those that an older version has accepted may be invalid; `problems` reports them.
+#[derive(Clone, Debug, Default)]
+pub struct Protection {
+    /// From the labels for backups and snapshots.
+    pub backup: Option<volume_backup::Policy>,
+    /// From the label for standbys.
+    pub standby: Option<standby::Policy>,
+    /// A volume that a deployer's label would affect, if the stack owned it.
+    pub denied: Option<String>,
+    /// The volumes that it mounts, but must not affect.
+    foreign: BTreeSet<String>,
+}
+
+impl Protection {
+    pub(crate) fn asked_by(spec: &ServiceSpec) -> Protection {
+        Protection {
+            backup: volume_backup::Policy::of_labels(&spec.labels)
+                .ok()
+                .flatten(),
+            standby: standby::Policy::of_labels(&spec.labels).ok().flatten(),
+            ..Protection::default()
+        }
+    }
+}
+
+impl Mounter<'_> {
+    /// The volumes that get its policy for backups, and one snapshot. Readers neither set a policy nor tie volumes
+    /// together, or a job that reads the volumes of several databases would have them all stopped at once.
+    pub fn backed_up_together(&self) -> Vec<&String> {
+        self.written.difference(&self.protection.foreign).collect()
+    }
+
+    /// The volumes that get its policy for standbys, and fail over together. With the label, those are all, since it needs
+    /// them after a failover. Without it, a job that reads several databases does not join them.
+    pub fn failing_over_together(&self) -> Vec<&String> {
+        match self.protection.standby {
+            Some(_) => self.volumes.difference(&self.protection.foreign).collect(),
+            None => self.backed_up_together(),
+        }
+    }
+}
+
+/// The stack to which a service's labels are confined. A deployer that sets one marks the template, unless that has no
+/// named volume; earlier tasks may still have some.
+fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {
+    let mut mounts = spec.task.container.mounts.iter();
+    let has_volume =
+        mounts.any(|it| matches!(it.kind, MountKind::Volume(_)) && !it.source.is_empty());
+    (spec.task.volumes_of.as_deref()).or(stack::of(&spec.labels).filter(|_| !has_volume))
+}
+
+/// Takes from the labels of deployers what their stacks do not own.
+pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
+    let is_foreign = |stack: &str, volume: &str| {
+        view.claim(volume)
+            .is_some_and(|claim| !view.stack_owns(stack, claim))
+    };
+    let mut labelled = Vec::new();
+    for (at, mounter) in mounters.iter_mut().enumerate() {
+        let Some(stack) = deployers_stack(&mounter.service.spec) else {
+            continue;
+        };
+        let foreign = mounter.volumes.iter().filter(|it| is_foreign(stack, it));
+        let own = &mut mounter.protection;
+        own.foreign = foreign.cloned().collect();
+        if own.backup.is_some() || own.standby.is_some() {
+            let is_asked = |it: &&String| own.standby.is_some() || mounter.written.contains(*it);
+            own.denied = own.foreign.iter().find(is_asked).cloned();
+            labelled.push((at, stack));
+        }
+    }
+    if labelled.is_empty() {
+        return;
+    }
+    let backups = VolumeGroups::of(mounters.iter().map(Mounter::backed_up_together));
+    let standbys = VolumeGroups::of(mounters.iter().map(Mounter::failing_over_together));
+    let verdicts = Vec::from_iter(labelled.into_iter().map(|(at, stack)| {
+        let reached = |groups: &VolumeGroups<'_>, own: Vec<&String>| {
+            let mut all = groups.with(own.first()?).iter();
+            all.find(|it| is_foreign(stack, it)).map(|it| (*it).clone())
+        };
+        let mounter = &mounters[at];
+        let of_backup = reached(&backups, mounter.backed_up_together());
+        (
+            at,
+            of_backup,
+            reached(&standbys, mounter.failing_over_together()),
+        )
+    }));
+    for (at, of_backup, of_standby) in verdicts {
+        let own = &mut mounters[at].protection;
+        if of_backup.is_some() && own.backup.take().is_some() {
+            own.denied = of_backup;
+        }
+        if of_standby.is_some() && own.standby.take().is_some() {
+            own.denied = of_standby;
+        }
+    }
+}
+
+/// The names of volumes that slots tie together, directly or through others.
+pub struct VolumeGroups<'a> {
+    groups: Vec<Vec<&'a String>>,
+    /// The position in `groups`, by volume.
+    positions: BTreeMap<&'a str, usize>,
+}
+
+impl<'a> VolumeGroups<'a> {
+    /// Each of `ties` has the volumes of one slot.
+    pub fn of(ties: impl Iterator<Item = Vec<&'a String>>) -> VolumeGroups<'a> {
+        let (mut groups, mut positions) = (Vec::<Vec<&String>>::new(), BTreeMap::new());
+        for tied in ties {
+            let known = tied
+                .iter()
+                .filter_map(|it| positions.get(it.as_str()).copied());
+            let largest = known.max_by_key(|at: &usize| groups[*at].len());
+            let to = largest.unwrap_or_else(|| {
+                groups.push(Vec::new());
+                groups.len() - 1
+            });
+            for volume in tied {
+                let joining = match positions.get(volume.as_str()) {
+                    Some(at) if *at == to => continue,
+                    Some(at) => std::mem::take(&mut groups[*at]),
+                    None => vec![volume],
+                };
+                positions.extend(joining.iter().map(|it| (it.as_str(), to)));
+                groups[to].extend(joining);
+            }
+        }
+        VolumeGroups { groups, positions }
+    }
+
+    /// The number of a volume's group.
+    pub fn number(&self, volume: &str) -> Option<usize> {
+        self.positions.get(volume).copied()
+    }
+
+    /// The volumes of its group.
+    fn with(&self, volume: &str) -> &[&'a String] {
+        self.number(volume).map_or(&[], |at| &self.groups[at])
+    }
+}
