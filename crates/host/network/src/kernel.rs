@@ -13,6 +13,7 @@ mod mac;
 mod namespace;
 mod neighbour;
 mod packet;
+mod probe;
 mod reserve;
 mod return_route;
 mod stacked;
@@ -31,12 +32,13 @@ pub(crate) use mac::Mac;
 pub(crate) use namespace::Namespace;
 pub(crate) use neighbour::{Forwarding, Neighbour};
 pub(crate) use packet::{FrameFilter, PacketSocket};
+pub(crate) use probe::{checksum, probe};
 #[cfg(test)]
 pub(crate) use reserve::sctp;
 pub(crate) use reserve::{Reservation, reserve};
 pub(crate) use return_route::ReturnRoute;
 pub(crate) use stacked::Stacked;
-pub(crate) use tcp::Tcp;
+pub(crate) use tcp::{Connection, Tcp};
 
 use std::io;
 

@@ -29,6 +29,7 @@ use batch::Message;
 pub use container::Services;
 use exchange::exchange;
 use expressions::{ConnectionState, DeviceName, Family, Verdict, decide, is_in_state};
+pub use flows::Severed;
 pub(crate) use foreign::{Flow, forward_chains};
 use ipnet::{IpNet, Ipv4Net};
 pub(crate) use local::{Bridge, Forward, LocalRules};
@@ -326,10 +327,10 @@ pub(crate) fn remove() -> Result<(), NftError> {
     exchange(&exchange::open()?, &batch::remove(TABLE))
 }
 
-/// Deletes the conntrack entries of UDP flows and unanswered connections to these members, in the calling thread's
-/// network namespace, so that they are balanced again. Call this when members are permanently removed: a client with a
-/// fixed source port would otherwise send to them forever. Established connections end on their own.
-pub fn forget(members: &[IpAddr]) -> Result<(), NftError> {
+/// Deletes the conntrack entries that lead to these members, in the calling thread's network namespace, so that their
+/// packets are balanced again. Call this when members are permanently removed: a client with a fixed source port would
+/// otherwise send to them forever. Returns the connections that the members have left open.
+pub fn forget(members: &[IpAddr]) -> Result<Severed, NftError> {
     flows::forget(members)
 }
 

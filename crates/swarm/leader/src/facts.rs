@@ -269,6 +269,10 @@ impl FactSource<'_> {
         }
         let attachment = task.attachments.iter().find(|a| a.network == *network)?;
         let node = self.view.node(task.placed_on()?)?;
+        // Hosts reset their connections to a member that is gone, which a lost host cannot do.
+        if node.status.state == NodeState::Down && !task.is_wanted() {
+            return None;
+        }
         let host = data_path(node)?;
         Some(Fact::Member(Arc::new(MemberFact {
             task: task.id.clone(),
@@ -409,6 +413,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                             data_path(node),
                             sends_from_host(node),
                             can_be_reached(node),
+                            node.status.state == NodeState::Down,
                             description,
                         )
                     })

@@ -1,6 +1,7 @@
 //! The Ethernet frames that announce an address: gratuitous ARP (RFC 5227) and unsolicited neighbour advertisements
 //! (RFC 4861, 7.2.6). Each ends with a marker and the generation, in a place that other receivers ignore.
 
+use crate::kernel::checksum;
 use crate::kernel::{FrameFilter, Mac};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -64,16 +65,6 @@ fn advertisement(mac: Mac, address: Ipv6Addr, tail: &[u8]) -> Vec<u8> {
     let ethernet = [&ALL_NODES_MAC[..], &mac.0, &IPV6.to_be_bytes()].concat();
     let header = [0x60, 0, 0, 0, 0, length, ICMPV6, HOPS];
     [&ethernet[..], &header, &ends, &message].concat()
-}
-
-/// The Internet checksum of an even number of bytes.
-fn checksum(bytes: &[u8]) -> u16 {
-    let words = bytes.as_chunks().0.iter();
-    let add = |sum: u16, word: &[u8; 2]| {
-        let (sum, carry) = sum.overflowing_add(u16::from_be_bytes(*word));
-        sum + u16::from(carry)
-    };
-    !words.fold(0, add)
 }
 
 /// Selects the announcements of this address that carry a generation.

@@ -1,13 +1,16 @@
-//! Queries the state of TCP sockets in a network namespace through `sock_diag`.
+//! Queries and aborts the TCP sockets of a network namespace through `sock_diag`.
 
 use super::{KernelContext, KernelError, Namespace};
-use crate::netlink::{ALL, Attributes, Socket, find, message, u32_at};
+use crate::netlink::{ACKNOWLEDGE, ALL, Attributes, Socket, find, message, u32_at};
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeSet;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 
 /// The request for the sockets of one family.
 const SOCKETS_BY_FAMILY: u16 = 20;
+/// The request that aborts one socket.
+const DESTROY: u16 = 21;
 
 /// Connection states, as bits in the request.
 const ESTABLISHED: u32 = 1 << 1;
@@ -34,9 +37,21 @@ const SOCKET: usize = 72;
 const PORT: usize = 4;
 const UNREAD: usize = 56;
 const UNCONFIRMED: usize = 60;
+/// The part of a socket record that identifies it, and its offset in a request. It ends with a number that is never reused.
+const IDENTITY: std::ops::Range<usize> = 4..52;
+const ASKED_IDENTITY: usize = 8;
+/// The offsets of its port and its address, for the local end and the peer.
+const ENDS: [(usize, usize); 2] = [(PORT, 8), (6, 24)];
 /// A connection without traffic for this many milliseconds is idle, unless a request on it is unanswered. A client
 /// sends its request immediately after connecting.
 const RESTS_AFTER: u32 = 50;
+
+/// A TCP connection, as one of its ends sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Connection {
+    pub(crate) local: SocketAddr,
+    pub(crate) peer: SocketAddr,
+}
 
 /// The sockets of one namespace.
 #[derive(Debug)]
@@ -77,6 +92,25 @@ impl Tcp {
         Ok(closing)
     }
 
+    /// Aborts the established sockets of these connections, so that their calls fail, and returns which it has aborted.
+    /// That is none on a kernel without `CONFIG_INET_DIAG_DESTROY`.
+    pub(crate) fn abort(&self, all: &BTreeSet<Connection>) -> Result<Vec<Connection>, KernelError> {
+        let (mut found, mut aborted) = (Vec::new(), Vec::new());
+        let note = |socket: &[u8]| {
+            let connection = connection(socket).filter(|it| all.contains(it));
+            found.extend(connection.zip(destruction(socket)));
+        };
+        self.ask(ESTABLISHED, 0, note).tried(tried)?;
+        for (connection, request) in found {
+            let note = |reply: crate::netlink::Reply<'_>| {
+                aborted.extend((reply.error() == Some(0)).then_some(connection));
+            };
+            let answered = self.0.send(&request).and_then(|()| self.0.receive(note));
+            answered.tried(|| "abort a connection".to_owned())?;
+        }
+        Ok(aborted)
+    }
+
     /// Calls `each` for the sockets of both families in these states.
     fn ask(&self, states: u32, want: u8, mut each: impl FnMut(&[u8])) -> io::Result<()> {
         for family in [libc::AF_INET, libc::AF_INET6] {
@@ -107,6 +141,28 @@ fn tried() -> String {
 fn port(socket: &[u8]) -> Option<u16> {
     let port = socket.get(PORT..PORT + 2)?;
     port.try_into().ok().map(u16::from_be_bytes)
+}
+
+fn connection(socket: &[u8]) -> Option<Connection> {
+    let [local, peer] = ENDS.map(|(port, address)| {
+        let address = match i32::from(*socket.first()?) {
+            libc::AF_INET => IpAddr::from(*socket.get(address..)?.first_chunk::<4>()?),
+            _ => IpAddr::from(*socket.get(address..)?.first_chunk::<16>()?),
+        };
+        let port = u16::from_be_bytes(*socket.get(port..)?.first_chunk()?);
+        Some(SocketAddr::new(address.to_canonical(), port))
+    });
+    Some(Connection {
+        local: local?,
+        peer: peer?,
+    })
+}
+
+fn destruction(socket: &[u8]) -> Option<Vec<u8>> {
+    let mut request = [0; QUESTION];
+    (request[0], request[1]) = (*socket.first()?, libc::IPPROTO_TCP as u8);
+    request[ASKED_IDENTITY..].copy_from_slice(socket.get(IDENTITY)?);
+    Some(message(DESTROY, ACKNOWLEDGE, &request, &Attributes::new()))
 }
 
 fn is_busy_socket(socket: &[u8]) -> bool {

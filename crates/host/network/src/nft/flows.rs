@@ -1,11 +1,12 @@
 //! Deletes stale conntrack entries.
 
 use super::exchange::open;
-use super::{NftError, TCP, UDP, octets};
+use super::{NftError, TCP, UDP};
+use crate::kernel::Connection;
 use crate::netlink::{ALL, Attributes, Reply, find, message};
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// The netfilter subsystem ID of conntrack.
 const SUBSYSTEM: u16 = 1;
@@ -29,18 +30,50 @@ const ID: u16 = 12;
 /// Attributes of both tuples.
 const ADDRESSES: u16 = 1;
 const PROTOCOL: u16 = 2;
-/// The source address attributes of IPv4 and IPv6.
-const SOURCES: [u16; 2] = [1, 3];
+/// The address attributes of IPv4 and IPv6, and the port attribute.
+const SOURCE: [u16; 3] = [1, 3, 2];
+const DESTINATION: [u16; 3] = [2, 4, 3];
 const PROTOCOL_NUMBER: u16 = 1;
+/// The attributes that lead to the state of a TCP flow, and that state when it is established.
+const TCP_STATE: [u16; 3] = [4, 1, 1];
+const ESTABLISHED: u8 = 3;
 
 /// The size of the header before a reply's attributes.
 const HEADER: usize = 4;
 
-/// Deletes the flows to members that do not end on their own: UDP flows, and unanswered connections whose clients keep
-/// retrying.
-pub(super) fn forget(members: &[IpAddr]) -> Result<(), NftError> {
-    let members: BTreeSet<Vec<u8>> = members.iter().map(octets).collect();
-    delete(|flow| is_to_member(flow, &members))
+/// The established connections with members that are gone.
+#[derive(Debug, Default)]
+pub struct Severed {
+    /// All of them, each from the side that remains.
+    pub(crate) all: BTreeSet<Connection>,
+    /// Those whose client has connected to a virtual IP or a published port. Their next packet is balanced again.
+    pub(crate) balanced: BTreeSet<Connection>,
+}
+
+/// Deletes the flows to members that do not end on their own.
+pub(super) fn forget(members: &[IpAddr]) -> Result<Severed, NftError> {
+    let (members, mut severed) = (BTreeSet::from_iter(members), Severed::default());
+    delete(|flow| {
+        let (original, answer) = (tuple(flow, ORIGINAL)?, tuple(flow, ANSWER)?);
+        let protocol = find(find(find(flow, ANSWER)?, PROTOCOL)?, PROTOCOL_NUMBER)?;
+        let is_to_member = members.contains(&answer.local.ip());
+        let state = TCP_STATE.iter().try_fold(flow, |it, kind| find(it, *kind));
+        if protocol != [TCP] || state != Some(&[ESTABLISHED]) {
+            let is_unanswered = protocol == [TCP] && status(flow)? & ANSWERED == 0;
+            return Some(is_to_member && (protocol == [UDP] || is_unanswered));
+        }
+        if members.contains(&original.local.ip()) {
+            severed.all.insert(answer);
+        } else if is_to_member {
+            severed.all.insert(original);
+            if status(flow)? & DESTINATION_CHANGED != 0 {
+                severed.balanced.insert(original);
+                return Some(true);
+            }
+        }
+        Some(false)
+    })?;
+    Ok(severed)
 }
 
 /// Deletes the UDP flows to these ports, except for outbound flows of containers.
@@ -59,13 +92,12 @@ fn delete_datagrams(ports: &[u16], is_meant: fn(u32) -> bool) -> Result<(), NftE
     delete(|flow| {
         let protocol = find(find(flow, ORIGINAL)?, PROTOCOL)?;
         let port = u16::from_be_bytes(find(protocol, DESTINATION_PORT)?.try_into().ok()?);
-        let status = u32::from_be_bytes(find(flow, STATUS)?.try_into().ok()?);
-        let is_meant = is_meant(status & (SOURCE_CHANGED | DESTINATION_CHANGED));
+        let is_meant = is_meant(status(flow)? & (SOURCE_CHANGED | DESTINATION_CHANGED));
         Some(find(protocol, PROTOCOL_NUMBER)? == [UDP] && ports.contains(&port) && is_meant)
     })
 }
 
-fn delete(is_meant: impl Fn(&[u8]) -> Option<bool>) -> Result<(), NftError> {
+fn delete(mut is_meant: impl FnMut(&[u8]) -> Option<bool>) -> Result<(), NftError> {
     if is_quiet() {
         return Ok(());
     }
@@ -75,7 +107,7 @@ fn delete(is_meant: impl Fn(&[u8]) -> Option<bool>) -> Result<(), NftError> {
     let mut errors = Vec::new();
     socket.receive(|reply| {
         errors.extend(reply.error());
-        deletions.extend(deletion(&reply, &is_meant));
+        deletions.extend(deletion(&reply, &mut is_meant));
     })?;
     for deletion in deletions {
         socket.send(&deletion)?;
@@ -96,19 +128,30 @@ fn is_quiet() -> bool {
     count.is_ok_and(|count| count.trim() == "0")
 }
 
-fn is_to_member(flow: &[u8], members: &BTreeSet<Vec<u8>>) -> Option<bool> {
-    let answer = find(flow, ANSWER)?;
-    let protocol = find(find(answer, PROTOCOL)?, PROTOCOL_NUMBER)?;
-    let addresses = find(answer, ADDRESSES)?;
-    let source = SOURCES.iter().find_map(|kind| find(addresses, *kind))?;
-    let status = find(flow, STATUS).and_then(|status| status.try_into().ok());
-    let is_answered = status.is_some_and(|status| u32::from_be_bytes(status) & ANSWERED != 0);
-    let goes_on = protocol == [UDP] || protocol == [TCP] && !is_answered;
-    Some(goes_on && members.contains(source))
+fn status(flow: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(find(flow, STATUS)?.try_into().ok()?))
+}
+
+/// One direction of a flow, as its sender sees it.
+fn tuple(flow: &[u8], direction: u16) -> Option<Connection> {
+    let tuple = find(flow, direction)?;
+    let (addresses, protocol) = (find(tuple, ADDRESSES)?, find(tuple, PROTOCOL)?);
+    let end = |[v4, v6, port]: [u16; 3]| {
+        let address = match find(addresses, v4) {
+            Some(octets) => IpAddr::from(<[u8; 4]>::try_from(octets).ok()?),
+            None => IpAddr::from(<[u8; 16]>::try_from(find(addresses, v6)?).ok()?),
+        };
+        let port = u16::from_be_bytes(find(protocol, port)?.try_into().ok()?);
+        Some(SocketAddr::new(address, port))
+    };
+    Some(Connection {
+        local: end(SOURCE)?,
+        peer: end(DESTINATION)?,
+    })
 }
 
 /// The message that deletes the flow, if it matches.
-fn deletion(reply: &Reply<'_>, is_meant: impl Fn(&[u8]) -> Option<bool>) -> Option<Vec<u8>> {
+fn deletion(reply: &Reply<'_>, is_meant: impl FnOnce(&[u8]) -> Option<bool>) -> Option<Vec<u8>> {
     let flow = reply.data.get(HEADER..)?;
     if !is_meant(flow)? {
         return None;

@@ -1,4 +1,4 @@
-//! Deletes the conntrack entries of removed members, so that UDP flows are balanced again. This runs in the background,
+//! Ends the flows and connections of removed members. This runs in the background,
 //! because it scans all of the host's connections for each container.
 
 use super::parts;
@@ -36,10 +36,7 @@ impl FlowCleaner {
                 for RemovedMembers { from, members } in all {
                     if let Err(error) = parts::forget(&from, members).await {
                         let source = &error as &dyn Error;
-                        tracing::debug!(
-                            error = source,
-                            "UDP flows may still go to removed members"
-                        );
+                        tracing::debug!(error = source, "flows may still go to removed members");
                     }
                 }
             }

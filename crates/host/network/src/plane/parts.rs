@@ -1,11 +1,13 @@
-//! Helpers for a container's resolver and nftables table.
+//! Helpers for a container's resolver, nftables table and flows.
 
 use super::PlaneError;
 use crate::dns::{Resolver, Sockets, Upstreams, Zone};
-use crate::kernel::Namespace;
-use crate::nft::{self, ContainerRules, Filter, HostRules, NftError};
+use crate::kernel::{Connection, Namespace, Tcp, probe};
+use crate::nft::{self, ContainerRules, Filter, HostRules, NftError, Severed};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// Applies these rules to the host's table.
@@ -42,12 +44,38 @@ pub(crate) async fn write(
     Ok(())
 }
 
-/// Deletes the conntrack entries of these permanently removed members, so that UDP flows are balanced again.
+/// The time until a probe is repeated, because the client of a published port may be far away.
+const PROBE_AGAIN: Duration = Duration::from_secs(1);
+
+/// Balances the flows to these permanently removed members again, and ends their connections. A member on a lost host
+/// closes none, and a peer that only waits would never notice.
 pub(crate) async fn forget(namespace: &Namespace, members: Vec<IpAddr>) -> Result<(), PlaneError> {
-    if !members.is_empty() {
-        namespace.run(move || nft::forget(&members)).await??;
+    if members.is_empty() {
+        return Ok(());
+    }
+    let Severed { all, mut balanced } = namespace.run(move || nft::forget(&members)).await??;
+    if all.is_empty() {
+        return Ok(());
+    }
+    for connection in Tcp::of(namespace).await?.abort(&all)? {
+        balanced.remove(&connection);
+    }
+    if !balanced.is_empty() {
+        isolation::plain::spawn(probe_clients(namespace.clone(), balanced));
     }
     Ok(())
+}
+
+async fn probe_clients(namespace: Namespace, connections: BTreeSet<Connection>) {
+    for pause in [Duration::ZERO, PROBE_AGAIN] {
+        tokio::time::sleep(pause).await;
+        let connections = connections.clone();
+        let send =
+            move || Vec::from_iter(connections.iter().filter_map(|it| probe(it).err())).pop();
+        if let Ok(Some(error)) = namespace.run(send).await {
+            tracing::debug!(%error, "a client may not notice that its server is gone");
+        }
+    }
 }
 
 /// The address that containers query, as in Docker.

@@ -9,6 +9,7 @@ mod isolation;
 mod planning;
 mod problems;
 mod relays;
+mod resets;
 mod routers;
 mod secrecy;
 mod services;

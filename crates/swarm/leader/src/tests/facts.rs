@@ -540,6 +540,21 @@ fn a_quiet_host_stops_serving_before_its_tasks_move() {
 }
 
 #[test]
+fn a_task_that_was_replaced_on_a_lost_host_leaves_its_networks() {
+    let mut harness = shop();
+    harness.create(web(2));
+    harness.settle();
+    let on_a = |harness: &Harness| {
+        let mut facts = harness.agents[&NodeId::from("b")].facts.values();
+        facts.any(|fact| matches!(fact, Fact::Member(member) if member.node.as_str() == "a"))
+    };
+    assert!(on_a(&harness));
+    harness.agents.get_mut("a").expect("it exists").silent = true;
+    harness.advance(Duration::from_secs(10));
+    assert!(!on_a(&harness), "its connections would never be reset");
+}
+
+#[test]
 fn task_names_include_the_hostname_unless_it_is_a_service_name() {
     for (template, expected) in [
         ("db-{{.Task.Slot}}", Some("db-1")),
