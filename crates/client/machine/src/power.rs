@@ -1,7 +1,7 @@
 //! `machine start`, `stop`, `kill` and `restart`.
 
 use crate::daemon::{Daemon, await_health, await_other_managers, is_reachable};
-use crate::install::start_daemon;
+use crate::install::{reboot_script, start_daemon};
 use crate::progress::{Patience, Progress, in_time};
 use crate::qemu::{self, Vm, process};
 use crate::ssh::Failure;
@@ -218,7 +218,7 @@ async fn reboot(progress: &mut Progress<'_>, store: &Store, machine: &Machine) -
     let before = boot().await?;
     await_other_managers(progress, machine).await?;
     // The shutdown may close the connection before the command has ended.
-    if let Err(refused @ Failure::Command(_)) = login.run_as_root("reboot").await {
+    if let Err(refused @ Failure::Command(_)) = login.run_as_root(&reboot_script()).await {
         return Err(refused.into());
     }
     let has_booted = async || match boot().await? == before {

@@ -186,6 +186,11 @@ fn script(variables: &[(&str, &str)]) -> String {
     )
 }
 
+/// The script that reboots a host in order.
+pub(crate) fn reboot_script() -> String {
+    format!("{START}reboot_host")
+}
+
 /// Starts the daemon unless it is running.
 pub(crate) async fn start_daemon(login: &Login) -> Result<()> {
     login.run_as_root(&format!("{START}start_daemon")).await?;

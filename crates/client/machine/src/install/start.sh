@@ -5,6 +5,7 @@ cd /
 launcher=/etc/starling/machine.sh
 # Exists while the running daemon is older than the installed files.
 outdated=/run/starling-machine.outdated
+shutdown_mark=/run/starling/host-shuts-down
 log=/var/log/starling.log
 # Seconds, as TimeoutStopSec of the unit.
 patience=120
@@ -49,6 +50,20 @@ stop_daemon() {
         [ "$(date +%s)" -lt "$end" ] || fail "the daemon (process $1) does not stop"
         sleep 0.1
     done
+}
+
+# Without systemd, nothing else tells the daemon that its host shuts down, and waits for it.
+reboot_host() {
+    pid=$(daemon_pid)
+    if ! has_systemd && [ -n "$pid" ]; then
+        touch "$shutdown_mark"
+        stop_daemon "$pid"
+    fi
+    reboot 9>&- || {
+        rm -f "$shutdown_mark"
+        start_daemon
+        fail "the host does not reboot"
+    }
 }
 
 start_daemon() {
