@@ -111,6 +111,7 @@ impl Host {
             intact,
             copies: copies.collect(),
             leased: Vec::from_iter(self.deadline.map(|_| VOLUME.into())),
+            ..Report::default()
         }
     }
 }

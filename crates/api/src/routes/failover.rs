@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Route `volume.failover`: Starts to promote a standby, which loses the writes since its copy. Follow it in the claim's
 /// `Standbys.Failover` in `GET /volumes?claims=1`.
 /// - Query `node` (`String`): The standby. Without it, the reachable one with the youngest copy.
-/// - Query `force` (`bool`): Says that the claim's node, which is down, has stopped.
+/// - Query `force` (`bool`): Says that the claim's node has stopped, or cannot serve the volume.
 /// - Response 202 (`IdResponse`): The failover's ID.
 pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let node = match call.query.get("node") {
@@ -37,6 +37,7 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
         volume: volume.into(),
         target: standby.node.clone(),
         force,
+        is_impaired: is_impaired(&found, standby),
     };
     // The operator needs the age to decide about `force`.
     let with_age = |error: ControlError| match (error, age) {
@@ -51,6 +52,14 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let begun = claim_of(&after, volume).and_then(|it| it.standbys.as_ref()?.failover.as_ref());
     let id = begun.ok_or_else(unclaimed)?.id.to_string();
     Ok(body::json_with(StatusCode::ACCEPTED, &IdResponse { id }))
+}
+
+/// Whether the primary of this standby cannot serve its volumes, or has long sent it no round.
+fn is_impaired(found: &Found, standby: &Member) -> bool {
+    found.standbys.iter().any(|group| {
+        let copy = group.copies.iter().find(|it| it.member.id == standby.id);
+        copy.is_some_and(|it| it.is_overdue || !group.obstacle.is_empty())
+    })
 }
 
 /// The standby to promote, and the age of its copy unless it is being promoted already.

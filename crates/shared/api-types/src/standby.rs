@@ -20,7 +20,7 @@ go_json! {
         volumes: Vec<String> = "Volumes",
         /// Why there are fewer members than `Copies`.
         shortage: String = "Shortage" omitempty,
-        /// Why no automatic failover begins although the claim's node is down.
+        /// Why no automatic failover begins although the claim's node is down or cannot use the volume.
         obstacle: String = "Obstacle" omitempty,
         members: Vec<StandbyMember> = "Members",
         /// The current or last failover.
@@ -52,7 +52,7 @@ go_json! {
         phase: String = "Phase",
         /// When it entered that phase.
         at: Timestamp = "At",
-        /// The age of the copy in nanoseconds, when it was promoted.
+        /// The age of the copy in nanoseconds, when it was promoted; 0 if it had all writes.
         age: Option<i64> = "Age" omitempty,
         error: String = "Error" omitempty,
     }

@@ -205,6 +205,8 @@ pub enum Write {
         target: NodeId,
         /// Whether the operator says that the primary has stopped.
         force: bool,
+        /// Whether the leader's status says that the primary cannot serve the volume, or sends no rounds.
+        is_impaired: bool,
     },
     /// Changes the target of the backups of volumes, or requests or cancels one. Answers [`Written::Done`].
     VolumeBackups(crate::volume_backup::VolumeBackupChange),

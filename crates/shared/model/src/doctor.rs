@@ -73,6 +73,8 @@ impl Problem {
     pub const ROLE: &str = "node";
     /// The check of the data root's free space.
     pub const DISK: &str = "disk";
+    /// The check of a data root that returns errors.
+    pub const STORAGE: &str = "storage";
     /// The check of a host's router.
     pub const ROUTES: &str = "routes";
     /// The check of nodes' certificates.

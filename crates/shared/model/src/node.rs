@@ -170,7 +170,7 @@ pub struct NodeStatus {
     pub addr: String,
     /// When the state was last written (leader's clock).
     pub since: Timestamp,
-    /// Why the node is disconnected although its host still responds.
+    /// Why the node is disconnected although its host still responds. [`Away::Host`] stays when it is down afterwards.
     pub away: Away,
     /// How long its tasks keep running without the daemon before the host stops them; `None` if it never does.
     pub absence_limit: Option<Duration>,

@@ -6,17 +6,25 @@
 //!
 //! A failover *reserves* one standby, which ends its rounds and its grants of [leases](lease). One change then gives it
 //! the claims, with the failover's ID as their mark. The former primary keeps its copy as a retired one.
+//!
+//! A host that shuts down stops its writers and sends a *last round*, so its failover loses nothing. Without that round,
+//! an automatic failover waits for the host for [`SHUTDOWN_WAIT`].
 
 pub mod lease;
 mod orders;
 mod policy;
 
-pub use orders::{CopyReport, Job, Orders, Peer, Primary, Report, Snapshot, Standby, Volume};
+pub use orders::{
+    CopyReport, Fault, Job, Orders, Peer, Primary, Report, Snapshot, Standby, Volume,
+};
 pub use policy::{Policy, STANDBY_LABEL};
 
 use crate::{Claim, MoveId, NodeId, StandbyId, TaskId, Timestamp};
 use std::time::Duration;
 
+/// How long an automatic failover waits for a host that has shut down without a last round. It outlasts the reboot of a
+/// server with slow firmware.
+pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(600);
 /// The prefix of a term from a backup.
 const RESTORED: char = '_';
 
@@ -62,7 +70,7 @@ pub struct Failover {
     pub is_forced: bool,
     /// When it began or ended.
     pub since: Timestamp,
-    /// The age of the copy when it was promoted; absent unless it was.
+    /// The age of the copy when it was promoted; absent unless it was. Zero if it had a last round, and so all writes.
     pub age: Option<Duration>,
     /// Why it has failed, if it has.
     pub error: String,
@@ -163,7 +171,7 @@ pub struct Status {
     pub copies: Vec<CopyStatus>,
     /// Why there are fewer members than the policy asks for, if so.
     pub shortage: String,
-    /// Why no automatic failover begins although the primary is down, if so.
+    /// Why no automatic failover begins although the primary is down or cannot use its volumes, if so.
     pub obstacle: String,
 }
 

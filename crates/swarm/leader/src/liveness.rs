@@ -393,7 +393,7 @@ impl Leader {
         let before = self.liveness.leaving.insert(id.clone(), away);
         match (before, away) {
             // Its tasks have stopped.
-            (Some(Away::Host), Away::Daemon) => self.is_down(step, id, SHUT_DOWN),
+            (Some(Away::Host), Away::Daemon) => self.is_down(step, id, SHUT_DOWN, true),
             _ => self.mark_away(step, id, away, "the daemon was stopped"),
         }
     }
@@ -443,14 +443,18 @@ impl Leader {
         self.propose_status(step, vec![Change::SetNodeStatus { id, status }]);
     }
 
-    fn is_down(&mut self, step: &mut Step<'_>, id: &NodeId, why: &str) {
+    /// `has_shut_down` is for an announcement that may not be in the state yet.
+    fn is_down(&mut self, step: &mut Step<'_>, id: &NodeId, why: &str, has_shut_down: bool) {
         self.liveness.deadlines.remove(id);
         self.liveness.hosts.rest(id);
         self.leaving.forget(id);
         let Some(node) = step.view.node(id) else {
             return;
         };
-        let status = down(node, step.now, why);
+        let mut status = down(node, step.now, why);
+        if has_shut_down {
+            status.away = Away::Host;
+        }
         let id = id.clone();
         self.propose_status(step, vec![Change::SetNodeStatus { id, status }]);
     }
@@ -649,7 +653,7 @@ impl Leader {
         self.propose_status(step, changes);
         // Hosts that fall silent during a mass loss may only be unreachable from this manager.
         for id in self.liveness.hosts.fallen_silent(read, mass_loss) {
-            self.is_down(step, &id, HOST_SILENT);
+            self.is_down(step, &id, HOST_SILENT, false);
         }
     }
 
@@ -672,7 +676,10 @@ fn down(node: &Node, now: Timestamp, why: &str) -> NodeStatus {
         state: NodeState::Down,
         message: why.into(),
         since: now,
-        away: Away::No,
+        away: match node.status.away {
+            Away::Host => Away::Host,
+            Away::Daemon | Away::No => Away::No,
+        },
         ..node.status.clone()
     }
 }

@@ -21,8 +21,8 @@ const DECISION_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Default)]
 pub(crate) struct StandbyBoard {
     office: Mutex<Option<Office>>,
-    /// A standby has reserved its copy.
-    reserved: Notify,
+    /// A standby has reserved its copy, or a primary has sent its last round.
+    news: Notify,
 }
 
 /// The state of one term of Raft.
@@ -70,11 +70,12 @@ impl LocalControl {
     ) -> Result<Orders, tonic::Status> {
         // A deposed leader must grant no lease.
         self.raft.read_barrier().await.map_err(|_| not_leading())?;
-        let has_reserved = report.copies.iter().any(|it| it.reserved_for.is_some());
+        let has_news =
+            !report.complete.is_empty() || report.copies.iter().any(|it| it.reserved_for.is_some());
         let orders =
             self.coordinate(|it, view, now| it.exchange(view, &ports.borrow(), node, report, now));
-        if has_reserved {
-            self.standbys.reserved.notify_one();
+        if has_news {
+            self.standbys.news.notify_one();
         }
         orders.flatten().ok_or_else(not_leading)
     }
@@ -121,7 +122,7 @@ pub(crate) async fn run(here: LocalControl) {
         };
         tokio::select! {
             () = changed => {}
-            () = here.standbys.reserved.notified() => {}
+            () = here.standbys.news.notified() => {}
             Ok(()) = leadership.changed() => {}
             () = tokio::time::sleep(pause), if is_used => {}
         }

@@ -1,8 +1,10 @@
-//! Whether the disk of the data root is nearly full.
+//! Whether the disk of the data root is nearly full. One that returns errors counts as full, so that it gets no new tasks.
 
 use metrics::Page;
 use model::doctor::Problem;
+use nix::errno::Errno;
 use notation::units::binary_size;
+use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -18,6 +20,19 @@ const ENOUGH_BYTES: u64 = 1 << 30;
 const ENOUGH_INODES: u64 = 20_000;
 /// A nearly full disk must regain this multiple of the reserve, so that one pull or log rotation changes nothing.
 const RECOVERY_FACTOR: u64 = 2;
+
+/// A file that each data root has.
+const PROBED: &str = "engine-id";
+
+/// Whether the error comes from a disk or a file system that has failed, rather than from a lack of resources.
+pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
+    use Errno::{EBADMSG, EIO, ENODEV, ENXIO, EROFS, EUCLEAN};
+    let errno = error.raw_os_error().map(Errno::from_raw);
+    matches!(
+        errno,
+        Some(EIO | EROFS | EUCLEAN | EBADMSG | ENODEV | ENXIO)
+    )
+}
 
 /// Bytes or inodes. A file system without a limit has a total of 0.
 #[derive(Clone, Copy)]
@@ -54,8 +69,29 @@ impl DiskSpace {
 
     /// Measures the disk, and describes its shortage if it has one.
     pub fn problem(&self) -> Option<Problem> {
-        let (bytes, inodes) = self.measure()?;
-        self.judge(bytes, inodes)
+        self.failure().or_else(|| {
+            let (bytes, inodes) = self.measure()?;
+            self.judge(bytes, inodes)
+        })
+    }
+
+    /// After errors of its disk, a file system refuses to open a file for writing. So this writes nothing.
+    fn failure(&self) -> Option<Problem> {
+        let opened = std::fs::File::options()
+            .write(true)
+            .open(self.root.join(PROBED));
+        let (error, root) = (opened.err().filter(is_disk_failure)?, self.root.display());
+        if self
+            .is_nearly_full
+            .send_if_modified(|was| !std::mem::replace(was, true))
+        {
+            tracing::error!(%root, %error, "the disk has failed");
+        }
+        Some(Problem::severe(
+            Problem::STORAGE,
+            format!("the disk of {root} has failed ({error}), so this host gets no new tasks"),
+            "see the kernel's log, repair or replace the disk, and reboot the host",
+        ))
     }
 
     /// Measures the disk. If that fails, the last result stands.
@@ -68,7 +104,7 @@ impl DiskSpace {
     #[rustfmt::skip]
     pub fn write_metrics(&self, page: &mut Page) {
         let Some((bytes, inodes)) = self.measure() else { return };
-        let is_nearly_full = u8::from(self.judge(bytes, inodes).is_some());
+        let is_nearly_full = u8::from(self.failure().or_else(|| self.judge(bytes, inodes)).is_some());
         page.gauge("starling_data_root_size_bytes", "The size of the data root's file system", bytes.total);
         page.gauge("starling_data_root_available_bytes", "The free space of the data root's file system", bytes.free);
         page.gauge("starling_data_root_nearly_full", "Whether this node gets no new tasks for lack of space or inodes", is_nearly_full);

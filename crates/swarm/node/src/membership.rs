@@ -136,7 +136,8 @@ impl Running {
 
 /// Announces the shutdown to the managers and the supervisor. The order matters: the managers must not start waiting
 /// for tasks to stop before the tasks are certain to stop.
-async fn announce_shutdown(parts: &Parts, agent: Option<&AgentHandle>) {
+async fn announce_shutdown(parts: &Parts, running: Option<&Running>) {
+    let agent = running.map(|running| &running.agent);
     if parts.host_ends.load(Ordering::Acquire) {
         let tell = async {
             if let Some(agent) = agent {
@@ -148,6 +149,9 @@ async fn announce_shutdown(parts: &Parts, agent: Option<&AgentHandle>) {
         // Running requests need this host's tasks.
         routing.ended().await;
         parts.engine.stop_with_host().await;
+        if let Some(running) = running {
+            running.transfers.hand_over_volumes().await;
+        }
     } else {
         parts.engine.leave().await;
     }
@@ -157,7 +161,8 @@ async fn announce_shutdown(parts: &Parts, agent: Option<&AgentHandle>) {
 }
 
 /// Stops this node's tasks when it leaves the swarm. They are replaced as they exit, while a leader is reachable.
-async fn hand_over(parts: &Parts, agent: &AgentHandle) {
+async fn hand_over(parts: &Parts, running: &Running) {
+    let agent = &running.agent;
     let mut status = agent.status();
     agent.leave(Leave::Host).await;
     let runs = |found: &TaskContainer| found.container.state.phase == Phase::Running;
@@ -180,9 +185,13 @@ async fn hand_over(parts: &Parts, agent: &AgentHandle) {
             }
         }
     };
+    let stopped = async {
+        drop(tokio::time::timeout(HAND_OVER_LIMIT, ended).await);
+        running.transfers.hand_over_volumes().await;
+    };
     tokio::select! {
         // The leader does not depend on this last message: it proceeds after the tasks' grace period.
-        _ = tokio::time::timeout(HAND_OVER_LIMIT, ended) => agent.leave(Leave::Daemon).await,
+        () = stopped => agent.leave(Leave::Daemon).await,
         // This is the last manager, or it is cut off from the others.
         () = alone => {}
     }
@@ -212,7 +221,7 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
                         .standalone_containers
                         .disconnect_all(&parts.engine)
                         .await;
-                    hand_over(&parts, &running.agent).await;
+                    hand_over(&parts, &running).await;
                 }
                 running.stop().await;
                 if removed {
@@ -254,7 +263,7 @@ pub fn follow(parts: Parts, stop: CancellationToken) -> BoxFuture<'static, ()> {
                 changed = membership.changed() => if changed.is_err() { break },
             }
         }
-        announce_shutdown(&parts, running.as_ref().map(|running| &running.agent)).await;
+        announce_shutdown(&parts, running.as_ref()).await;
         if let Some(running) = running {
             running.stop().await;
         }

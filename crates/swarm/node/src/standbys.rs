@@ -3,6 +3,7 @@
 
 mod copy;
 mod host;
+mod last_round;
 mod plain;
 mod stored;
 
@@ -130,16 +131,26 @@ impl Standbys {
             keeping.update(order);
             copies.insert(id, keeping);
         }
+        self.state.last_rounds.retain(|id| copies.contains_key(id));
     }
 
     /// Also returns whether all could be read. The leader draws no conclusion from what is left out.
     async fn report(&self, kept: &BTreeMap<StandbyId, Keeping>) -> (Report, bool) {
         let mut groups = self.state.leases.borrow().orders().primaries.clone();
         let read = blocking(&self.moves.engine, move |engine| {
-            groups.retain(|it| host::check_volumes(engine, it).is_ok());
-            Ok((groups, engine.leased_volumes(), engine.standby_copies()))
+            let faults = Vec::from_iter(groups.iter().filter_map(|it| host::fault(engine, it)));
+            groups.retain(|group| {
+                faults.iter().all(|it| it.term != group.term)
+                    && host::check_volumes(engine, group).is_ok()
+            });
+            Ok((
+                groups,
+                faults,
+                engine.leased_volumes(),
+                engine.standby_copies(),
+            ))
         });
-        let Ok((groups, leased, stored)) = read.await else {
+        let Ok((groups, faults, leased, stored)) = read.await else {
             return (Report::default(), false);
         };
         let error = leased.as_ref().err().or(stored.as_ref().err());
@@ -173,7 +184,12 @@ impl Standbys {
                 snapshot,
                 reserved_for,
             });
+        let last_rounds = &self.state.last_rounds;
+        let unconfirmed = kept.keys().filter(|id| last_rounds.is_unconfirmed(id));
         let report = Report {
+            faults,
+            complete: last_rounds.complete(),
+            unconfirmed: unconfirmed.cloned().collect(),
             intact: groups.into_iter().map(|it| it.term).collect(),
             leased: leased.unwrap_or_default(),
             copies: copies.collect(),
@@ -205,7 +221,8 @@ impl Standbys {
             .await
             .is_ok()
         {
-            let due = Vec::from_iter(leases.borrow().unrenewed(boot_time()).cloned());
+            let mut due = Vec::from_iter(leases.borrow().unrenewed(boot_time()).cloned());
+            due.retain(|it| !self.state.last_rounds.has_stopped(it));
             tokio::join!(
                 join_all(due.iter().map(|it| self.renew(it))),
                 sleep(RENEWAL / 2)

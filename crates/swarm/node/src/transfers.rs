@@ -140,6 +140,11 @@ impl Transfers {
         Moves::new(engine, managers, self.peers.clone(), copies, grants)
     }
 
+    /// Gives the standbys their last rounds, after this host's tasks have stopped.
+    pub(crate) async fn hand_over_volumes(&self) {
+        self.standbys.hand_over(&self.peers).await;
+    }
+
     /// Returns once the port is free for the next membership.
     pub(crate) async fn stop(self) {
         self.swarm.note_peer_port(None);

@@ -108,7 +108,15 @@ impl Peers {
         let id = match connection.receive::<Request>().await?.kind {
             Some(Asked::Image(id)) => id,
             Some(Asked::Round(request)) => return self.serve_round(connection, request).await,
-            Some(Asked::Lease(copy)) => return self.serve_lease(connection, copy.into()).await,
+            Some(Asked::Lease(copy)) => {
+                return self
+                    .serve_primary(connection, copy.into(), crate::StandbyHost::grant)
+                    .await;
+            }
+            Some(Asked::LastRound(copy)) => {
+                let decide = crate::StandbyHost::fetch_last_round;
+                return self.serve_primary(connection, copy.into(), decide).await;
+            }
             Some(Asked::Volume(request)) => return self.serve_volume(connection, request).await,
             _ => return reply(&mut connection, refused("it expects an image's ID")).await,
         };

@@ -19,6 +19,8 @@ pub trait StandbyHost: Send + Sync {
     async fn round(&self, node: &NodeId, request: RoundRequest) -> Result<UnixStream, String>;
     /// Whether the standby `copy` grants `node` a lease.
     fn grant(&self, node: &NodeId, copy: &StandbyId) -> bool;
+    /// Whether the standby `copy` will fetch a round now, because `node` shuts down.
+    fn fetch_last_round(&self, node: &NodeId, copy: &StandbyId) -> bool;
 }
 
 fn address(peer: &Peer) -> io::Result<String> {
@@ -46,7 +48,17 @@ impl Peers {
 
     /// Returns whether a standby has granted a lease.
     pub async fn ask_lease(&self, standby: &Peer) -> io::Result<bool> {
-        let asked = Asked::Lease(standby.copy.to_string());
+        self.ask_standby(standby, Asked::Lease(standby.copy.to_string()))
+            .await
+    }
+
+    /// Returns whether a standby will fetch a round now. One of 0.4.0 will not.
+    pub async fn offer_last_round(&self, standby: &Peer) -> io::Result<bool> {
+        self.ask_standby(standby, Asked::LastRound(standby.copy.to_string()))
+            .await
+    }
+
+    async fn ask_standby(&self, standby: &Peer, asked: Asked) -> io::Result<bool> {
         let (_, answer) = self
             .request(&standby.node, &address(standby)?, asked)
             .await?;
@@ -66,18 +78,17 @@ impl Peers {
         self.serve_stream(connection, opened).await
     }
 
-    pub(crate) async fn serve_lease(
+    /// Answers a primary's request with the result of `decide`.
+    pub(crate) async fn serve_primary(
         &self,
         mut connection: Connection,
         copy: StandbyId,
+        decide: fn(&(dyn StandbyHost + 'static), &NodeId, &StandbyId) -> bool,
     ) -> io::Result<()> {
-        let answer = match self
-            .standbys
-            .as_ref()
-            .is_some_and(|it| it.grant(connection.peer(), &copy))
-        {
+        let host = self.standbys.as_deref();
+        let answer = match host.is_some_and(|host| decide(host, connection.peer(), &copy)) {
             true => Answer::Granted(Signal {}),
-            false => Answer::Refused("it grants this node no lease".into()),
+            false => Answer::Refused("it does not follow this node's volumes".into()),
         };
         connection.send(&Reply { kind: Some(answer) }).await
     }

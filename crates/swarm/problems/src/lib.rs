@@ -64,14 +64,11 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
         return Vec::new();
     };
     let mut all = hosts::of_swarm(view, &facts.voters);
-    // A manager that has not started says why in its report.
-    let lacks_role = |node: &str| {
-        facts
-            .hosts
-            .get(&NodeId::from(node))
-            .is_some_and(|it| it.lacks_role())
-    };
-    all.retain(|it| Kind::of(it) != Some(Kind::ManagerUnreachable) || !lacks_role(&it.node));
+    all.retain(|problem| {
+        let report = facts.hosts.get(&NodeId::from(problem.node.as_str()));
+        let both = report.zip(Kind::of(problem));
+        !both.is_some_and(|(report, kind)| report.explains(kind))
+    });
     for (id, report) in &facts.hosts {
         all.extend(view.node(id).into_iter().flat_map(|it| report.listed(it)));
     }

@@ -37,8 +37,14 @@ impl HostReport {
         HostReport(kept)
     }
 
-    pub(crate) fn lacks_role(&self) -> bool {
-        self.0.iter().any(|it| it.subject == doctor::Problem::ROLE)
+    /// Whether it gives the cause of a problem of this kind, which the state alone would misname.
+    pub(crate) fn explains(&self, kind: Kind) -> bool {
+        let check = match kind {
+            Kind::ManagerUnreachable => doctor::Problem::ROLE,
+            Kind::DiskFull => doctor::Problem::STORAGE,
+            _ => return false,
+        };
+        self.0.iter().any(|it| it.subject == check)
     }
 
     pub(crate) fn listed(&self, node: &Node) -> Vec<Problem> {

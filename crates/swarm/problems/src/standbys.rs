@@ -49,9 +49,13 @@ pub(crate) fn of_claim(
         _ => &status.obstacle,
     };
     if !why.is_empty() {
-        let text = format!("the host of {volume} is down, but no standby takes over ({why})");
+        let (state, repair, force) = match is_lost {
+            true => ("is down", "bring the host back", ""),
+            false => ("cannot serve it", "repair the host", "--force "),
+        };
+        let text = format!("the host of {volume} {state}, but no standby takes over ({why})");
         let remedy = format!(
-            "bring the host back, accept the loss of writes with 'starling volume failover {volume}', or {}",
+            "{repair}, accept the loss of writes with 'starling volume failover {force}{volume}', or {}",
             restore_advice(claim, now)
         );
         all.push(Kind::FailoverBlocked.error(volume, text, remedy));
@@ -93,12 +97,21 @@ fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
     let it = claim.standbys.as_ref()?.failover.as_ref()?;
     let old = claim.retired.iter().find(|old| old.id == it.id)?;
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
+    let removal = format!("run 'starling volume rm --node {host} {name}'");
+    if it.age? == Duration::ZERO {
+        let text = format!(
+            "volume {volume} has failed over with all writes when {host} shut down, which keeps its copy as {name}"
+        );
+        return Some(since(
+            it.since,
+            Kind::VolumeFailedOver.note(volume, text, removal),
+        ));
+    }
     let age = human_duration(it.age?).to_lowercase();
     let problem = format!(
         "volume {volume} has failed over to a copy that was {age} old, and any later writes are only in {name} on {host}"
     );
-    let remedy =
-        format!("recover what you need, then run 'starling volume rm --node {host} {name}'");
+    let remedy = format!("recover what you need, then {removal}");
     Some(since(
         it.since,
         match now.since(it.since) < FAILOVER_WARNING {

@@ -67,7 +67,7 @@ oneof! {
         ClaimVolume = ClaimVolume(pb::ClaimVolume) { volume, node, mark, replace }
         ReleaseUnused = ReleaseUnused(pb::ReleaseUnused) { volume, node, force }
         MoveVolume = MoveVolume(pb::MoveVolume) { volume, target, avoid }
-        FailOver = FailOver(pb::FailOver) { volume, target, force }
+        FailOver = FailOver(pb::FailOver) { volume, target, force, is_impaired }
     }
     values {
         CreateService.0 = CreateService,

@@ -3,8 +3,8 @@
 use crate::convert::rules::{OrDefault, Required, Text};
 use crate::pb::{objects, volume_moves as pb};
 use model::standby::{
-    CopyReport, CopyStatus, Failover, Job, Member, Orders, Peer, Policy, Primary, Report, Snapshot,
-    Standby, StandbyChange, Standbys, Status, Volume,
+    CopyReport, CopyStatus, Failover, Fault, Job, Member, Orders, Peer, Policy, Primary, Report,
+    Snapshot, Standby, StandbyChange, Standbys, Status, Volume,
 };
 
 use prost::Message;
@@ -26,7 +26,8 @@ messages! {
     Policy = objects::StandbyPolicy { copies, every, is_automatic, max_loss, max_pause }
     Member = objects::StandbyMember { id, node, host }
     Failover = objects::Failover { id, from, to: MEMBER, is_forced, since, age, error }
-    Report = pb::StandbyReport { intact, leased, copies }
+    Report = pb::StandbyReport { intact, leased, copies, faults, complete, unconfirmed }
+    Fault = pb::PrimaryFault { term, error }
     CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked }
     Snapshot = pb::StandbySnapshot { term, age, bytes = size }
     Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire }

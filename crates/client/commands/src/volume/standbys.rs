@@ -27,7 +27,7 @@ pub struct FailoverArgs {
     /// Name or ID of a standby's node (default: the reachable one with the youngest copy)
     #[arg(value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub node: Option<String>,
-    /// Confirm that the volume's host has stopped; if it is only cut off, both hosts accept writes
+    /// Confirm that the volume's host has stopped or cannot serve it; if it still runs without a lease, both hosts accept writes
     #[arg(short, long)]
     pub force: bool,
 }
@@ -62,7 +62,12 @@ pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Res
             return Err(failed(&format!("{why}: see 'starling volume ls'")));
         };
         match it.phase.as_str() {
-            "done" => Ok(Some(outcome(&group, it))),
+            "done" => {
+                if let Some(warning) = group.first().and_then(|claim| unfenced(claim, it)) {
+                    session.console.line_err(warning);
+                }
+                Ok(Some(outcome(&group, it)))
+            }
             "failed" => Err(failed(&it.error)),
             _ => {
                 let text = format!(
@@ -83,6 +88,14 @@ pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Res
 
 fn failover(claim: &VolumeClaim) -> Option<&VolumeFailover> {
     claim.standbys.as_ref()?.failover.as_ref()
+}
+
+/// The warning about a former primary that no lease stops.
+fn unfenced(claim: &VolumeClaim, failover: &VolumeFailover) -> Option<String> {
+    let from = &failover.from;
+    (!claim.standbys.as_ref()?.automatic).then(|| {
+        format!("Warning: if {from} still runs the service, it accepts writes until it learns of this failover")
+    })
 }
 
 /// The last lines about a failover that is done.

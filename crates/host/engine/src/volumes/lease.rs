@@ -155,6 +155,11 @@ impl Engine {
         Ok(names)
     }
 
+    /// Whether a container that may write to one of these volumes is running, frozen or starting.
+    pub fn has_writers(&self, volumes: &[String]) -> bool {
+        !self.writers_of(volumes).is_empty()
+    }
+
     /// Works in a volume's directory without the store's locks, which others hold while they wait for the disk.
     async fn in_volume<T: Send + 'static>(
         &self,

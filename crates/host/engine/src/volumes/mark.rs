@@ -40,6 +40,15 @@ impl Engine {
         }
     }
 
+    /// Checks that the file system of a marked volume accepts writes, without making one. Blocks.
+    ///
+    /// # Errors
+    /// When the file system has shut down or become read-only, as it does after errors of its disk.
+    pub fn check_writable(&self, name: &str) -> io::Result<()> {
+        let mark = self.0.volumes.directory(name)?.join(MARK);
+        std::fs::File::options().write(true).open(mark).map(drop)
+    }
+
     /// Marks a volume durably. If its directory was deleted manually, an empty one is created. Blocks.
     ///
     /// # Errors

@@ -15,6 +15,22 @@ pub struct Report {
     pub leased: Vec<String>,
     /// Its standby copies, including those that it has not begun.
     pub copies: Vec<CopyReport>,
+    /// The groups whose volumes it cannot use, as their primary.
+    pub faults: Vec<Fault>,
+    /// Its standbys that have a last round: the host shuts down, and its writers had stopped before the snapshot.
+    pub complete: Vec<StandbyId>,
+    /// Its copies whose primaries may have shut down since their snapshots: they have had no round since this daemon
+    /// started, or since the primary asked for a last one.
+    pub unconfirmed: Vec<StandbyId>,
+}
+
+/// Why a primary cannot use the volumes of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fault {
+    /// The group's term.
+    pub term: String,
+    /// The error.
+    pub error: String,
 }
 
 /// The state of a standby copy.

@@ -545,6 +545,7 @@ fn removal_of_foreign_objects_and_writes_to_the_swarm() {
             volume: "shop_data".into(),
             target: "n1".into(),
             force: false,
+            is_impaired: false,
         },
         Write::RemoveNode {
             id: "n1".into(),

@@ -12,6 +12,7 @@ pub(super) fn begin(
     volume: &str,
     target: &NodeId,
     force: bool,
+    is_impaired: bool,
 ) -> Planned {
     let view = context.view;
     let claim = known_claim(view, volume, "failed over")?;
@@ -31,12 +32,21 @@ pub(super) fn begin(
         .retain(|it| (it.failing_over_together().iter()).any(|name| state.volumes.contains(name)));
     refuse_if(misfit(view, mounters.iter(), node))?;
     let (from, to) = (&claim.host, &member.host);
-    let is_up = view
-        .node(&claim.node)
-        .is_some_and(|it| it.status.state != NodeState::Down);
-    if is_up && (!force || view.tasks_using(claim).next().is_some()) {
+    let primary = view.node(&claim.node);
+    let primary = primary.map_or(NodeState::Down, |node| node.status.state);
+    let seems_well = primary == NodeState::Ready && !is_impaired;
+    if seems_well && (!force || view.tasks_using(claim).next().is_some()) {
         return precondition(format!(
             "{from} is not down: 'starling volume move {volume} {to}' loses no writes. If its copy is damaged, stop the service and use --force"
+        ));
+    }
+    if !force && primary != NodeState::Down {
+        let risk = match state.needs_lease() {
+            true => String::new(),
+            false => format!(", and {from} may accept more until it learns of that"),
+        };
+        return precondition(format!(
+            "{from} is not down, and may recover with all writes: --force gives up those since the copy on {to}{risk}"
         ));
     }
     if !force && !state.needs_lease() {

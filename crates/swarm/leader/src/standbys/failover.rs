@@ -1,16 +1,18 @@
 //! Begins automatic failovers, and ends all failovers.
 //!
-//! None begins while the leader's own grant lasts, so a primary that is back by then loses nothing. The standby's grant
-//! and the detection of the failure run out during that wait, not after it.
+//! For a primary that is down or silent, none begins while the leader's own grant lasts, so a primary that is back by then
+//! loses nothing. The standby's grant and the detection of the failure run out during that wait, not after it. A primary
+//! that cannot use its volumes keeps its lease until a standby can take over. After a last round, nothing waits.
 
 use super::groups::{Group, Wanted};
 use super::members::Round;
+use super::primary::{Condition, is_ready, shuts_down};
 use super::{Coordinator, is_down};
 use crate::recovery::dismiss;
 use model::moves::Move;
 use model::standby::lease::EXPIRY;
-use model::standby::{Failover, Member, StandbyChange};
-use model::{Change, MoveId};
+use model::standby::{Failover, Member, SHUTDOWN_WAIT, StandbyChange};
+use model::{Change, Claim, MoveId, Task, TaskState, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -27,21 +29,22 @@ impl Coordinator {
         group: &Group<'_>,
         wanted: &Wanted<'_>,
     ) -> Option<Change> {
-        let (notes, now) = (self.notes(group), round.now);
-        notes.obstacle.clear();
-        let since_grant = now.saturating_sub(notes.granted);
-        let is_due = group.state.needs_lease()
-            && is_down(round.view, group.node())
-            && since_grant >= EXPIRY
-            && notes
-                .failover
-                .as_ref()
-                .is_none_or(|it| now >= it.1 + BEGIN_AGAIN)
-            && group
-                .claims
-                .iter()
-                .all(|it| it.objection_of_move().is_none());
-        if !is_due {
+        let (view, now) = (round.view, round.now);
+        let condition = self.condition(view, group, now);
+        let is_due = group.state.needs_lease() && self.is_due(view, group, &condition, now);
+        let notes = self.notes(group);
+        notes.due_since = is_due.then(|| notes.due_since.unwrap_or(now));
+        let mut reasons = match condition {
+            Condition::Broken(error) if !group.state.members.is_empty() => vec![error],
+            _ => Vec::new(),
+        };
+        notes.obstacle = match reasons.first() {
+            Some(error) if !group.state.needs_lease() => format!("{error}; failover is manual"),
+            _ => String::new(),
+        };
+        let is_idle = |claim: &&Claim| claim.objection_of_move().is_none();
+        let is_too_soon = (notes.failover.as_ref()).is_some_and(|it| now < it.1 + BEGIN_AGAIN);
+        if !is_due || is_too_soon || !group.claims.iter().all(is_idle) {
             return None;
         }
         let has_failed = |member: &Member| {
@@ -51,13 +54,13 @@ impl Coordinator {
                 .as_ref()
                 .is_some_and(|it| it.to == *member)
         };
-        let (mut ranked, mut reasons) = (Vec::new(), Vec::new());
+        let mut ranked = Vec::new();
         for member in &group.state.members {
             let misfit = round
                 .view
                 .node(&member.node)
                 .and_then(|it| round.misfit(wanted, it));
-            match misfit.map_or_else(|| self.eligible_age(round, group, member, since_grant), Err) {
+            match misfit.map_or_else(|| self.eligible_age(round, group, member), Err) {
                 Ok(age) => ranked.push((has_failed(member), age, &member.id)),
                 Err(why) => reasons.push(why),
             }
@@ -74,13 +77,66 @@ impl Coordinator {
         }))
     }
 
+    /// Whether the primary has to be replaced.
+    fn is_due(
+        &self,
+        view: &Store,
+        group: &Group<'_>,
+        condition: &Condition,
+        now: Duration,
+    ) -> bool {
+        let members = || group.state.members.iter();
+        let has_expired = |member| {
+            let report = self.current_report(view, member, now);
+            report.is_some_and(|it| it.since_grant >= EXPIRY)
+        };
+        members().any(|it| self.has_last_round(view, group, it, now))
+            || match condition {
+                Condition::Up => false,
+                Condition::Broken(_) => true,
+                // It runs on while all standbys grant it leases.
+                Condition::Silent => members().any(has_expired),
+                Condition::Down => self.since_grant(group, now) >= EXPIRY,
+            }
+    }
+
+    fn since_grant(&self, group: &Group<'_>, now: Duration) -> Duration {
+        let notes = self.groups.get(&group.state.term);
+        now.saturating_sub(notes.map_or(Duration::ZERO, |it| it.granted))
+    }
+
+    /// Why the failover waits for a host that may only be rebooting, with writes that the member lacks.
+    fn awaited_reboot(
+        &self,
+        round: &Round<'_>,
+        group: &Group<'_>,
+        member: &Member,
+    ) -> Option<String> {
+        let notes = self.groups.get(&group.state.term)?;
+        let is_removed = round.view.node(group.node()).is_none();
+        if is_removed || round.now >= notes.due_since? + SHUTDOWN_WAIT {
+            return None;
+        }
+        let (primary, host) = (&group.claims[0].host, &member.host);
+        let cause = if shuts_down(round.view, group) {
+            format!("{primary} has shut down before {host} had its last writes")
+        } else if !notes.primary.has_reported() && self.unconfirmed.contains(&member.id) {
+            format!("{primary} may have shut down while {host} and the managers were away")
+        } else {
+            return None;
+        };
+        let minutes = SHUTDOWN_WAIT.as_secs() / 60;
+        Some(format!(
+            "{cause}, so the failover waits up to {minutes} minutes for it"
+        ))
+    }
+
     /// The age of a member's copy, or why it may not be promoted without an operator.
     fn eligible_age(
         &self,
         round: &Round<'_>,
         group: &Group<'_>,
         member: &Member,
-        since_grant: Duration,
     ) -> Result<Duration, String> {
         if let Some(doubt) = group
             .claims
@@ -101,7 +157,14 @@ impl Coordinator {
         if !group.state.is_fenced_by(&snapshot) {
             return Err(unfenced(group, member));
         }
+        if self.has_last_round(round.view, group, member, round.now) {
+            return Ok(Duration::ZERO);
+        }
+        if let Some(why) = self.awaited_reboot(round, group, member) {
+            return Err(why);
+        }
         // The primary was last known to be alive at the later of the two grants.
+        let since_grant = self.since_grant(group, round.now);
         let loss = snapshot
             .age
             .saturating_sub(since_grant.min(report.since_grant));
@@ -119,6 +182,7 @@ impl Coordinator {
         view: &Store,
         group: &Group<'_>,
         now: Duration,
+        wall: Timestamp,
     ) -> Vec<Change> {
         let Some(it) = group.failing_over() else {
             return Vec::new();
@@ -131,18 +195,17 @@ impl Coordinator {
                 vec![Change::Standbys(StandbyChange::Fail { id, error })]
             }
             Ok(Some(age)) => {
+                let claims = group.claims.iter();
+                let tasks = claims.flat_map(|claim| view.tasks_using(claim));
+                let tasks = BTreeMap::from_iter(tasks.map(|it| (&it.id, it)));
                 // If the primary returned before the orchestrator's next pass, that would let them run on.
-                let tasks = group
-                    .claims
-                    .iter()
-                    .flat_map(|claim| view.tasks_using(claim));
-                let tasks =
-                    BTreeMap::from_iter(tasks.filter(|it| it.is_wanted()).map(|it| (&it.id, it)));
-                let promote = Change::Standbys(StandbyChange::Promote { id, age });
-                [promote]
-                    .into_iter()
-                    .chain(tasks.into_values().map(dismiss))
-                    .collect()
+                let wanted = tasks.values().filter(|it| it.is_wanted());
+                let mut changes = Vec::from_iter(wanted.map(|it| dismiss(it)));
+                if !is_down(view, group.node()) {
+                    changes.extend(tasks.values().map(|it| give_up(it, wall)));
+                }
+                changes.push(Change::Standbys(StandbyChange::Promote { id, age }));
+                changes
             }
         }
     }
@@ -158,12 +221,7 @@ impl Coordinator {
         let (notes, host) = (self.notes(group), &it.to.host);
         notes.failover.take_if(|(id, _)| *id != it.id);
         let began = notes.failover.get_or_insert((it.id.clone(), now)).1;
-        let since_grant = now.saturating_sub(notes.granted);
-        let is_in_use = group
-            .claims
-            .iter()
-            .any(|claim| view.tasks_using(claim).next().is_some());
-        if !is_down(view, group.node()) && (is_in_use || !it.is_forced) {
+        if self.keeps_volumes(view, group, it, now) {
             return Err(format!("{} is up, and keeps the volume", it.from));
         }
         if is_down(view, &it.to.node) {
@@ -187,9 +245,42 @@ impl Coordinator {
         if !it.is_forced && !group.state.is_fenced_by(snapshot) {
             return Err(unfenced(group, &it.to));
         }
-        let may_run = group.state.needs_lease() && since_grant.min(report.since_grant) < EXPIRY;
+        if self.has_last_round(view, group, &it.to, now) {
+            return Ok(Some(Duration::ZERO));
+        }
+        let since_grant = self.since_grant(group, now).min(report.since_grant);
+        let may_run = group.state.needs_lease() && since_grant < EXPIRY;
         Ok((!may_run).then_some(snapshot.age))
     }
+
+    /// Whether the primary works, so that a failover would lose writes for nothing.
+    fn keeps_volumes(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        failover: &Failover,
+        now: Duration,
+    ) -> bool {
+        let works = self.condition(view, group, now) == Condition::Up && is_ready(view, group);
+        let mut claims = group.claims.iter();
+        let is_in_use = claims.any(|claim| view.tasks_using(claim).next().is_some());
+        // A disk that hangs causes no fault, but no round either.
+        let snapshot = self.report_of(&failover.to, now).and_then(|it| it.snapshot);
+        let is_overdue = snapshot.is_some_and(|it| it.age > group.state.policy.max_loss);
+        works && !(failover.is_forced && (!is_in_use || is_overdue))
+    }
+}
+
+/// Ends a task on which its node may never report, although it is not down. Its successor would wait for that.
+fn give_up(task: &Task, now: Timestamp) -> Change {
+    let why = "a standby has taken over its volume";
+    let status = TaskStatus {
+        error: why.into(),
+        container: task.status.container.clone(),
+        ..TaskStatus::new(TaskState::Orphaned, now, why)
+    };
+    let id = task.id.clone();
+    Change::SetTaskStatus { id, status }
 }
 
 fn unfenced(group: &Group<'_>, member: &Member) -> String {

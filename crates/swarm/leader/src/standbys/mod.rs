@@ -7,6 +7,7 @@ mod failover;
 mod groups;
 mod members;
 mod orders;
+mod primary;
 
 pub(crate) use members::{misfit, unsuited};
 pub use orders::versions;
@@ -35,6 +36,8 @@ pub struct Coordinator {
     groups: BTreeMap<String, Notes>,
     /// The last report of each member, with its time.
     copies: BTreeMap<StandbyId, (Duration, CopyReport)>,
+    /// The members that are in [`model::standby::Report::unconfirmed`].
+    unconfirmed: BTreeSet<StandbyId>,
     /// The dropped members whose nodes no longer have their copies.
     deleted: BTreeSet<StandbyId>,
 }
@@ -42,6 +45,9 @@ pub struct Coordinator {
 #[derive(Debug, Default)]
 struct Notes {
     granted: Duration,
+    primary: primary::Heard,
+    /// Since when an automatic failover is due.
+    due_since: Option<Duration>,
     /// When the primary reported that it has the volumes, if its last report says so.
     intact: Option<Duration>,
     /// The last failover, and when it was first seen or has failed.
@@ -108,10 +114,13 @@ impl Coordinator {
             decided.proposals.push(changes);
         }
         for group in &groups {
-            decided.proposals.push(self.end_failover(view, group, now));
+            decided
+                .proposals
+                .push(self.end_failover(view, group, now, wall));
+            let notes = self.notes(group);
             let may_begin = group.state.needs_lease()
-                && is_down(view, group.node())
-                && self.notes(group).obstacle.is_empty();
+                && (!primary::is_ready(view, group) || notes.primary.has_fault())
+                && notes.obstacle.is_empty();
             if may_begin || group.failing_over().is_some() {
                 decided.again_in = Some(DECIDE_SOON);
             }
@@ -159,6 +168,9 @@ impl Coordinator {
                     .iter()
                     .filter_map(|it| old.deleted.take(&it.id)),
             );
+            let members = state.members.iter();
+            self.unconfirmed
+                .extend(members.filter_map(|it| old.unconfirmed.take(&it.id)));
             self.copies.extend(
                 state
                     .members

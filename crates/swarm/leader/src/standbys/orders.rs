@@ -94,15 +94,15 @@ impl Coordinator {
         view: &Store,
         ports: &Ports,
         node: &NodeId,
-        report: Report,
+        mut report: Report,
         now: Duration,
     ) -> Option<Orders> {
         if is_recovering(view) {
             return None;
         }
-        let (mut orders, intact) = (Orders::default(), BTreeSet::from_iter(report.intact));
-        let mut copies =
-            BTreeMap::from_iter(report.copies.into_iter().map(|it| (it.id.clone(), it)));
+        let copies = std::mem::take(&mut report.copies).into_iter();
+        let mut copies = BTreeMap::from_iter(copies.map(|it| (it.id.clone(), it)));
+        let (mut orders, intact) = (Orders::default(), BTreeSet::from_iter(&report.intact));
         let groups = groups::recorded(view);
         for group in &groups {
             let state = group.state;
@@ -112,7 +112,9 @@ impl Coordinator {
                 .filter(|it| it.node == *node && !copies.contains_key(&it.id));
             self.deleted.extend(gone.map(|it| it.id.clone()));
             if group.node() == node {
-                let (order, notes) = (primary(view, ports, group), self.notes(group));
+                let (mut order, notes) = (primary(view, ports, group), self.notes(group));
+                notes.primary.take(group, &report, now);
+                order.is_granted &= !notes.primary.has_stopped();
                 notes.intact = intact.contains(&state.term).then_some(now);
                 if order.is_granted {
                     notes.granted = now;
@@ -122,6 +124,10 @@ impl Coordinator {
             if let Some(member) = group.claims[0].standby_on(node) {
                 if let Some(copy) = copies.remove(&member.id) {
                     self.copies.insert(member.id.clone(), (now, bounded(copy)));
+                    match report.unconfirmed.contains(&member.id) {
+                        true => self.unconfirmed.insert(member.id.clone()),
+                        false => self.unconfirmed.remove(&member.id),
+                    };
                 }
                 orders.standbys.push(Standby {
                     primary: peer(view, ports, &member.id, group.node()),

@@ -1,6 +1,7 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
 mod labels;
+mod outages;
 mod remedies;
 
 use super::claims::{db, harness_with_db, mounting, on};
@@ -30,6 +31,8 @@ struct Swarm {
     /// The nodes on which another volume is in the way, and those that cannot reserve their copies.
     blocked: &'static str,
     damaged: &'static str,
+    /// Changes each report of a node. It makes none if this returns false.
+    edit: fn(&str, &Orders, &mut Report) -> bool,
 }
 
 fn labelled(mut spec: ServiceSpec, label: &str) -> ServiceSpec {
@@ -68,6 +71,7 @@ impl Swarm {
             is_intact: true,
             blocked: "",
             damaged: "",
+            edit: |_, _, _| true,
         };
         swarm.deploy(labelled(db(1), label));
         swarm
@@ -118,6 +122,7 @@ impl Swarm {
             intact: intact.map(|it| it.term).collect(),
             leased: vec!["data".into()],
             copies: copies.chain(dropped.map(|it| copy(&it.id))).collect(),
+            ..Report::default()
         }
     }
 
@@ -126,8 +131,10 @@ impl Swarm {
             self.now += SECOND;
             self.h.advance(SECOND);
             for node in ["a", "b", "c"] {
-                if !self.h.agents[node].silent {
-                    let orders = self.exchange(node, self.report(node));
+                let (mut report, none) = (self.report(node), Orders::default());
+                let orders = self.orders.get(node).unwrap_or(&none);
+                if !self.h.agents[node].silent && (self.edit)(node, orders, &mut report) {
+                    let orders = self.exchange(node, report);
                     self.orders.insert(node, orders);
                 }
             }
@@ -171,7 +178,10 @@ impl Swarm {
 
     /// Returns the refusal, or an empty text.
     fn fail_over(&mut self, target: &str, force: bool) -> String {
+        let status = self.status();
         let write = Write::FailOver {
+            is_impaired: !status.obstacle.is_empty()
+                || status.copies.iter().any(|it| it.is_overdue),
             volume: "data".into(),
             target: target.into(),
             force,

@@ -1,7 +1,7 @@
 //! Queries of the replicated state.
 
 use model::control::{ControlError, Found, FoundNode, FoundTask, Query, Selector, TaskSelector};
-use model::node::Away;
+use model::node::{Away, NodeState, NodeStatus};
 use model::replicas::Replicas;
 use model::secret_or_config::SecretOrConfigData;
 use model::{
@@ -113,7 +113,8 @@ fn found_task(view: &Store, task: Arc<Task>, now: Timestamp) -> FoundTask {
     let reason = orchestrator::waits_for(view, &task, now);
     let waits = Some(&task).filter(|task| task.status.error.is_empty());
     let waits = waits.and_then(|task| {
-        let away = node.filter(|n| n.status.away != Away::No && !task.status.state.is_terminal());
+        let is_away = |it: &NodeStatus| it.away != Away::No && it.state != NodeState::Down;
+        let away = node.filter(|n| is_away(&n.status) && !task.status.state.is_terminal());
         let away = away.map(|node| format!("on its node {}", node.status.message));
         away.or_else(|| orchestrator::waiting_reason(task, now))
             .or_else(|| orchestrator::stop_delay_reason(service?, task, now))

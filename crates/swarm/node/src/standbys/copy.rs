@@ -2,7 +2,7 @@
 
 use super::{StandbyState, plain};
 use crate::moves::{Moves, blocking, copied, socket_pair};
-use engine::{Engine, StandbyCopy, Transfer};
+use engine::{Engine, StandbyCopy, Transfer, boot_time};
 use futures_util::future::join_all;
 use model::MoveId;
 use model::moves::{News, Pass};
@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use wire::pb::peers::RoundRequest;
 
@@ -83,7 +83,7 @@ impl Keeper {
     async fn keep_working(&self) {
         let mut retry = FIRST_RETRY;
         while self.order.has_changed().is_ok() {
-            let order = self.order.borrow().clone();
+            let (order, began) = (self.order.borrow().clone(), boot_time());
             let done = match &order.job {
                 Job::Follow => self.follow(&order).await,
                 Job::Move { id, pass } => {
@@ -108,7 +108,9 @@ impl Keeper {
                         .await;
                 }
             } else {
-                retry = match self.while_ordered(&order, sleep(retry)).await {
+                let (last_rounds, copy) = (&self.state.last_rounds, &order.primary.copy);
+                let pause = last_rounds.pause(copy, began, retry);
+                retry = match self.while_ordered(&order, pause).await {
                     Some(()) => (retry * 2)
                         .min(order.every)
                         .clamp(FIRST_RETRY, LONGEST_RETRY),
@@ -160,15 +162,20 @@ impl Keeper {
 
     /// Fetches the next round when it is due.
     async fn follow(&self, order: &Standby) -> io::Result<()> {
+        let (last_rounds, copy, now) = (&self.state.last_rounds, &order.primary.copy, boot_time());
         let pause = match self.prepare(order, None).await?.and_then(|it| it.snapshot) {
             None => Duration::ZERO,
+            Some(_) if last_rounds.is_unconfirmed(copy) => Duration::ZERO,
             Some(it) if it.term == order.term => order.every.saturating_sub(it.age),
             // One of the two nodes may not have heard of the new term yet.
             Some(_) => FIRST_RETRY,
         };
         let round = async {
-            sleep(pause).await;
-            self.round(order, &Arc::default()).await
+            last_rounds.pause(copy, now, pause).await;
+            let began = boot_time();
+            self.round(order, &Arc::default()).await?;
+            last_rounds.note_fetched(copy, began);
+            Ok(())
         };
         self.while_ordered(order, round).await.unwrap_or(Ok(()))
     }

@@ -1,12 +1,14 @@
 //! The orders in force: they are passed to the engine as leases, and decide what other nodes get.
 
+use super::last_round::{LastRounds, Progress};
 use super::stored;
+use crate::disk_space::is_disk_failure;
 use crate::moves::{Grants, ORDER_WAIT, blocking, socket_pair};
 use async_impl::async_impl;
 use engine::{Engine, Lease, RoundOptions, StandbySource, VolumeMark, boot_time};
 use futures_util::future::join_all;
 use model::standby::lease::Leases;
-use model::standby::{Orders, Primary};
+use model::standby::{Fault, Orders, Primary, Volume};
 use model::{NodeId, StandbyId};
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use wire::pb::peers::RoundRequest;
 
 pub(crate) struct StandbyState {
-    engine: Engine,
+    pub(super) engine: Engine,
     node: NodeId,
     grants: Arc<Grants>,
     file: PathBuf,
@@ -30,6 +32,7 @@ pub(crate) struct StandbyState {
     pub(super) leases: watch::Sender<Leases>,
     /// A copy has something to report.
     pub(super) news: Notify,
+    pub(super) last_rounds: Arc<LastRounds>,
     /// Orders change only under its write lock, so the engine never gets a lease after the order that ends it.
     enforcing: RwLock<()>,
     /// By the term of their group.
@@ -42,18 +45,48 @@ struct Source {
     rounds: BTreeMap<StandbyId, AbortOnDropHandle<()>>,
 }
 
+fn is_claimed(found: &VolumeMark, volume: &Volume) -> bool {
+    match (found, &volume.mark) {
+        (VolumeMark::Marked(has), Some(mark)) => has == mark,
+        (VolumeMark::Marked(_) | VolumeMark::Unmarked, None) => true,
+        _ => false,
+    }
+}
+
+fn missing(volume: &Volume) -> String {
+    format!("its volume {} is missing or was replaced", volume.name)
+}
+
 /// Checks that this host has the claimed volumes, so that no other content replaces a standby's. Blocks.
 pub(super) fn check_volumes(engine: &Engine, group: &Primary) -> io::Result<()> {
-    group.volumes.iter().try_for_each(|volume| {
-        match (engine.volume_mark(&volume.name)?, &volume.mark) {
-            (VolumeMark::Marked(has), Some(mark)) if has == *mark => Ok(()),
-            (VolumeMark::Marked(_) | VolumeMark::Unmarked, None) => Ok(()),
-            _ => Err(io::Error::other(format!(
-                "its volume {} is missing or was replaced",
-                volume.name
-            ))),
+    for volume in &group.volumes {
+        if !is_claimed(&engine.volume_mark(&volume.name)?, volume) {
+            return Err(io::Error::other(missing(volume)));
         }
-    })
+    }
+    Ok(())
+}
+
+/// Why this host cannot use the volumes of a group, if so. Blocks.
+pub(super) fn fault(engine: &Engine, group: &Primary) -> Option<Fault> {
+    let mut marked = group.volumes.iter().filter(|it| it.mark.is_some());
+    let failure = marked.find_map(|volume| {
+        let error = engine
+            .check_writable(&volume.name)
+            .err()
+            .filter(is_disk_failure)?;
+        Some(format!(
+            "its volume {} cannot be written: {error}",
+            volume.name
+        ))
+    });
+    let is_lost = |volume: &&Volume| {
+        let mark = engine.volume_mark(&volume.name);
+        mark.is_ok_and(|mark| !is_claimed(&mark, volume))
+    };
+    let error = failure.or_else(|| group.volumes.iter().find(is_lost).map(missing))?;
+    let term = group.term.clone();
+    Some(Fault { term, error })
 }
 
 impl StandbyState {
@@ -73,6 +106,7 @@ impl StandbyState {
             grants,
             file,
             news: Notify::new(),
+            last_rounds: Arc::default(),
             enforcing: RwLock::default(),
             sources: Mutex::default(),
         }
@@ -117,6 +151,7 @@ impl StandbyState {
             orders
                 .primaries
                 .iter()
+                .filter(|it| !self.last_rounds.has_stopped(it))
                 .map(|it| self.enforce_or_warn(&it.term)),
         );
         let (ended, _) = tokio::join!(join_all(ended), join_all(renewed));
@@ -186,6 +221,15 @@ impl StandbyState {
         Some(group)
     }
 
+    /// Whether the group's writers run only with a lease. The supervisor exits once it has stopped them for a shutdown.
+    async fn is_fenced(&self, group: &Primary, has_stopped: bool) -> io::Result<bool> {
+        if !has_stopped {
+            return self.enforce(&group.term).await;
+        }
+        let leased = blocking(&self.engine, Engine::leased_volumes).await?;
+        Ok(group.volumes.iter().all(|it| leased.contains(&it.name)))
+    }
+
     async fn begin_round(&self, node: &NodeId, request: RoundRequest) -> io::Result<UnixStream> {
         let id = StandbyId::from(request.copy.as_str());
         let unordered = || io::Error::other("it has no order to send these volumes to this node");
@@ -196,13 +240,14 @@ impl StandbyState {
         })
         .await?;
         // The term in a snapshot tells the leader that the writers stop without a lease.
-        if group.needs_lease && !self.enforce(&group.term).await? {
+        let has_stopped = self.last_rounds.has_stopped(&group);
+        if group.needs_lease && !self.is_fenced(&group, has_stopped).await? {
             return Err(io::Error::other("it has no lease"));
         }
         let options = RoundOptions {
             max_pause: group.max_pause,
             // Standbys share a snapshot, and none can cause pauses at will.
-            max_age: if request.move_id.is_some() {
+            max_age: if request.move_id.is_some() || has_stopped {
                 Duration::ZERO
             } else {
                 group.every / 2
@@ -222,8 +267,20 @@ impl StandbyState {
             rounds: BTreeMap::new(),
         });
         let (serving, node) = (source.snapshots.serve(socket, options), node.clone());
+        let (last_rounds, copy) = (Arc::clone(&self.last_rounds), id.clone());
+        let note = move |progress| {
+            if has_stopped {
+                last_rounds.note_sent(&copy, progress);
+            }
+        };
+        note(Progress::Running);
         let round = isolation::plain::spawn(async move {
-            if let Err(error) = serving.await {
+            let served = serving.await;
+            note(match served {
+                Ok(()) => Progress::Complete,
+                Err(_) => Progress::Failed,
+            });
+            if let Err(error) = served {
                 tracing::warn!(%node, %error, "cannot send a snapshot to a standby");
             }
         });
@@ -242,5 +299,16 @@ impl peers::StandbyHost for StandbyState {
 
     fn grant(&self, node: &NodeId, copy: &StandbyId) -> bool {
         self.change(|it| it.grant(node, copy, boot_time()))
+    }
+
+    fn fetch_last_round(&self, node: &NodeId, copy: &StandbyId) -> bool {
+        let leases = self.leases.borrow();
+        let mut primaries = leases.orders().standbys.iter().map(|it| &it.primary);
+        let is_primary = primaries.any(|it| it.copy == *copy && it.node == *node);
+        if is_primary {
+            self.last_rounds.note_offered(copy);
+            self.news.notify_one();
+        }
+        is_primary
     }
 }

@@ -148,6 +148,7 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
                 volume: "shop_data".into(),
                 target: "n1".into(),
                 force: false,
+                is_impaired: false,
             },
         ),
         (Feature::Moves, Write::CancelMove("data".into())),

@@ -320,10 +320,13 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
         }),
         stacks::write().prop_map(Write::Stack),
         text().prop_map(Write::CancelMove),
-        (text(), id(), any::<bool>()).prop_map(|(volume, target, force)| Write::FailOver {
-            volume,
-            target,
-            force
+        (text(), id(), any::<[bool; 2]>()).prop_map(|(volume, target, [force, is_impaired])| {
+            Write::FailOver {
+                is_impaired,
+                volume,
+                target,
+                force,
+            }
         }),
         volume_backups::change().prop_map(Write::VolumeBackups),
         notify::change().prop_map(Write::Receivers),
