@@ -2,7 +2,8 @@
 //!
 //!     cargo run -p cluster-tests --example store -- /path/to/released/starling cluster-tests/data/VERSION.json
 //!
-//! It writes what a client saw to that file, and the data root after a power loss to `VERSION.tar.gz` next to it.
+//! It writes what a client saw to that file, and the data root after a power loss to `VERSION.tar.gz` next to it. With
+//! the archive of a data root that was used by hand as a third argument, it only writes what a client sees of that.
 
 use std::path::PathBuf;
 
@@ -11,16 +12,24 @@ use cluster_tests::hosts::{Daemon, stored};
 
 fn main() -> Result<()> {
     let mut args = std::env::args_os().skip(1).map(PathBuf::from);
-    let usage = "usage: store BINARY FILE.json";
+    let usage = "usage: store BINARY FILE.json [USED.tar.xz]";
     let (binary, expected) = (args.next().context(usage)?, args.next().context(usage)?);
-    let args = Vec::new();
+    let (used, args) = (args.next(), Vec::new());
     let daemon = Daemon::Starling { binary, args };
-    let cluster = stored::one_host().daemon(daemon).without_swarm().start()?;
-    stored::fill(&cluster)?;
+    let builder = stored::one_host().daemon(daemon).without_swarm();
+    let cluster = match &used {
+        Some(archive) => stored::open_used(builder, archive)?,
+        None => builder.start()?,
+    };
     let host = cluster.host("m1");
+    if used.is_none() {
+        stored::fill(&cluster)?;
+    }
     let seen = stored::seen(&host.api())?;
     std::fs::write(&expected, serde_json::to_string_pretty(&seen)? + "\n")?;
-    host.crash()?;
-    stored::pack(&host.dir().join("data"), &expected.with_extension("tar.gz"))?;
+    if used.is_none() {
+        host.crash()?;
+        stored::pack(&host.dir().join("data"), &expected.with_extension("tar.gz"))?;
+    }
     cluster.take_down()
 }

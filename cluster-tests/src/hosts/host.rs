@@ -327,6 +327,14 @@ impl Host {
         reap(enter).with_context(|| format!("log of {}:\n{}", self.name, self.logs()))
     }
 
+    /// Shuts the host down as an init system does: it waits for the daemon, and then switches the power off.
+    pub fn shut_down(&self) -> Result<()> {
+        let output = self.exec(&["touch", "/run/starling/host-shuts-down"])?;
+        ensure!(output.status.success(), "{output:?}");
+        self.stop_daemon()?;
+        self.crash()
+    }
+
     /// Stops the daemon and starts this binary in its place, once in the host's life: what a package's upgrade does.
     pub fn upgrade(&self, binary: &Path) -> Result<()> {
         self.stop_daemon()?;

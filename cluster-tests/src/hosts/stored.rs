@@ -38,6 +38,19 @@ pub fn one_host() -> Builder {
     Cluster::builder().managers(1).without_image()
 }
 
+/// Starts that host on a data root that was used by hand.
+pub fn open_used(builder: Builder, archive: &Path) -> Result<Cluster> {
+    let cluster = builder.without_start().start()?;
+    let host = cluster.host("m1");
+    let mut tar = std::process::Command::new("tar");
+    tar.args(["--xattrs", "--xattrs-include=*", "-xpf"])
+        .arg(archive);
+    ensure!(tar.arg("-C").arg(host.dir()).status()?.success(), "{tar:?}");
+    host.start()?;
+    cluster.wait_all_ready()?;
+    Ok(cluster)
+}
+
 /// Stores one object of each kind in a daemon that has no swarm yet.
 pub fn fill(cluster: &Cluster) -> Result<()> {
     let host = cluster.host("m1");

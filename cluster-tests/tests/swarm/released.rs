@@ -3,11 +3,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
+use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::service::{force_update, serves, serving, settled, summary};
 use cluster_tests::hosts::stored::{self, VOLUME, VOLUME_FILE};
+use cluster_tests::hosts::web::{Browser, route_ca};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::DEADLINE;
 
@@ -46,20 +47,37 @@ fn the_used_data_root_of_0_3_0_opens_whole_and_its_other_files_work() -> Result<
     cluster.take_down()
 }
 
+#[test]
+fn the_used_data_root_of_0_4_0_opens_whole_and_its_site_and_backups_work() -> Result<()> {
+    let cluster = open_used("0.4.0")?;
+    let host = cluster.host("m1");
+    let browser = Browser {
+        cluster: &cluster,
+        address: host.address().into(),
+        roots: route_ca(&cluster, host)?,
+    };
+    let page = browser.soon("https://site.internal/page", &[], 200)?;
+    ensure!(page.body.trim() == "served", "{page:?}");
+
+    let files = ["volume-backups.tar.xz", "passphrase"];
+    let [target, passphrase] = files.map(|name| used_file("0.4.0", name));
+    let set = format!("volume backup target set $PWD/backups --passphrase-file {passphrase}");
+    sh(host, &format!("tar -xJf {target} && starling {set}"))?;
+    host.cli_words("volume backup restore rows --as restored", &[])?;
+    ensure!(fs::read(host.dir().join("data/volumes/restored/_data/row"))? == b"first\n");
+    its_other_files_work(host, "0.4.0")?;
+    cluster.take_down()
+}
+
 fn used_file(version: &str, name: &str) -> String {
     format!("{}/data/used/{version}/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
 /// The data roots that were used by hand have more: real programs, a stack, a built image.
 fn open_used(version: &str) -> Result<Cluster> {
-    let cluster = stored::one_host().without_swarm().without_start().start()?;
+    let (builder, archive) = (stored::one_host(), used_file(version, "data.tar.xz"));
+    let cluster = stored::open_used(builder.without_swarm(), Path::new(&archive))?;
     let host = cluster.host("m1");
-    let mut tar = Command::new("tar");
-    tar.args(["--xattrs", "--xattrs-include=*", "-xpf"])
-        .arg(used_file(version, "data.tar.xz"));
-    ensure!(tar.arg("-C").arg(host.dir()).status()?.success(), "{tar:?}");
-    host.start()?;
-    cluster.wait_all_ready()?;
     let before = serde_json::from_slice(&fs::read(used_file(version, "seen.json"))?)?;
     let differences = stored::differences(&before, &stored::seen(&host.api())?, "");
     ensure!(differences.is_empty(), "{}", differences.join("\n"));

@@ -1,5 +1,7 @@
 //! A rolling upgrade from each released binary to this one, under load.
 
+mod protected;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
@@ -35,8 +37,13 @@ fn from_0_2_0() -> Result<()> {
 }
 
 #[test]
-fn from_0_3_0_and_later() -> Result<()> {
-    for version in &stored::releases()[2..] {
+fn from_0_3_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.3.0")
+}
+
+#[test]
+fn from_0_4_0_and_later() -> Result<()> {
+    for version in &stored::releases()[3..] {
         no_write_is_lost_and_no_container_restarts(version)?;
     }
     Ok(())
@@ -69,6 +76,10 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
             publish(&cluster)
         })?;
     }
+    let has_standbys = has_claims && version != "0.3.0";
+    let mut site = has_standbys
+        .then(|| protected::Site::start(&cluster))
+        .transpose()?;
     let containers = containers(&cluster);
     let mut database = has_claims.then(|| Database::start(&cluster)).transpose()?;
     let writers = Writers::paced(&cluster, "upgrade", WRITE_PAUSE);
@@ -97,6 +108,9 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
             }
             if has_networks {
                 traffic_flows(&cluster)?;
+            }
+            if let Some(site) = &mut site {
+                site.is_served_and_protected()?;
             }
             if let Some(database) = &mut database {
                 // To an upgraded host under the old leader, to an old host under a new one, and back.
@@ -145,6 +159,11 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         }
         manager.cli_words(TURN_CLAIMS_ON, &[]).map(drop)
     })?;
+    if let Some(site) = &mut site {
+        story.step("the old version's backup and standby work", || {
+            site.recovers()
+        })?;
+    }
     cluster.take_down()
 }
 
