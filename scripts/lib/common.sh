@@ -54,6 +54,7 @@ have() {
     # Debian does not install it on the PATH.
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
     go-gelf) [ -d /usr/share/gocode/src/github.com/Graylog2/go-gelf ] ;;
+    python3-psycopg2) [ -d /usr/lib/python3/dist-packages/psycopg2 ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
     seccomp-profile) [ -f /usr/share/containers/seccomp.json ] ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;

@@ -68,16 +68,16 @@ check_web_application() {
     fi
 }
 
-# Format, lints, types and unit tests of the program behind scripts/bench.
+# Format, lints, types and unit tests of the program behind scripts/bench, and of the host drill's application.
 check_bench() (
     tools=$target/python
     need python3 python3-venv
     [ -x "$tools/bin/pip" ] || run python3 -m venv "$tools"
     run "$tools/bin/pip" install -q --disable-pip-version-check --no-compile ruff==0.14.0 mypy==1.18.2
     cd scripts/lib
-    run "$tools/bin/ruff" format --no-cache --diff bench
-    run "$tools/bin/ruff" check --no-cache bench
-    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" bench
+    run "$tools/bin/ruff" format --no-cache --config bench/ruff.toml --diff bench shop.py
+    run "$tools/bin/ruff" check --no-cache --config bench/ruff.toml bench shop.py
+    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" bench shop.py
     run python3 -B -m unittest bench.tests
 )
 
@@ -116,7 +116,7 @@ install_test_tools() {
     fi
     # All in one call, since each runs the triggers of other packages again.
     need age busybox docker docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
-        apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres mke2fs mkfs.xfs go go-gelf
+        apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres python3-psycopg2 mke2fs mkfs.xfs go go-gelf
     install_web_tools
     install_log_receivers
     install_test_kernel

@@ -1,4 +1,4 @@
-//! Standby copies and failovers, on real hosts. The gate runs the drill, and `scripts/try-standbys` the rest. Needs root.
+//! Standby copies and failovers, on real hosts. `scripts/try-standbys` runs all of them, and the gate a few. Needs root.
 
 mod drill;
 mod faults;

@@ -1,252 +1,267 @@
-//! The drill of `docs/guides/host-drill.md`: a site with a database survives the power cut of each of its three hosts.
+//! The table of `docs/guides/host-drill.md`: what each ordinary failure of each host costs a site with a database.
 
-use std::fs;
+mod client;
+mod shop;
+
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;
-use cluster_tests::hosts::web::{Browser, holder, route_ca, spare_address};
 use cluster_tests::hosts::{Host, Story, eventually};
 use cluster_tests::moves::is_installed;
-use serde_json::json;
 use test_support::{DEADLINE, expect_within, not_checked};
 
-use super::examples;
-use super::hosts::{ROUND, Swarm, files, keeps_retired, logged, program_directories};
+use super::REPOSITORY;
+use super::hosts::{Swarm, deafen};
+use client::{Client, Run};
+use shop::{DATABASE, Shop, UPLOADS};
 
-const VOLUME: &str = "shop_data";
-const URL: &str = "https://shop.internal/cgi-bin/rows";
-/// The interval in the guide.
-const EVERY: Duration = Duration::from_secs(5);
-/// The time of writes before a cut. It exceeds an interval, so that too much can be lost, and tends to end just before a round.
+/// The time of writes before a fault. It exceeds an interval, so that too much can be lost.
 const WRITING: Duration = Duration::from_secs(8);
-/// The guide's promise. Here it includes PostgreSQL's recovery.
-const OUTAGE: Duration = Duration::from_secs(25);
-/// The pause before each request, which starts curl, psql and a backend.
-const PAUSE: Duration = Duration::from_millis(400);
-/// A file that differs between any two runs of PostgreSQL.
-const CONTROL_FILE: &str = "global/pg_control";
+/// What a failover may cause besides the problems of a cell, while the lost host is away.
+const ALSO_TRUE: [&str; 4] = [
+    "quorum-at-risk",
+    "manager-unreachable",
+    "standby-failing",
+    "standby-shortage",
+];
 
-#[test]
-fn a_site_and_its_database_survive_the_power_cut_of_each_host() -> Result<()> {
-    if !is_installed() {
-        not_checked(
-            "postgresql",
-            "the host drill: install Debian's package postgresql",
-        );
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Fault {
+    PowerCut,
+    Shutdown,
+    DeadDisk,
+    DeadDaemon,
+    OneWay,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Role {
+    /// It has the database.
+    Primary,
+    /// It has the standby copies of both volumes.
+    Standby,
+    /// It leads, and has the address, both replicas of the application, and their uploads.
+    Leader,
+    All,
+}
+
+macro_rules! cells {
+    ($($(#[$attribute:meta])* $name:ident: $fault:ident, $role:ident;)*) => {$(
+        #[test]
+        $(#[$attribute])*
+        fn $name() -> Result<()> {
+            drill(Fault::$fault, Role::$role)
+        }
+    )*};
+}
+
+cells! {
+    power_cut_of_the_primary: PowerCut, Primary;
+    power_cut_of_the_leader: PowerCut, Leader;
+    shutdown_of_the_primary: Shutdown, Primary;
+    shutdown_of_all: Shutdown, All;
+    #[ignore = "scripts/try-standbys runs it"] power_cut_of_the_standby: PowerCut, Standby;
+    #[ignore = "scripts/try-standbys runs it"] shutdown_of_the_standby: Shutdown, Standby;
+    #[ignore = "scripts/try-standbys runs it"] shutdown_of_the_leader: Shutdown, Leader;
+    #[ignore = "scripts/try-standbys runs it"] dead_disk_of_the_primary: DeadDisk, Primary;
+    #[ignore = "scripts/try-standbys runs it"] dead_disk_of_the_standby: DeadDisk, Standby;
+    #[ignore = "scripts/try-standbys runs it"] dead_disk_of_the_leader: DeadDisk, Leader;
+    #[ignore = "scripts/try-standbys runs it"] dead_daemon_of_the_primary: DeadDaemon, Primary;
+    #[ignore = "scripts/try-standbys runs it"] dead_daemon_of_the_standby: DeadDaemon, Standby;
+    #[ignore = "scripts/try-standbys runs it"] dead_daemon_of_the_leader: DeadDaemon, Leader;
+    #[ignore = "scripts/try-standbys runs it"] partition_of_the_primary: OneWay, Primary;
+    #[ignore = "scripts/try-standbys runs it"] partition_of_the_standby: OneWay, Standby;
+    #[ignore = "scripts/try-standbys runs it"] partition_of_the_leader: OneWay, Leader;
+}
+
+/// A row of the guide's table.
+struct Cell {
+    outage: Duration,
+    /// The time in which the lost writes were acknowledged.
+    loss: Duration,
+    /// The kinds of problems that are listed until the host is repaired.
+    problems: BTreeSet<String>,
+}
+
+impl Cell {
+    fn read(fault: Fault, role: Role) -> Result<Cell> {
+        let fault = match fault {
+            Fault::PowerCut => "Power cut",
+            Fault::Shutdown => "Orderly shutdown",
+            Fault::DeadDisk => "Disk returns errors",
+            Fault::DeadDaemon => "Daemon stays dead",
+            Fault::OneWay => "One-way partition",
+        };
+        let start = format!("| {fault} | {} |", format!("{role:?}").to_lowercase());
+        let guide = std::fs::read_to_string(format!("{REPOSITORY}/docs/guides/host-drill.md"))?;
+        let row = guide.lines().find_map(|line| line.strip_prefix(&start));
+        let columns = Vec::from_iter(row.context("the guide lacks this cell")?.split('|'));
+        let seconds = |column: &str| match column.split_whitespace().next() {
+            Some("none") => anyhow::Ok(Duration::ZERO),
+            number => Ok(Duration::from_secs(number.context("no number")?.parse()?)),
+        };
+        Ok(Cell {
+            outage: seconds(columns[0])?,
+            loss: seconds(columns[1])?,
+            problems: columns[2]
+                .split('`')
+                .skip(1)
+                .step_by(2)
+                .map(Into::into)
+                .collect(),
+        })
+    }
+}
+
+fn drill(fault: Fault, role: Role) -> Result<()> {
+    if !is_installed() || !shop::has_driver() {
+        let advice = "the host drill: install Debian's packages postgresql and python3-psycopg2";
+        not_checked("postgresql", advice);
         return Ok(());
     }
-    let story = Story::begin("the host drill");
+    let cell = Cell::read(fault, role)?;
+    let story = Story::begin(&format!("the host drill: {fault:?}, {role:?}"));
     let swarm = Swarm::without_image(3, 0, 0)?;
-    let mut shop = story.step("the guide's stack is deployed", || Shop::deploy(&swarm))?;
-    let first = story.step("the leader gets the database and the address", || {
-        shop.gather()
+    let shop = story.step("the guide's stack is deployed", || Shop::deploy(&swarm))?;
+    let client = Client::new(&shop);
+    let (run, victim) = client.writing(|| {
+        let (primary, standby) = story.step("the standby has the first rows", || {
+            client.writes_again()?;
+            let copied = Instant::now();
+            let hosts = swarm.copied(DATABASE, 1)?;
+            eventually("it has the uploads too", DEADLINE, || {
+                swarm.copied_since(UPLOADS, 1, copied)
+            })?;
+            client.note_copied(copied);
+            std::thread::sleep(WRITING.saturating_sub(copied.elapsed()));
+            Ok(hosts)
+        })?;
+        let victim = match role {
+            Role::Primary | Role::All => primary,
+            Role::Standby => standby,
+            Role::Leader => swarm.primary(UPLOADS)?,
+        };
+        let has_volume = role != Role::Standby && role != Role::All;
+        story.step(&format!("{} fails", victim.name()), || match role {
+            Role::All => restart_all(&swarm, primary, standby, &client),
+            _ => cause(&swarm, fault, victim),
+        })?;
+        story.step("the site answers without any command", || {
+            eventually("a standby has taken over", 2 * DEADLINE, || {
+                let primaries = [swarm.primary(DATABASE)?, swarm.primary(UPLOADS)?];
+                let stays = primaries.iter().any(|it| it.name() == victim.name());
+                ensure!(!has_volume || !stays, "{:?}", swarm.cli("volume ls"));
+                Ok(())
+            })?;
+            client.writes_again()
+        })?;
+        if role != Role::All {
+            story.step("the problems are listed", || {
+                lists(&swarm, victim, &cell.problems, &ALSO_TRUE)
+            })?;
+            story.step("the host is repaired", || repair(&swarm, fault, victim))?;
+        }
+        client.writes_again()?;
+        Ok(victim)
     })?;
-    story.step("its power is cut", || shop.lose(first))?;
-    let primary = swarm.primary(VOLUME)?;
-    let third = swarm
-        .cluster
-        .hosts()
-        .find(|it| ![first.name(), primary.name()].contains(&it.name()));
-    story.step("a host without the database is next", || {
-        shop.lose(third.context("no third host")?)
+    story.step(
+        "the outage and the loss are within the cell's limits",
+        || judge(&cell, &run, &client, &format!("{fault:?}, {role:?}")),
+    )?;
+    story.step("only lost writes still need a person", || {
+        let lasting = cell
+            .problems
+            .iter()
+            .filter(|it| *it == "volume-failed-over");
+        lists(&swarm, victim, &lasting.cloned().collect(), &[])
     })?;
-    story.step("the new primary is last", || shop.lose(primary))?;
     story.end("served");
     swarm.take_down()
 }
 
-/// The site, and a client that adds numbered rows through it.
-struct Shop<'a> {
-    swarm: &'a Swarm,
-    browser: Browser<'a>,
-    sent: u64,
-    /// The rows that the database must have, and when each was acknowledged.
-    acknowledged: Vec<(u64, Instant)>,
+fn cause(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
+    swarm.avoid(host);
+    match fault {
+        Fault::PowerCut => host.crash(),
+        Fault::Shutdown => host.shut_down(),
+        Fault::DeadDisk => swarm.break_disk(host),
+        Fault::DeadDaemon => host.kill_daemon(),
+        Fault::OneWay => deafen(&swarm.cluster, host),
+    }
 }
 
-impl<'a> Shop<'a> {
-    fn deploy(swarm: &'a Swarm) -> Result<Shop<'a>> {
-        let cluster = &swarm.cluster;
-        swarm.load_postgres("bare")?;
-        // The leader becomes the standby, so that one move, to a standby, gives it the database.
-        let (leader, first) = (cluster.leader()?, cluster.follower()?);
-        let mut others = Vec::from_iter(
-            cluster
-                .hosts()
-                .map(Host::name)
-                .filter(|it| *it != first.name()),
-        );
-        others.sort_by_key(|it| *it != leader.name());
-        let set = |name: &str, availability: &str| {
-            let line = format!("node update --availability {availability} {name}");
-            eventually(&line, DEADLINE, || swarm.cli(&line))
-        };
-        for name in &others {
-            set(name, "pause")?;
+fn repair(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
+    match fault {
+        Fault::OneWay => drop(sh(host, "nft delete table ip deaf")?),
+        Fault::DeadDisk => {
+            host.crash()?;
+            swarm.repair_disk(host)?;
         }
-        // Bind mounts save importing 70 MB on each host.
-        let binds = Vec::from_iter(program_directories().map(|it| format!("{it}:{it}:ro")));
-        let binds = json!({"services": {"web": {"volumes": binds}, "db": {"volumes": binds}}});
-        fs::write(leader.dir().join("binds.yaml"), binds.to_string())?;
-        fs::write(
-            leader.dir().join("compose.yaml"),
-            &examples("host-drill", "yaml")?[0],
-        )?;
-        let address = spare_address(cluster);
-        for line in examples("host-drill", "sh")?[0].lines() {
-            let line = line.replace("deploy", "deploy -c compose.yaml -c binds.yaml");
-            let line = format!(
-                "export PASSWORD=drill; {}",
-                line.replace("192.0.2.10", &address.to_string())
-            );
-            eventually(&line, DEADLINE, || sh(leader, &line))?;
-        }
-        let browser = Browser {
-            cluster,
-            address: address.into(),
-            roots: route_ca(cluster, leader)?,
-        };
-        let shop = Shop {
-            swarm,
-            browser,
-            sent: 0,
-            acknowledged: Vec::new(),
-        };
-        shop.rows()?;
-        for name in &others {
-            set(name, "active")?;
-            swarm.claim(VOLUME, "a standby has a copy", &|it| {
-                it["Standbys"]["Members"][0]["Age"].is_u64()
-            })?;
-        }
-        Ok(shop)
+        Fault::PowerCut | Fault::Shutdown | Fault::DeadDaemon => {}
     }
+    host.start()?;
+    swarm.cluster.wait_all_ready()
+}
 
-    fn ask(&self, url: &str, seconds: u64) -> Result<String> {
-        std::thread::sleep(PAUSE);
-        let page = self.browser.get(url, &["-m", &seconds.to_string()])?;
-        ensure!(page.status == 200, "{page:?}");
-        Ok(page.body)
-    }
+/// The worst order: the primary writes on after its standby and the managers have stopped, and it returns last.
+fn restart_all(swarm: &Swarm, primary: &Host, standby: &Host, client: &Client<'_>) -> Result<()> {
+    standby.shut_down()?;
+    client.writes_again()?;
+    let others = || {
+        swarm
+            .cluster
+            .hosts()
+            .filter(|it| it.name() != primary.name())
+    };
+    others()
+        .filter(|it| it.is_up())
+        .try_for_each(Host::shut_down)?;
+    primary.shut_down()?;
+    others().try_for_each(Host::launch)?;
+    let waiting = ["host-down", "failover-blocked", "volume-stranded"].map(String::from);
+    let also_true = [&ALSO_TRUE[..], &["service-replicas"]].concat();
+    lists(swarm, primary, &waiting.into(), &also_true)?;
+    primary.start()?;
+    swarm.cluster.wait_all_ready()
+}
 
-    /// Waits until the site answers from its database.
-    fn rows(&self) -> Result<Vec<u64>> {
-        let begin = Instant::now();
-        let page = eventually("the site answers from its database", DEADLINE, || {
-            // A short timeout measures the outage precisely, and a busy machine needs a long one.
-            self.ask(URL, if begin.elapsed() < OUTAGE { 1 } else { 10 })
-        })?;
-        page.lines().map(|it| Ok(it.parse()?)).collect()
-    }
-
-    fn write(&mut self) -> Result<()> {
-        self.sent += 1;
-        self.ask(&format!("{URL}?{}", self.sent), 10)?;
-        self.acknowledged.push((self.sent, Instant::now()));
+/// Waits until the list has these kinds of errors and warnings, and no others but those that are `also_true`.
+fn lists(swarm: &Swarm, victim: &Host, kinds: &BTreeSet<String>, also_true: &[&str]) -> Result<()> {
+    let other = swarm.cluster.hosts().find(|it| it.name() != victim.name());
+    let api = other.context("no other host")?.api();
+    eventually(&format!("the problems are {kinds:?}"), DEADLINE, || {
+        std::thread::sleep(Duration::from_millis(250));
+        let list = api.get("/swarm/problems")?;
+        let problems = list["Problems"].as_array().into_iter().flatten();
+        let problems = problems.filter(|it| it["Severity"] != "note");
+        let mut found = BTreeSet::from_iter(problems.filter_map(|it| it["Kind"].as_str()));
+        found.retain(|kind| kinds.contains(*kind) || !also_true.contains(kind));
+        ensure!(found.iter().eq(kinds), "{list}");
         Ok(())
-    }
+    })
+}
 
-    /// Checks that only the last rows are missing, if any. Forgets them, and returns when the first was acknowledged.
-    fn first_lost(&mut self) -> Result<Option<Instant>> {
-        let rows = self.rows()?;
-        let kept = self
-            .acknowledged
-            .iter()
-            .take_while(|it| rows.contains(&it.0))
-            .count();
-        let lost = self.acknowledged.split_off(kept);
-        ensure!(
-            !lost.iter().any(|it| rows.contains(&it.0)),
-            "{rows:?} lacks {}",
-            lost[0].0
-        );
-        println!(
-            "{kept} acknowledged rows are there, and {} are lost",
-            lost.len()
-        );
-        Ok(lost.first().map(|it| it.1))
-    }
-
-    /// Moves the database, while it is written to, and the address. A busy machine may elect another leader meanwhile.
-    fn gather(&mut self) -> Result<&'a Host> {
-        let (swarm, address) = (self.swarm, self.browser.address);
-        eventually("a row is written", DEADLINE, || self.write())?;
-        let leader = eventually("one host has all three roles", 2 * DEADLINE, || {
-            let name = swarm.cluster.leader()?.name();
-            if swarm.primary(VOLUME)?.name() != name {
-                std::thread::scope(|scope| {
-                    let moving = scope.spawn(|| swarm.cli(&format!("volume move {VOLUME} {name}")));
-                    while !moving.is_finished() {
-                        // Requests fail while the database is stopped.
-                        let _ = self.write();
-                    }
-                    moving.join().expect("a command does not panic")
-                })?;
-            }
-            if holder(&swarm.cluster, address)?.name() != name {
-                swarm.cli(&format!("address move {address} {name}"))?;
-            }
-            let roles = [
-                swarm.primary(VOLUME)?,
-                holder(&swarm.cluster, address)?,
-                swarm.cluster.leader()?,
-            ];
-            ensure!(
-                roles.map(Host::name) == [name; 3],
-                "{:?}",
-                roles.map(Host::name)
-            );
-            Ok(roles[0])
-        })?;
-        ensure!(self.first_lost()?.is_none(), "the move has lost rows");
-        Ok(leader)
-    }
-
-    /// Cuts a host's power, waits for the site without any command, and starts the host again.
-    fn lose(&mut self, host: &Host) -> Result<()> {
-        let swarm = self.swarm;
-        eventually("a row is written", DEADLINE, || self.write())?;
-        let copied = Instant::now();
-        let is_primary = swarm.primary(VOLUME)?.name() == host.name();
-        if is_primary {
-            eventually("the standby has that row", DEADLINE, || {
-                self.write()?;
-                ensure!(copied.elapsed() > WRITING, "it has only begun");
-                // The margin is for the time that a report of the age takes.
-                swarm.copied_since(VOLUME, 1, copied + EVERY / 2)
-            })?;
-        }
-        let cut = Instant::now();
-        host.crash()?;
-        // An answer from before the swarm has reacted would prove little.
-        eventually("the host counts as down", DEADLINE, || {
-            std::thread::sleep(PAUSE);
-            let status = &swarm.cluster.nodes()?[host.name()]["Status"];
-            ensure!(status["State"] == "down", "{status}");
-            Ok(())
-        })?;
-        let lost = self.first_lost()?;
-        expect_within("the outage", cut.elapsed(), OUTAGE);
-        if is_primary {
-            ensure!(
-                lost.is_none_or(|it| it > copied),
-                "a row that the standby had is lost"
-            );
-            let rounds = logged(swarm.primary(VOLUME)?, ROUND, "ms")?;
-            let round = Duration::from_millis(*rounds.last().context("no round was logged")?);
-            expect_within(
-                "writing the lost rows",
-                cut - lost.unwrap_or(cut),
-                EVERY + round,
-            );
-            let control = fs::read(files(host, VOLUME).join(CONTROL_FILE))?;
-            host.start()?;
-            keeps_retired(host, VOLUME, CONTROL_FILE, &control)?;
-        } else {
-            ensure!(lost.is_none(), "rows are lost, but not the database's host");
-            host.start()?;
-        }
-        swarm.cluster.wait_all_ready()
-    }
+fn judge(cell: &Cell, run: &Run, client: &Client<'_>, name: &str) -> Result<()> {
+    let (outage, lost) = (run.longest_gap(), run.lost(&client.stored()?));
+    let first_and_last = lost.first().zip(lost.last());
+    let loss = first_and_last.map_or(Duration::ZERO, |(first, last)| *last - *first);
+    let (count, all) = (lost.len(), run.acknowledged.len());
+    println!("{name}: outage {outage:.1?}, loss {loss:.1?}, {count} of {all} writes");
+    ensure!(
+        lost.is_empty() || !cell.loss.is_zero(),
+        "acknowledged writes are lost"
+    );
+    ensure!(
+        lost.iter().all(|at| Some(*at) > run.copied),
+        "a write that the standby had is lost"
+    );
+    expect_within("the outage", outage, cell.outage.max(client::PATIENCE));
+    expect_within(
+        "writing what was lost",
+        loss,
+        cell.loss.max(Duration::from_millis(1)),
+    );
+    Ok(())
 }

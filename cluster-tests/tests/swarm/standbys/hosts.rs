@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -25,6 +26,8 @@ pub(super) struct Swarm {
     /// First, because the hosts' directories can be removed only after this is dropped.
     disks: Vec<Disk>,
     pub(super) cluster: Cluster,
+    /// The host that is not asked, because it may not answer.
+    avoided: OnceLock<String>,
 }
 
 /// A data root on a loop device. It is mounted outside of its host, so that it is there at each boot.
@@ -32,9 +35,17 @@ struct Disk(PathBuf);
 
 impl Disk {
     fn mount(host: &Host, kind: &str, megabytes: u64) -> Result<Disk> {
+        Disk::attach(
+            host,
+            &format!("truncate -s {megabytes}M disk; mkfs.{kind} -q disk"),
+        )?;
+        Ok(Disk(host.dir().join("data")))
+    }
+
+    fn attach(host: &Host, preparation: &str) -> Result<()> {
         // Direct I/O avoids a second page cache. The device is detached at the last unmount.
         let script = format!(
-            "truncate -s {megabytes}M disk; mkfs.{kind} -q disk; device=$(losetup --find --show --direct-io=on disk)
+            "{preparation}; device=$(losetup --find --show --direct-io=on disk)
             trap 'losetup --detach $device' EXIT; mount $device data"
         );
         let output = Command::new("sh")
@@ -42,7 +53,7 @@ impl Disk {
             .current_dir(host.dir())
             .output()?;
         ensure!(output.status.success(), "{output:?}");
-        Ok(Disk(host.dir().join("data")))
+        Ok(())
     }
 }
 
@@ -75,7 +86,11 @@ impl Swarm {
         }
         cluster.start_all()?;
         cluster.form_swarm()?;
-        let swarm = Swarm { disks, cluster };
+        let swarm = Swarm {
+            disks,
+            cluster,
+            avoided: OnceLock::new(),
+        };
         fs::create_dir(swarm.shared(""))?;
         fs::set_permissions(swarm.shared(""), fs::Permissions::from_mode(0o777))?;
         Ok(swarm)
@@ -86,12 +101,35 @@ impl Swarm {
         self.cluster.take_down()
     }
 
-    /// Fills a host's disk, and returns the file that does so.
-    pub(super) fn fill(&self, host: &Host) -> Result<PathBuf> {
+    fn check_disks(&self) -> Result<()> {
         ensure!(
             !self.disks.is_empty(),
             "the hosts share this machine's disk: run scripts/try-standbys"
         );
+        Ok(())
+    }
+
+    /// Shuts a host's file system down, as ext4 and XFS do after errors of the disk. All calls then fail.
+    pub(super) fn break_disk(&self, host: &Host) -> Result<()> {
+        /// `EXT4_IOC_SHUTDOWN` and `XFS_IOC_GOINGDOWN`, with the flag that writes nothing more.
+        const SHUT_DOWN: &str = "import fcntl, os, struct; fcntl.ioctl(os.open('data', 0), 0x8004587D, struct.pack('I', 2))";
+        self.check_disks()?;
+        sh(host, &format!("python3 -c \"{SHUT_DOWN}\"")).map(drop)
+    }
+
+    /// Mounts the file system of a host that is off again.
+    pub(super) fn repair_disk(&self, host: &Host) -> Result<()> {
+        // Other hosts have inherited the old mount, and XFS refuses a second one with the same UUID.
+        for other in self.cluster.hosts().filter(|it| it.is_up()) {
+            let data = host.dir().join("data");
+            other.exec(&["umount", "--lazy", &data.to_string_lossy()])?;
+        }
+        Disk::attach(host, "umount --lazy data")
+    }
+
+    /// Fills a host's disk, and returns the file that does so.
+    pub(super) fn fill(&self, host: &Host) -> Result<PathBuf> {
+        self.check_disks()?;
         sh(
             host,
             ": >>data/filler; for size in 64M 1M 4K; do
@@ -141,8 +179,16 @@ impl Swarm {
         self.cluster.leader()?.cli_words(line, &[])
     }
 
+    pub(super) fn avoid(&self, host: &Host) {
+        self.avoided.get_or_init(|| host.name().into());
+    }
+
     fn claim_now(&self, volume: &str) -> Result<Value> {
-        let manager = self.cluster.managers().find(|it| it.is_up());
+        let is_avoided = |host: &Host| self.avoided.get().is_some_and(|it| it == host.name());
+        let manager = self
+            .cluster
+            .managers()
+            .find(|it| it.is_up() && !is_avoided(it));
         let list = manager
             .context("no manager is up")?
             .api()
@@ -257,6 +303,15 @@ pub(super) fn separate(host: &Host, other: &Host) -> Result<()> {
             chain towards {{ type filter hook postrouting priority 400; ip daddr {address} drop; }}
         }}"
     );
+    sh(host, &format!("echo '{rules}' | nft -f -")).map(drop)
+}
+
+/// Drops the packets that other hosts send to this one, until it boots again or deletes the table `ip deaf`.
+pub(super) fn deafen(cluster: &Cluster, host: &Host) -> Result<()> {
+    let others = cluster.hosts().filter(|it| it.name() != host.name());
+    let others = Vec::from_iter(others.map(|it| it.address().to_string())).join(", ");
+    let chain = format!("type filter hook prerouting priority -400; ip saddr {{ {others} }} drop;");
+    let rules = format!("table ip deaf {{ chain from {{ {chain} }}; }}");
     sh(host, &format!("echo '{rules}' | nft -f -")).map(drop)
 }
 

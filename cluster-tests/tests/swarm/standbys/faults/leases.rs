@@ -40,7 +40,6 @@ fn partition(cut: fn(&Host, &Host) -> Result<()>, heal: fn(&Host) -> Result<()>)
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
 fn a_primary_that_is_cut_off_freezes_first_and_never_writes_again() -> Result<()> {
     partition(|primary, _| primary.cut(), Host::heal)
 }
