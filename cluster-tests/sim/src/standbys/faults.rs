@@ -1,10 +1,11 @@
 //! What happens to the swarm: faults, and changes of the policy.
 
-use super::{Clock, HOSTS, LEADER, Leader, MAX_LOSS, World, node};
-use model::node::NodeStatus;
+use super::{Clock, HOSTS, LEADER, Leader, MAX_DELAY_MS, MAX_LOSS, World, node};
+use model::node::{Away, NodeStatus};
 use model::service::RevisionCause;
 use model::standby::STANDBY_LABEL;
 use model::{Change, Mode, NodeState, ServiceSpec, Timestamp};
+use std::time::Duration;
 
 impl World {
     pub(super) fn disturb(&mut self) {
@@ -14,7 +15,7 @@ impl World {
         } else {
             self.rng.below(HOSTS)
         };
-        let (kind, other) = (self.rng.below(100), self.rng.below(HOSTS + 1));
+        let (kind, other) = (self.rng.below(112), self.rng.below(HOSTS + 1));
         self.note("fault", (kind, host, other));
         match kind {
             0..10 => self.cut.extend([(host, other)]),
@@ -30,14 +31,39 @@ impl World {
             40..45 => self.set_down(host, true),
             45..50 => self.set_down(host, false),
             50..60 => self.hosts[other % HOSTS].restart(),
-            60..63 => self.hosts[host].reboot(Clock::new(&mut self.rng, self.now)),
+            60..63 => self.reboot(host),
             63..70 => self.elect(),
             70..72 => self.leader = None,
             72..82 => self.deploy(1 + other % 3, "auto"),
             82..85 => self.deploy(1, "manual"),
             85..88 => self.cut.clear(),
-            _ => self.heal(),
+            88..100 => self.heal(),
+            100..104 => self.shut_down(primary),
+            104..109 if self.hosts[primary].complete.is_some() => self.reboot(primary),
+            104..109 => {}
+            _ => self.hosts[primary].is_broken = true,
         }
+    }
+
+    /// The node's status keeps this until a heal, even if the host has long started again.
+    fn shut_down(&mut self, host: usize) {
+        self.hosts[host].complete.get_or_insert_default();
+        let status = NodeStatus {
+            state: NodeState::Disconnected,
+            away: Away::Host,
+            since: Timestamp(0) + self.now,
+            ..NodeStatus::default()
+        };
+        let id = node(host);
+        assert!(self.commit(vec![Change::SetNodeStatus { id, status }]));
+    }
+
+    fn reboot(&mut self, host: usize) {
+        let own = &mut self.hosts[host];
+        if own.complete.is_some() {
+            own.off_until = self.now + Duration::from_millis(MAX_DELAY_MS + 1000);
+        }
+        own.reboot(Clock::new(&mut self.rng, self.now));
     }
 
     pub(super) fn isolate(&mut self, host: usize) {
@@ -47,7 +73,12 @@ impl World {
 
     pub(super) fn heal(&mut self) {
         self.cut.clear();
-        (0..HOSTS).for_each(|host| self.set_down(host, false));
+        for host in 0..HOSTS {
+            if self.hosts[host].complete.is_some() || self.hosts[host].is_broken {
+                self.reboot(host);
+            }
+            self.set_down(host, false);
+        }
         if self.leader.is_none() {
             self.elect();
         }

@@ -3,7 +3,7 @@
 use super::{Clock, LEADER, VOLUME, World, host_of, node};
 use crate::rng::Rng;
 use model::standby::lease::{Leases, RENEWAL};
-use model::standby::{CopyReport, Failover, Job, Orders, Report, Snapshot};
+use model::standby::{CopyReport, Failover, Fault, Job, Orders, Report, Snapshot};
 use model::{MoveId, StandbyId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,9 @@ pub(super) enum Message {
     AskLease(u64, StandbyId),
     Granted(u64, StandbyId),
     AskRound(StandbyId),
-    Round(StandbyId, Copy),
+    /// A last round has the number of the primary's boot.
+    Round(StandbyId, Copy, Option<u64>),
+    Committed(StandbyId, u64),
 }
 
 pub(super) struct Copy {
@@ -31,6 +33,13 @@ pub(super) struct Host {
     pub(super) is_primary: bool,
     /// When the supervisor freezes that process, if it needs a lease.
     deadline: Option<Duration>,
+    /// While it shuts down, the standbys that have its last round.
+    pub(super) complete: Option<Vec<StandbyId>>,
+    /// Whether it reports that it cannot use the volume. It may still write.
+    pub(super) is_broken: bool,
+    /// Until when it is off, in the true time.
+    pub(super) off_until: Duration,
+    boots: u64,
     copies: BTreeMap<StandbyId, Copy>,
     leases: Leases,
     period: u64,
@@ -44,6 +53,10 @@ impl Host {
             clock: Clock::new(rng, Duration::ZERO),
             is_primary: false,
             deadline: None,
+            complete: None,
+            is_broken: false,
+            off_until: Duration::ZERO,
+            boots: 0,
             copies: BTreeMap::new(),
             leases: Leases::default(),
             period: 0,
@@ -52,7 +65,9 @@ impl Host {
     }
 
     pub(super) fn can_write(&self, now: Duration) -> bool {
-        self.is_primary && self.deadline.is_none_or(|it| self.clock.read(now) < it)
+        self.is_primary
+            && self.complete.is_none()
+            && self.deadline.is_none_or(|it| self.clock.read(now) < it)
     }
 
     pub(super) fn restart(&mut self) {
@@ -63,6 +78,8 @@ impl Host {
 
     pub(super) fn reboot(&mut self, clock: Clock) {
         self.restart();
+        (self.complete, self.is_broken) = (None, false);
+        self.boots += 1;
         (self.clock, self.deadline) = (clock, self.deadline.and(Some(Duration::ZERO)));
     }
 
@@ -107,7 +124,13 @@ impl Host {
                 is_blocked: false,
             }
         });
+        let faults = intact.iter().filter(|_| self.is_broken).map(|term| Fault {
+            term: term.clone(),
+            error: "an I/O error".into(),
+        });
         Report {
+            faults: faults.collect(),
+            complete: self.complete.clone().unwrap_or_default(),
             intact,
             copies: copies.collect(),
             leased: Vec::from_iter(self.deadline.map(|_| VOLUME.into())),
@@ -121,13 +144,13 @@ impl World {
         let own = &mut self.hosts[host];
         let now = own.clock.read(self.now);
         // An event may cause an early call.
-        if now < own.asked.0 + RENEWAL && !self.rng.chance(5) {
+        if self.now < own.off_until || (now < own.asked.0 + RENEWAL && !self.rng.chance(5)) {
             return;
         }
         own.period += 1;
         own.asked = (now, String::new(), Vec::new());
         let mut calls = vec![(LEADER, Message::Report(own.period, own.report(self.now)))];
-        for group in own.leases.unrenewed(now) {
+        for group in own.leases.unrenewed(now).filter(|_| own.complete.is_none()) {
             own.asked.1.clone_from(&group.term);
             for standby in &group.standbys {
                 calls.push((
@@ -172,6 +195,8 @@ impl World {
         }
         let own = &mut self.hosts[to];
         match message {
+            _ if self.now < own.off_until => {}
+            Message::Committed(id, boots) if boots == own.boots => own.complete.as_mut()?.push(id),
             Message::Orders(period, orders) if period == own.period => self.follow(to, orders),
             Message::AskLease(period, id) => {
                 let is_granted = own.leases.grant(&node(from), &id, own.clock.read(self.now));
@@ -196,9 +221,10 @@ impl World {
                         taken: self.now,
                         reserved_for: None,
                     },
+                    own.complete.as_ref().map(|_| own.boots),
                 ));
             }
-            Message::Round(id, copy) => {
+            Message::Round(id, copy, boots) => {
                 let order = own.leases.orders().standbys.first()?;
                 let is_newer = own.copies.get(&id).is_none_or(|it| it.taken < copy.taken);
                 if (
@@ -208,10 +234,14 @@ impl World {
                 ) == (&id, from, &Job::Follow)
                     && is_newer
                 {
-                    own.copies.insert(id, copy);
+                    own.copies.insert(id.clone(), copy);
+                    return Some(Message::Committed(id, boots?));
                 }
             }
-            Message::Report(..) | Message::Orders(..) | Message::Granted(..) => {}
+            Message::Report(..)
+            | Message::Orders(..)
+            | Message::Granted(..)
+            | Message::Committed(..) => {}
         }
         None
     }

@@ -1,8 +1,9 @@
 //! A simulation of one database with standbys, under one-way partitions, late messages, clocks of different rates,
-//! restarts, changes of the leader, the policy and the members, and a failure detector that may be wrong at any time.
+//! restarts, shutdowns, failed disks, changes of the leader, the policy and the members, and a failure detector that may be wrong at any time.
 //!
 //! The store, the leader's coordinator and the nodes' leases are real. The rules: only the claim's node can write; no
-//! promotion loses more than the policy allows; once the faults end, the database runs, even without managers.
+//! promotion loses more than the policy allows, and none that is reported as
+//! complete loses anything; once the faults end, the database runs, even without managers.
 
 mod faults;
 mod host;
@@ -213,6 +214,15 @@ impl World {
                 .saturating_sub(self.hosts[primary].promote(&it));
             self.note("promoted", (primary, lost));
             self.check(lost < MAX_LOSS + 2 * LEASE, "too many writes are lost");
+            let ended = self
+                .claim()
+                .standbys
+                .as_ref()
+                .and_then(|it| it.failover.as_ref());
+            if ended.is_some_and(|it| it.age == Some(Duration::ZERO)) {
+                self.note("handed over", ());
+                self.check(lost.is_zero(), "a last round lacks writes");
+            }
         }
     }
 
@@ -288,6 +298,12 @@ fn there_are_never_two_primaries() {
     }
     println!("{total:?}");
     let occurs = |kind| total.get(kind).is_some_and(|count| *count > SEEDS / 4);
-    let kinds = ["promoted", "failover ended", "revoked", "deleted"];
+    let kinds = [
+        "promoted",
+        "handed over",
+        "failover ended",
+        "revoked",
+        "deleted",
+    ];
     assert!(seeds.count() < SEEDS as usize || kinds.into_iter().all(occurs));
 }

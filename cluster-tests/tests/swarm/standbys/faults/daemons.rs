@@ -2,17 +2,18 @@
 
 use std::fs;
 use std::thread::sleep;
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::eventually;
 use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::{Host, eventually};
 use serde_json::json;
 use test_support::DEADLINE;
 
 use super::AUTOMATIC;
-use crate::standbys::BEYOND_A_LEASE;
 use crate::standbys::hosts::{Swarm, files, keeps_retired, separate};
 use crate::standbys::writer::Writer;
+use crate::standbys::{BEYOND_A_LEASE, REPOSITORY};
 
 #[test]
 #[ignore = "scripts/try-standbys runs it"]
@@ -103,4 +104,43 @@ fn a_standby_that_leaves_keeps_its_copy_as_a_retired_volume() -> Result<()> {
     sleep(BEYOND_A_LEASE);
     writer.has_not_paused(primary, first)?;
     swarm.take_down()
+}
+
+/// No round but the last one can have the rows.
+const HOURLY: &str = "--label starling.standby=every=1h,failover=auto";
+
+/// Starts a writer, stops its host with `stop`, and checks that the standby continues with all rows.
+fn loses_nothing(stop: impl FnOnce(&Host) -> Result<()>) -> Result<()> {
+    let (began, swarm) = (Instant::now(), Swarm::start(1, 2)?);
+    let writer = Writer::start(&swarm, "data", HOURLY)?;
+    let (primary, standby) = eventually("the standby has a copy", DEADLINE, || {
+        swarm.copied_since("data", 1, began)
+    })?;
+    let copied = writer.last()?;
+    eventually("there are newer rows", DEADLINE, || {
+        ensure!(writer.last()? > copied + 3, "not yet");
+        Ok(())
+    })?;
+    stop(primary)?;
+    let last = fs::read_to_string(files(primary, "data").join("rows")).or_else(|_| {
+        sh(primary, "cat data/volumes/data.retired-*/_data/rows").map_err(std::io::Error::other)
+    })?;
+    writer.continues(&[primary, standby], last.lines().count())?;
+    swarm.take_down()
+}
+
+#[test]
+fn the_reboot_of_a_machine_without_systemd_loses_nothing() -> Result<()> {
+    let script = format!("{REPOSITORY}/crates/client/machine/src/install/start.sh");
+    loses_nothing(|primary| {
+        // The daemon has exited by the time of the reboot, so nothing is left to stop.
+        let functions = "reboot() { [ -z \"$(daemon_pid)\" ]; }; start_daemon() { :; }";
+        sh(primary, &format!(". '{script}'; {functions}; reboot_host")).map(drop)
+    })
+}
+
+#[test]
+#[ignore = "scripts/try-standbys runs it"]
+fn a_primary_that_leaves_the_swarm_loses_nothing() -> Result<()> {
+    loses_nothing(|primary| sh(primary, "starling swarm leave").map(drop))
 }

@@ -100,7 +100,8 @@ impl Coordinator {
     /// Whether the member has all writes of a primary that has shut down, which has so given up its leases.
     ///
     /// A primary that starts again gets a lease from the leader only by a report that ends this. Without the leader it
-    /// needs a grant of this member, which the member's report shows.
+    /// needs a grant of this member, which the member's report shows. This assumes that a call is not on its way for
+    /// longer than a reboot takes.
     pub(super) fn has_last_round(
         &self,
         view: &Store,
@@ -112,9 +113,11 @@ impl Coordinator {
         let Some((since, complete)) = notes.and_then(|it| it.primary.complete.as_ref()) else {
             return false;
         };
+        // The two clocks' rates may differ by 5%.
+        let elapsed = now.saturating_sub(*since).mul_f64(1.06);
         let report = self.current_report(view, member, now);
         shuts_down(view, group)
             && complete.contains(&member.id)
-            && report.is_some_and(|it| it.since_grant >= now.saturating_sub(*since))
+            && report.is_some_and(|it| it.since_grant >= elapsed)
     }
 }
