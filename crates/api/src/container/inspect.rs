@@ -72,13 +72,13 @@ fn state(state: &State) -> json::State {
     json::State {
         status: state.name().into(),
         running: state.is_up(),
-        paused: state.paused,
+        paused: state.is_frozen(),
         restarting: state.restarting,
         oom_killed: state.oom_killed,
         dead: false,
         pid: state.pid.into(),
         exit_code: state.exit_code.into(),
-        error: state.error.clone(),
+        error: state.reason().into(),
         started_at: time(state.started_at),
         finished_at: time(state.finished_at),
         health: state.health.as_ref().map(health),
@@ -166,6 +166,7 @@ fn status(state: &State, now: u64) -> String {
         Phase::Running => {
             let up = format!("Up {}", since(state.started_at));
             match state.health.as_ref().map(|health| health.status) {
+                _ if state.lacks_lease => format!("{up} (Paused: a volume's lease has expired)"),
                 _ if state.paused => format!("{up} (Paused)"),
                 None => up,
                 Some(HealthStatus::Starting) => format!("{up} (health: starting)"),

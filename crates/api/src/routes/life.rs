@@ -254,9 +254,10 @@ impl From<PauseError> for ApiError {
     fn from(error: PauseError) -> ApiError {
         let status = match error {
             PauseError::Find(error) => return error.into(),
-            PauseError::NotRunning(_) | PauseError::Restarting(_) | PauseError::Paused(_) => {
-                StatusCode::CONFLICT
-            }
+            PauseError::NotRunning(_)
+            | PauseError::Restarting(_)
+            | PauseError::Paused(_)
+            | PauseError::NoLease(_) => StatusCode::CONFLICT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         ApiError::new(status, with_causes(&error))

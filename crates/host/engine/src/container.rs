@@ -157,9 +157,11 @@ impl Container {
     }
 
     pub(crate) fn view(&self) -> ContainerView {
+        let mut state = self.state.borrow().clone();
+        state.lacks_lease = self.lacks_lease(&state);
         ContainerView {
             record: self.record(),
-            state: self.state.borrow().clone(),
+            state,
         }
     }
 

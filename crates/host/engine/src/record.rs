@@ -103,6 +103,9 @@ pub struct State {
     /// Its processes are frozen. Only while it runs.
     #[serde(default)]
     pub paused: bool,
+    /// Whether the supervisor has frozen it, because a volume's lease has expired. It is set only in a view.
+    #[serde(skip)]
+    pub lacks_lease: bool,
     /// Whether it has exited and its restart policy is about to start it again.
     #[serde(default)]
     pub restarting: bool,
@@ -119,6 +122,9 @@ pub struct State {
     #[serde(skip)]
     pub dead: bool,
 }
+
+/// Why a writer is frozen, and what ends that.
+pub(crate) const NO_LEASE: &str = "the lease of a volume that it writes to has expired, so a standby may take over: it resumes when this host reaches the leader or all standbys again";
 
 impl State {
     /// Whether this run is in progress.
@@ -159,11 +165,25 @@ impl State {
         self.oom_killed && !self.outlived_oom
     }
 
+    /// Whether Docker's API shows it as paused.
+    pub fn is_frozen(&self) -> bool {
+        self.paused || self.lacks_lease
+    }
+
+    /// Why it is frozen without a user's request, did not start, or exited through no fault of its own.
+    pub fn reason(&self) -> &str {
+        if self.lacks_lease {
+            NO_LEASE
+        } else {
+            &self.error
+        }
+    }
+
     /// The state's name in Docker's API.
     pub fn name(&self) -> &'static str {
         match self.phase {
             _ if self.dead => "dead",
-            Phase::Running if self.paused => "paused",
+            Phase::Running if self.is_frozen() => "paused",
             Phase::Exited if self.restarting => "restarting",
             phase => phase.name(),
         }

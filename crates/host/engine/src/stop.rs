@@ -192,7 +192,7 @@ impl Engine {
     /// Thaws all processes of a container.
     ///
     /// # Errors
-    /// When it is not paused.
+    /// When it is not paused, or stays frozen for lack of a lease.
     pub fn unpause<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<(), PauseError>> {
         Box::pin(async move { self.set_paused(reference, false).await })
     }
@@ -203,6 +203,7 @@ impl Engine {
             let _busy = container.busy.lock().await;
             let (id, state) = (container.id.clone(), container.view().state);
             let action = match (paused, state.paused) {
+                (false, false) if state.lacks_lease => return Err(PauseError::NoLease(id)),
                 (false, false) => return Err(PauseError::NotPaused(id)),
                 (false, true) => ContainerAction::Unpause,
                 (true, true) => return Err(PauseError::Paused(id)),
@@ -217,7 +218,10 @@ impl Engine {
                 other => other?,
             }
             engine.0.emit(&container, action);
-            Ok(())
+            match !paused && state.lacks_lease {
+                true => Err(PauseError::NoLease(id)),
+                false => Ok(()),
+            }
         })
         .await
     }

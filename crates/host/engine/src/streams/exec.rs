@@ -174,6 +174,7 @@ impl Engine {
         let state = container.view().state;
         let why = match state.phase {
             _ if state.restarting => "is restarting, wait until the container is running",
+            _ if state.lacks_lease => &format!("is paused, because {}", state.reason()),
             _ if state.paused => "is paused, unpause the container before exec",
             Phase::Running => return Ok(container),
             _ => return Err(StreamError::not_running(&container.id)),

@@ -41,7 +41,7 @@ impl Engine {
             let record = container.record();
             let state = container.state.borrow();
             let name = match state.is_up() {
-                true if state.paused => "paused",
+                true if state.paused || container.lacks_lease(&state) => "paused",
                 true => "running",
                 false => "stopped",
             };

@@ -12,7 +12,7 @@ use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::StopError;
 use crate::interrupt::START_PATIENCE;
-use crate::record::Phase;
+use crate::record::{Phase, State};
 use crate::stop::KILL_TIMEOUT;
 use futures_util::future::{BoxFuture, join_all};
 use sandbox::{Fencing, VolumeLease};
@@ -269,6 +269,11 @@ impl Engine {
 }
 
 impl Container {
+    /// Whether the run of this state is frozen for lack of a lease.
+    pub(crate) fn lacks_lease(&self, state: &State) -> bool {
+        state.phase == Phase::Running && self.fencing_of(state.run).since.is_some()
+    }
+
     /// When this run was frozen for lack of a lease.
     pub(crate) fn fencing_of(&self, run: u64) -> Fencing {
         match *self.fencing.borrow() {

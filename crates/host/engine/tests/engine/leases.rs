@@ -60,6 +60,7 @@ async fn with_writer(edit: impl FnOnce(&mut ContainerConfig)) -> (Host, String) 
 async fn assert_killed(host: &Host, id: &str) {
     let state = state(host, id);
     assert_eq!((state.is_up(), state.exit_code, state.run), (false, 137, 1));
+    assert_eq!(state.reason(), "");
     assert_eq!(host.output(id).await, "");
 }
 
@@ -80,6 +81,14 @@ async fn writers_freeze_without_a_daemon_and_stay_so_under_the_next() {
         .await
         .unwrap();
     assert!(host.is_frozen(&id) && !host.is_frozen(&reader));
+    eventually("it is shown", || state(&host, &id).name() == "paused").await;
+    assert!(state(&host, &id).reason().contains("lease"));
+    assert_eq!(state(&host, &reader).name(), "running");
+    let refusal = host.engine().unpause(&id).await.unwrap_err().to_string();
+    assert!(
+        refusal.contains("stays paused, because the lease"),
+        "{refusal}"
+    );
     let options = StopOptions {
         signal: Some(SIGUSR1),
         timeout: Some(LONG),
@@ -129,6 +138,10 @@ async fn starts_around_the_first_lease_have_its_deadline() {
     }
     set(&host, Lease::Unlimited).await;
     assert!(leased(&host).is_empty() && !ids.iter().any(|id| host.is_frozen(id)));
+    eventually("none is shown as paused", || {
+        !ids.iter().any(|id| state(&host, id).is_frozen())
+    })
+    .await;
 }
 
 #[tokio::test]
