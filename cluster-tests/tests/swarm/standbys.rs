@@ -1,5 +1,6 @@
 //! Standby copies and failovers, on real hosts. `scripts/try-standbys` runs all of them, and the gate a few. Needs root.
 
+mod damage;
 mod drill;
 mod faults;
 mod hosts;

@@ -114,4 +114,6 @@ pub use volumes::{
     VolumeView,
 };
 pub use volumes::{IncomingVolume, PreparedSnapshot, Snapshot, Transfer};
-pub use volumes::{RoundOptions, StandbyCopy, StandbySnapshot, StandbySource};
+pub use volumes::{
+    ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
+};

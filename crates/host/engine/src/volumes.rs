@@ -27,7 +27,9 @@ pub use mark::VolumeMark;
 pub use mirror::Transfer;
 pub(crate) use snapshot::Pauses;
 pub use snapshot::{PreparedSnapshot, Snapshot};
-pub use standby::{RoundOptions, StandbyCopy, StandbySnapshot, StandbySource};
+pub use standby::{
+    ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
+};
 pub(crate) use store::Store;
 pub use transfer::IncomingVolume;
 

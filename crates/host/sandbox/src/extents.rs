@@ -8,6 +8,8 @@ use std::os::fd::AsRawFd as _;
 
 /// `_IOWR('f', 11, struct fiemap)`.
 const FS_IOC_FIEMAP: u32 = 0xc020_660b;
+/// `_IOWR('f', 15, struct move_extent)`.
+const EXT4_IOC_MOVE_EXT: u32 = 0xc028_660f;
 const FIEMAP_FLAG_SYNC: u32 = 1;
 /// The extents that one call returns. Their buffer has 14 KiB, and is cleared for each range.
 const BATCH: usize = 256;
@@ -37,6 +39,17 @@ struct Request {
     count: u32,
     reserved: u32,
     extents: [Extent; BATCH],
+}
+
+/// The kernel's `struct move_extent`. The ranges are in blocks.
+#[repr(C)]
+struct Move {
+    reserved: u32,
+    donor: i32,
+    start: u64,
+    donor_start: u64,
+    length: u64,
+    moved: u64,
 }
 
 /// Visits the extents that overlap `range`, in order. With `writes_back`, the file's dirty pages are written first.
@@ -87,4 +100,31 @@ pub fn clone_range(from: &File, to: &File, range: Range<u64>) -> io::Result<()> 
     };
     // SAFETY: the kernel only reads `request`, which has the type that this ioctl takes.
     check(unsafe { libc::ioctl(to.as_raw_fd(), libc::FICLONERANGE, &raw const request) }).map(drop)
+}
+
+/// Waits for the direct writes to a file on ext4, also asynchronous ones. `scratch` is an empty file beside it, and both
+/// are open for reading and writing.
+///
+/// Of the calls that wait for them, only that of the defragmenter leaves the file's times alone. It gets a range that
+/// no file can have, which the kernel refuses after the wait.
+///
+/// # Errors
+/// When the file cannot be defragmented, for example because it is encrypted.
+pub fn await_ext4_writes(file: &File, scratch: &File) -> io::Result<()> {
+    // An empty file is refused before the wait.
+    scratch.set_len(1)?;
+    let mut request = Move {
+        reserved: 0,
+        donor: scratch.as_raw_fd(),
+        start: u32::MAX.into(),
+        donor_start: u32::MAX.into(),
+        length: 1,
+        moved: 0,
+    };
+    // SAFETY: `request` has the type that this ioctl reads and writes.
+    match check(unsafe { libc::ioctl(file.as_raw_fd(), EXT4_IOC_MOVE_EXT as _, &raw mut request) })
+    {
+        Err(error) if error.raw_os_error() == Some(libc::EINVAL) => Ok(()),
+        other => other.map(drop),
+    }
 }

@@ -157,7 +157,7 @@ impl Standbys {
         let is_whole = error
             .inspect(|error| tracing::warn!(%error, "cannot list leases and standby copies"))
             .is_none();
-        let mut all = BTreeMap::from_iter(kept.keys().map(|id| (id.clone(), (None, None))));
+        let mut all = BTreeMap::from_iter(kept.keys().map(|id| (id.clone(), (None, None, None))));
         for copy in stored.unwrap_or_default() {
             let snapshot = copy.snapshot.map(|it| Snapshot {
                 term: it.term,
@@ -166,19 +166,20 @@ impl Standbys {
             });
             all.insert(
                 copy.id.into(),
-                (snapshot, copy.reserved_for.map(Into::into)),
+                (snapshot, copy.reserved_for.map(Into::into), copy.damage),
             );
         }
         let obstacles = self.obstacles().await;
         let copies = all
             .into_iter()
-            .map(|(id, (snapshot, reserved_for))| CopyReport {
+            .map(|(id, (snapshot, reserved_for, damage))| CopyReport {
                 since_grant: self
                     .state
                     .change(|it| it.since_grant(&id, snapshot.as_ref(), boot_time())),
-                error: (obstacles.get(&id).cloned())
-                    .or_else(|| kept.get(&id).map(Keeping::error))
-                    .unwrap_or_default(),
+                error: copy::with_damage(
+                    damage,
+                    (obstacles.get(&id).cloned()).or_else(|| kept.get(&id).map(Keeping::error)),
+                ),
                 is_blocked: obstacles.contains_key(&id),
                 id,
                 snapshot,

@@ -201,7 +201,7 @@ fn of_container(tar: Tar, view: View, container: Arc<Container>) -> TarStream {
 /// Streams a tar, producing the next chunk while the previous one is being sent. A chunk is sent only if `check` passes
 /// after it was read. `aborted` closes the files even if the client has stopped reading. `source` is for the log.
 pub(super) fn stream(
-    mut tar: Tar,
+    mut tar: impl Read + Send + 'static,
     source: String,
     mut aborted: BoxFuture<'static, FilesError>,
     mut check: impl FnMut() -> io::Result<()> + Send + 'static,
@@ -240,7 +240,7 @@ pub(super) fn stream(
     ReceiverStream::new(queue).boxed()
 }
 
-fn piece(tar: &mut Tar) -> io::Result<Vec<u8>> {
+fn piece(tar: &mut impl Read) -> io::Result<Vec<u8>> {
     let (mut piece, mut filled) = (vec![0; PIECE], 0);
     while let count @ 1.. = tar.read(&mut piece[filled..])? {
         filled += count;

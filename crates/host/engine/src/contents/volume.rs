@@ -129,6 +129,7 @@ impl Engine {
         let snapshot = prepared.await?.take().await?;
         let (directory, aborted) = (snapshot.directory(name), snapshot.aborted());
         let tar = blocking(move || pack(&directory)).await?;
+        let tar = tar.chain(AtEnd(Some(snapshot.verifier())));
         let check = move || snapshot.check().map_err(io::Error::other);
         Ok(stream(tar, format!("volume {name}"), aborted, check))
     }
@@ -184,6 +185,16 @@ impl Engine {
         let ids = self.0.volumes.mounted_for(name).into_iter();
         let records = ids.filter_map(|id| Some(self.0.find(&id).ok()?.record()));
         records.map(|record| record.config.name.clone()).collect()
+    }
+}
+
+/// An empty reader that fails if a function does.
+struct AtEnd<F>(Option<F>);
+
+impl<F: FnOnce() -> Result<(), FilesError>> Read for AtEnd<F> {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        let done = self.0.take().map_or(Ok(()), |it| it());
+        done.map(|()| 0).map_err(io::Error::other)
     }
 }
 

@@ -9,12 +9,14 @@
 //! entering mounts, and then act on the descriptor.
 //!
 //! A move skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
-//! time, so that a later write through a mapping sets another. Every other file is hashed again.
+//! time, so that a later write through a mapping sets another, and it was read after the writes [`in_flight`] had ended.
+//! Every other file is hashed again. A file of the copy that another program has changed fails the pass, or is cloned again.
 
 pub(super) mod chunk;
 mod clone;
 mod extents;
 mod frame;
+mod in_flight;
 mod index;
 pub(super) mod listing;
 mod metadata;
@@ -27,8 +29,9 @@ pub(super) mod tests;
 pub(super) use clone::{Cloner, can_clone};
 pub(super) use frame::{Fields, Frame, invalid, put};
 pub(super) use index::{Basis, Index, Written};
+pub(super) use metadata::set_nocow;
 pub(super) use receive::Receiver;
-pub(super) use send::{Sender, measure, settle};
+pub(super) use send::{Sender, fingerprint, measure, settle};
 pub(super) use stack::identity;
 
 use ring::digest::{Context, SHA256};

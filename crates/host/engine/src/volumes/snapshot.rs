@@ -19,6 +19,7 @@ pub(super) use area::Space;
 pub(super) use kept::{KeptSnapshot, Version};
 pub(crate) use pauses::Pauses;
 
+use super::mirror::{Hash, fingerprint};
 use crate::clock;
 use crate::container::Container;
 use crate::contents::{FilesError, blocking, refuse_device};
@@ -29,6 +30,7 @@ use futures_util::future::BoxFuture;
 use model::Timestamp;
 use model::volume_backup::SnapshotOptions;
 use sandbox::HoldEnd;
+use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -53,10 +55,12 @@ pub struct PreparedSnapshot {
 /// A copy of volumes at one point in time. It is deleted when dropped.
 ///
 /// It is aborted if the disk becomes nearly full, and deleted a few seconds later even if it is being read. So a reader
-/// must stop at [`Snapshot::aborted`], and may use what it has read only if [`Snapshot::check`] succeeds afterwards.
+/// must stop at [`Snapshot::aborted`], and may use what it has read only if [`Snapshot::verifier`] succeeds afterwards.
 pub struct Snapshot {
     engine: Engine,
     area: Owner,
+    /// Of its directory, when it was complete.
+    fingerprint: Hash,
     taken_at: Timestamp,
     pause: Duration,
 }
@@ -147,7 +151,9 @@ impl PreparedSnapshot {
             };
             self.on_thread(copier::finish).await?;
             self.log(pause);
+            let area = self.area.share();
             Ok(Snapshot {
+                fingerprint: blocking(move || fingerprint_of(&area)).await?,
                 engine: self.engine,
                 area: self.area,
                 taken_at: Timestamp(at.cast_signed()),
@@ -290,10 +296,28 @@ impl Snapshot {
         self.area.check()
     }
 
+    /// A function that blocks, and succeeds if the snapshot has been complete, and no program has changed it, until then.
+    pub fn verifier(&self) -> impl FnOnce() -> Result<(), FilesError> + Send + use<> {
+        let (area, taken) = (self.area.share(), self.fingerprint);
+        move || match fingerprint_of(&area)? == taken {
+            true => Ok(()),
+            false => Err(FilesError::Conflict(
+                "another program has changed the snapshot's files: try again".into(),
+            )),
+        }
+    }
+
     /// Returns the reason once the snapshot is aborted or dropped, before any of its files is deleted.
     pub fn aborted(&self) -> BoxFuture<'static, FilesError> {
         self.area.aborted()
     }
+}
+
+fn fingerprint_of(area: &Area) -> Result<Hash, FilesError> {
+    let found = File::open(&area.directory).and_then(|it| fingerprint(&it));
+    // An abort is the cause of any other error.
+    area.check()?;
+    Ok(found?)
 }
 
 fn unfrozen(error: sandbox::ClientError) -> FilesError {

@@ -7,13 +7,18 @@
 //!                           files/<name>.sums   the hashes of its pages; they count only if they match the listing
 //!                           round.<n>/          new files, and changed pages at their offsets, under the same names
 //!                           round.<n>/journal   what of that belongs in `files`; deleted once it is there
+//!                           damaged             while it exists, the copy counts as no copy
+//!                           read-back           how far the daily reading has come
 //!                           trees/<volume>/     while it is reserved: the volume, made of hard links to `files`
 //! ```
 //! Nothing in `files` changes before a round is verified, synced and committed. Applying the journal can be repeated, and
-//! precedes each use of the copy. The trees are made only for a promotion, so no round acts on a path that the peer chose.
+//! precedes each use of the copy, and so does a [`check`]. A round fetches whatever that has found damaged. The trees are
+//! made only for a promotion, so no round acts on a path that the peer chose.
 
+mod check;
 mod journal;
 mod promote;
+mod read_back;
 mod receive;
 mod record;
 mod source;
@@ -22,6 +27,7 @@ mod staging;
 mod tests;
 mod wire;
 
+pub use read_back::{ReadBack, ReadBackStep};
 pub use source::{RoundOptions, StandbySource};
 
 use super::Transfer;
@@ -48,8 +54,10 @@ pub struct StandbyCopy {
     pub id: String,
     /// The names of its volumes, sorted.
     pub volumes: Vec<String>,
-    /// `None` until the first round is committed.
+    /// `None` until the first round is committed, and while it is damaged.
     pub snapshot: Option<StandbySnapshot>,
+    /// What is damaged, until a round has repaired it.
+    pub damage: Option<String>,
     /// The mark whose sealed copy it is.
     pub reserved_for: Option<String>,
 }
@@ -70,6 +78,8 @@ pub(super) struct Standbys {
     paths: Paths,
     /// Each is locked while its copy is changed, and before the index of volumes.
     locks: Mutex<BTreeMap<String, Arc<Mutex<Option<Progress>>>>>,
+    /// When the rate allows the next step of reading a copy back.
+    reads_from: Mutex<Instant>,
 }
 
 fn is_id(id: &str) -> bool {
@@ -99,6 +109,7 @@ impl Standbys {
         let standbys = Standbys {
             paths: paths.clone(),
             locks: Mutex::default(),
+            reads_from: Mutex::new(Instant::now()),
         };
         for (id, directory) in standbys.all().unwrap_or_default() {
             if let Err(error) = standbys.tidy_installed(&directory) {
@@ -156,6 +167,14 @@ impl Standbys {
     }
 }
 
+fn step(transfer: &Transfer) -> io::Result<()> {
+    transfer.steps.fetch_add(1, Relaxed);
+    match transfer.is_canceled.load(SeqCst) {
+        true => Err(io::Error::other("the round was canceled")),
+        false => Ok(()),
+    }
+}
+
 /// All of these block.
 impl Engine {
     /// Pulls one round of exactly these volumes from [`StandbySource::serve`], after any earlier round of this copy.
@@ -175,13 +194,7 @@ impl Engine {
         for name in &volumes {
             self.0.volumes.directory(name)?;
         }
-        let step = || {
-            transfer.steps.fetch_add(1, Relaxed);
-            match transfer.is_canceled.load(SeqCst) {
-                true => Err(io::Error::other("the round was canceled")),
-                false => Ok(()),
-            }
-        };
+        let step = || step(&transfer);
         socket.set_nonblocking(false)?;
         self.0.volumes.standbys.change(id, |directory, progress| {
             let (begun, before) = (Instant::now(), transfer.bytes.load(Relaxed));
@@ -208,6 +221,21 @@ impl Engine {
         })
     }
 
+    /// Reads all of a copy from the disk, unless it is reserved. The next round repairs what is damaged.
+    ///
+    /// # Errors
+    /// When `transfer` is canceled, or on an I/O error that does not indicate damage.
+    pub fn check_standby(&self, id: &str, transfer: &Transfer) -> io::Result<()> {
+        self.0.volumes.standbys.change(id, |directory, _| {
+            match Record::read_or_recover(directory)?.filter(|it| it.reserved_for.is_none()) {
+                Some(record) => {
+                    check::copy(directory, &record, check::Depth::All, &|| step(transfer)).map(drop)
+                }
+                None => Ok(()),
+            }
+        })
+    }
+
     /// The copies whose records can be read. It waits for no round.
     ///
     /// # Errors
@@ -215,21 +243,26 @@ impl Engine {
     pub fn standby_copies(&self) -> io::Result<Vec<StandbyCopy>> {
         let (mut copies, all) = (Vec::new(), self.0.volumes.standbys.all()?);
         for (id, directory) in all {
-            // Each round of a damaged copy reports the error.
+            // The next round replaces a damaged record, or reports why it cannot.
             let Ok(Some(record)) = Record::read(&directory) else {
                 continue;
             };
             let now = record::Moment::now()?;
-            let snapshot = record.snapshot.map(|it| StandbySnapshot {
-                age: now.since(&it.taken_at),
-                term: it.term,
-                bytes: it.bytes,
-            });
+            let damage = check::damage(&directory);
+            let snapshot = record
+                .snapshot
+                .filter(|_| damage.is_none())
+                .map(|it| StandbySnapshot {
+                    age: now.since(&it.taken_at),
+                    term: it.term,
+                    bytes: it.bytes,
+                });
             let volumes = record.volumes.into_keys().collect();
             copies.push(StandbyCopy {
                 id,
                 volumes,
                 snapshot,
+                damage,
                 reserved_for: record.reserved_for,
             });
         }

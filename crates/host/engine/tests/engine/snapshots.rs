@@ -116,6 +116,36 @@ async fn writers_are_frozen_or_stopped_and_keep_their_state() {
     assert!(!host.path("data/snapshots/left").exists());
 }
 
+#[tokio::test]
+async fn a_snapshot_that_a_program_has_changed_is_not_used() {
+    let host = with_writer().await;
+    let harms: [fn(&std::path::Path) -> io::Result<()>; 3] = [
+        |it| fs::write(it, "x"),
+        |it| fs::write(it, ""),
+        |it| fs::remove_file(it),
+    ];
+    for harm in harms {
+        let snapshot = take(&host, false, "").await.unwrap();
+        snapshot.verifier()().unwrap();
+        // Beyond a tick of the file system's clock.
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        harm(&snapshot.directory("data").join("ready")).unwrap();
+        let error = snapshot.verifier()().unwrap_err();
+        assert!(error.to_string().contains("another program"), "{error}");
+    }
+    eventually("they are deleted", || host.names_in("snapshots").is_empty()).await;
+    let limit = Some(Duration::from_secs(300));
+    let export = host.engine().export_volume("data", false, limit).await;
+    let name = host.names_in("snapshots").pop_first().unwrap();
+    fs::write(
+        host.path(&format!("data/snapshots/{name}/data/_data/ready")),
+        "x",
+    )
+    .unwrap();
+    let error = export.unwrap().try_concat().await.map(drop).unwrap_err();
+    assert!(error.to_string().contains("another program"), "{error}");
+}
+
 /// A small disk for snapshots.
 pub(crate) struct SmallDisk(pub(crate) std::path::PathBuf);
 

@@ -235,6 +235,61 @@ async fn a_complete_copy_is_retired_and_a_damaged_one_is_left_alone() {
 }
 
 #[tokio::test]
+async fn a_damaged_copy_is_reported_until_a_round_and_retired_with_what_is_left() {
+    let (_from, mut to, source) = hosts().await;
+    let remove_data = |to: &Host| {
+        let files = fs::read_dir(to.path("data/standbys/one/files")).unwrap();
+        let mut paths = files.map(|it| it.unwrap().path());
+        fs::remove_file(paths.find(|it| fs::read(it).unwrap() == b"data").unwrap()).unwrap();
+    };
+    round(&source, &to, "one", fresh()).await.unwrap();
+    remove_data(&to);
+    let step = to
+        .engine()
+        .read_back_standby("one", &mut Default::default());
+    assert!(step.unwrap().is_damaged);
+    to.close();
+    to.open().await;
+    let copy = copies(&to).remove(0);
+    assert!(copy.snapshot.is_none());
+    assert_eq!(
+        copy.damage.unwrap(),
+        "the file /file is missing or has changed"
+    );
+    assert_fails(to.engine().reserve_standby("one", "new"), "is damaged");
+    assert_eq!(round(&source, &to, "one", fresh()).await.unwrap(), 4);
+    let copy = copies(&to).remove(0);
+    assert!(copy.snapshot.is_some() && copy.damage.is_none());
+
+    to.engine().reserve_standby("one", "first").unwrap();
+    remove_data(&to);
+    assert_fails(to.engine().reserve_standby("one", "second"), "is damaged");
+    to.engine().retire_standby("one").unwrap();
+    let [data, logs] = ["data", "logs"].map(|it| model::moves::retired_name(it, "one"));
+    assert_eq!(fs::read(file(&to, &logs)).unwrap(), b"logs");
+    assert!(!file(&to, &data).exists());
+    let labels = to.engine().volume(&data).unwrap().volume.labels;
+    assert!(labels["starling.damaged"].contains("/file"));
+}
+
+#[tokio::test]
+async fn a_damaged_snapshot_fails_one_round_and_is_replaced() {
+    let (from, to, source) = hosts().await;
+    round(&source, &to, "one", fresh()).await.unwrap();
+    let name = from.names_in("snapshots").pop_first().unwrap();
+    fs::write(
+        from.path(&format!("data/snapshots/{name}/data/_data/file")),
+        "daft",
+    )
+    .unwrap();
+    assert_fails(round(&source, &to, "two", recent()).await, "was damaged");
+    round(&source, &to, "two", recent()).await.unwrap();
+    to.engine().reserve_standby("two", "new").unwrap();
+    to.engine().install_copy("new", "data").unwrap();
+    assert_eq!(fs::read(file(&to, "data")).unwrap(), b"data");
+}
+
+#[tokio::test]
 async fn a_last_round_needs_volumes_that_are_leaving_throughout() {
     let (from, to, source) = hosts().await;
     let last = || RoundOptions {

@@ -219,7 +219,8 @@ impl Run {
             backup = repository::back_up(access, source, description, progress) => backup,
         };
         let backup = backup.map_err(|error| error.text)?;
-        if let Err(why) = snapshot.check() {
+        let verified = isolation::plain::spawn_blocking(snapshot.verifier()).await;
+        if let Err(why) = verified.map_err(|error| error.to_string())? {
             let (id, why) = (backup.id, with_causes(&why));
             return Err(format!("the backup {id} may lack files: {why}"));
         }

@@ -1,17 +1,18 @@
-//! Keeps one standby copy: fetches its rounds, and reserves it for a move or a failover.
+//! Keeps one standby copy: fetches its rounds, reads it back, and reserves it for a move or a failover.
 
 use super::{StandbyState, plain};
 use crate::moves::{Moves, blocking, copied, socket_pair};
-use engine::{Engine, StandbyCopy, Transfer, boot_time};
+use engine::{Engine, ReadBack, StandbyCopy, Transfer, boot_time};
 use futures_util::future::join_all;
 use model::MoveId;
 use model::moves::{News, Pass};
 use model::standby::{Job, Standby};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::pb::peers::RoundRequest;
 
@@ -19,6 +20,8 @@ use wire::pb::peers::RoundRequest;
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 /// The longest such pause, so that a long interval does not delay the recovery from an outage.
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
+/// The time until a copy is first read back, in which a host that has just started has more urgent work.
+const FIRST_READ_BACK: Duration = Duration::from_secs(10);
 /// The time between checks that this host has the services' images.
 const CHECK_IMAGES: Duration = Duration::from_secs(300);
 
@@ -34,6 +37,17 @@ struct Keeper {
     state: Arc<StandbyState>,
     order: watch::Receiver<Standby>,
     error: watch::Sender<String>,
+    /// Reading the copy back has found damage.
+    damaged: Notify,
+}
+
+/// Ends the thread that works for a transfer, when dropped.
+struct Canceling(Arc<Transfer>);
+
+impl Drop for Canceling {
+    fn drop(&mut self) {
+        self.0.is_canceled.store(true, SeqCst);
+    }
 }
 
 impl Keeping {
@@ -44,9 +58,14 @@ impl Keeping {
             state: Arc::clone(state),
             order: order.subscribe(),
             error: failed,
+            damaged: Notify::new(),
         };
         let task = isolation::plain::spawn(async move {
-            tokio::join!(keeper.keep_working(), keeper.keep_images());
+            tokio::join!(
+                keeper.keep_working(),
+                keeper.keep_images(),
+                keeper.keep_reading()
+            );
         });
         Keeping {
             order,
@@ -64,6 +83,15 @@ impl Keeping {
     }
 }
 
+/// What the leader is told of a copy's damage and of its other error.
+pub(super) fn with_damage(damage: Option<String>, error: Option<String>) -> String {
+    match (damage, error.filter(|it| !it.is_empty())) {
+        (None, error) => error.unwrap_or_default(),
+        (Some(damage), None) => format!("its copy is damaged: {damage}; the next round repairs it"),
+        (Some(damage), Some(error)) => format!("its copy is damaged: {damage}; {error}"),
+    }
+}
+
 impl Keeper {
     async fn keep_images(&self) {
         let mut orders = self.order.clone();
@@ -76,6 +104,30 @@ impl Keeper {
                 );
             }
             drop(timeout(CHECK_IMAGES, orders.wait_for(|it| it.images != images)).await);
+        }
+    }
+
+    async fn keep_reading(&self) {
+        let (mut state, mut pause) = (ReadBack::default(), FIRST_READ_BACK);
+        loop {
+            sleep(pause).await;
+            let id = self.order.borrow().primary.copy.to_string();
+            let read = blocking(&self.moves.engine, move |engine| {
+                Ok((engine.read_back_standby(&id, &mut state)?, state))
+            });
+            (pause, state) = match read.await {
+                Ok((step, state)) => {
+                    if step.is_damaged {
+                        self.damaged.notify_one();
+                        self.state.news.notify_one();
+                    }
+                    (step.pause, state)
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read a standby copy back");
+                    (LONGEST_RETRY, ReadBack::default())
+                }
+            };
         }
     }
 
@@ -160,7 +212,7 @@ impl Keeper {
         .await
     }
 
-    /// Fetches the next round when it is due.
+    /// Fetches the next round when it is due, or the copy is damaged.
     async fn follow(&self, order: &Standby) -> io::Result<()> {
         let (last_rounds, copy, now) = (&self.state.last_rounds, &order.primary.copy, boot_time());
         let pause = match self.prepare(order, None).await?.and_then(|it| it.snapshot) {
@@ -171,7 +223,10 @@ impl Keeper {
             Some(_) => FIRST_RETRY,
         };
         let round = async {
-            last_rounds.pause(copy, now, pause).await;
+            tokio::select! {
+                () = last_rounds.pause(copy, now, pause) => {}
+                () = self.damaged.notified() => {}
+            }
             let began = boot_time();
             self.round(order, &Arc::default()).await?;
             last_rounds.note_fetched(copy, began);
@@ -232,6 +287,7 @@ impl Keeper {
                     .prefetch(&order.images)
                     .await
                     .map_err(io::Error::other)?;
+                self.check(order, id).await?;
             }
             self.round(order, transfer).await
         };
@@ -249,8 +305,23 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Dropping the future closes the socket, which ends the engine's thread.
+    /// Reads the whole copy while the service still runs, so that the move's rounds replace what is damaged.
+    async fn check(&self, order: &Standby, id: &MoveId) -> io::Result<()> {
+        let canceling = Canceling(Arc::default());
+        let (copy, transfer) = (order.primary.copy.to_string(), Arc::clone(&canceling.0));
+        let check = move |engine: &Engine| engine.check_standby(&copy, &transfer);
+        let key = (
+            id.clone(),
+            order.volumes.first().cloned().unwrap_or_default(),
+        );
+        self.moves
+            .with_progress(&key, Pass::First, &canceling.0, check)
+            .await
+    }
+
+    /// Dropping the future ends the engine's thread.
     async fn round(&self, order: &Standby, transfer: &Arc<Transfer>) -> io::Result<()> {
+        let _canceling = Canceling(Arc::clone(transfer));
         let moving = match &order.job {
             Job::Move { id, pass } => Some((id, *pass)),
             Job::Follow | Job::Reserve(_) => None,

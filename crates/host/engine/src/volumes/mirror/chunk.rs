@@ -38,6 +38,11 @@ pub(crate) fn digest(hashes: &[Hash]) -> Hash {
     fast_hash(trim(hashes).as_flattened())
 }
 
+/// Whether a page of this length and hash reads as zeros.
+pub(crate) fn is_blank(hash: &Hash, length: u64) -> bool {
+    *hash == HOLE || *hash == fast_hash(&[0; PAGE as usize][..length as usize])
+}
+
 /// The offset and the length of a page in a file of `size` bytes.
 pub(crate) fn locate(chunk: u64, page: usize, size: u64) -> (u64, u64) {
     let offset = chunk * CHUNK + page as u64 * PAGE;

@@ -1,12 +1,13 @@
 //! Mirrors a tree within one file system by reflinks, which copy no data.
 
 use super::extents::{Piece, Update};
+use super::in_flight::unnamed;
 use super::metadata::Metadata;
 use super::receive::{advance, create, enter, inode_name, link, open, remove};
 use super::send::{Found, LARGE, is_frozen, is_settled, stamp, walk};
-use super::stack::{self, Stack};
+use super::stack::{self, LastWrite, Stack, last_write};
 use super::{Hash, Step, Written, frame::invalid, hash};
-use rustix::fs::{IFlags, Mode, OFlags, ioctl_ficlone, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{IFlags, OFlags, ioctl_ficlone, ioctl_getflags, ioctl_setflags};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -22,6 +23,8 @@ pub(super) type Fill = fn(&File, &File) -> io::Result<()>;
 struct Cloned {
     /// The stamp that it had then, if any later write changes it, or else 0.
     stamp: u64,
+    /// That of the clone.
+    last_write: Option<LastWrite>,
     /// The last pass that found it.
     pass: u32,
     is_inode: bool,
@@ -65,10 +68,6 @@ fn reflink(from: &File, to: &File) -> io::Result<()> {
 
 /// Whether files in the first directory can be cloned into the second. Neither is changed.
 pub(crate) fn can_clone(from: &File, to: &File) -> bool {
-    let unnamed = |directory: &File| {
-        let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
-        rustix::fs::openat(directory, ".", flags, Mode::empty()).map(File::from)
-    };
     let cloned = || reflink(&unnamed(from)?, &unnamed(to)?);
     rooted::has_reliable_times(from).unwrap_or(false) && cloned().is_ok()
 }
@@ -156,11 +155,17 @@ impl Cloner {
             false => found.path,
         };
         let cloned = self.files.entry(key).or_default();
+        let (directory, name) = match is_inode {
+            true => (&self.inodes, inode_name(&key)),
+            false => (parent, found.name.to_vec()),
+        };
+        if cloned.pass != self.pass && cloned.last_write.is_some() {
+            let clone = stack::open(directory, &name)?.map(|it| it.metadata());
+            if clone.transpose()?.as_ref().map(last_write) != cloned.last_write {
+                *cloned = Cloned::default();
+            }
+        }
         if cloned.pass != self.pass && cloned.stamp != stamp(stat) {
-            let (directory, name) = match is_inode {
-                true => (&self.inodes, inode_name(&key)),
-                false => (parent, found.name.to_vec()),
-            };
             let metadata = Metadata::of(found.file, stat)?;
             let is_new = !(is_large && cloned.is_large);
             if is_new {
@@ -193,6 +198,7 @@ impl Cloner {
                         size,
                         known,
                         is_last,
+                        is_settled,
                     }
                     .run(step, &mut changes)?;
                 }
@@ -206,6 +212,7 @@ impl Cloner {
                 }
             }
             metadata.apply(&clone, is_still())?;
+            cloned.last_write = Some(last_write(&clone.metadata()?));
             cloned.stamp = if is_settled && is_complete {
                 stamp(stat)
             } else {

@@ -4,6 +4,7 @@
 //! address at the same offset. Until its writeback, a changed page still shows the old address.
 
 use super::Step;
+use super::in_flight::XFS_MAGIC;
 use rustix::io::Errno;
 use sandbox::extents::{clone_range, visit};
 use std::fs::File;
@@ -16,7 +17,6 @@ const HARMLESS: u32 = 0x1 | 0x1000 | 0x2000;
 const UNWRITTEN: u32 = 0x800;
 /// The most extents that one call clones. The file's writers wait meanwhile, for a few milliseconds.
 const EXTENTS_PER_CLONE: usize = 128;
-const XFS_MAGIC: u32 = 0x5846_5342;
 
 /// A part of a file that is not a hole.
 #[derive(Clone, Copy)]
@@ -103,6 +103,8 @@ pub(super) struct Update<'a> {
     /// The clone's pieces. They are kept until the last pass, which then has to list only those of the source.
     pub(super) known: &'a mut Option<Vec<Piece>>,
     pub(super) is_last: bool,
+    /// Whether later passes skip the file while its change time stays.
+    pub(super) is_settled: bool,
 }
 
 impl Update<'_> {
@@ -138,9 +140,18 @@ impl Update<'_> {
             }
             io::Result::Ok(())
         };
-        if self.is_last {
-            // Unlike `FIEMAP`, any clone waits for the direct writes that a frozen process has submitted.
-            clone(0..block.min(size))?;
+        if self.is_last || self.is_settled {
+            // Unlike `FIEMAP`, any clone waits for the writes in flight, also those that a frozen process has submitted.
+            let first = 0..block.min(size);
+            clone(first.clone())?;
+            // The clone's first block may now have another address.
+            known.retain_mut(|it| {
+                it.start = it.start.max(first.end);
+                it.start < it.end
+            });
+            let mut pieces = Vec::new();
+            read(to, first, false, &mut pieces)?;
+            known.splice(..0, pieces);
         }
         let (mut pieces, ranges) = compare(&map(from, size)?, &known, size);
         for range in ranges {

@@ -68,7 +68,12 @@ impl Dirty {
     fn add(&mut self, range: Range<u64>) {
         // A range of any length may be a hole, so its pages cannot be listed.
         if range.end == u64::MAX {
-            self.from = Some(self.from.unwrap_or(u64::MAX).min(range.start / CHUNK));
+            // The pages before it keep their hashes, so that damage to them is not taken for the volume's content.
+            let next = range.start.div_ceil(CHUNK);
+            if range.start < next * CHUNK {
+                self.add(range.start..next * CHUNK);
+            }
+            self.from = Some(self.from.unwrap_or(u64::MAX).min(next));
         } else if self.from.is_none_or(|from| range.start / CHUNK < from) {
             for page in range.start / PAGE..range.end.div_ceil(PAGE) {
                 *self.pages.entry(page / PAGES as u64).or_default() |= 1 << (page % PAGES as u64);

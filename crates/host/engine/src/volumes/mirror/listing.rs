@@ -19,10 +19,16 @@ const MAX_NAMES: u32 = 64_999;
 /// Times that differ only in these bits of their seconds, half a year, are tried as one.
 const SIMILAR_SECONDS: i64 = (1 << 24) - 1;
 
+/// The most bytes of a path that a message shows.
+const SHOWN_BYTES: usize = 200;
+
 /// A regular file.
 pub(crate) struct Listed {
     pub(crate) key: Hash,
     pub(crate) size: u64,
+    /// Seconds and nanoseconds.
+    pub(crate) modified: (i64, i64),
+    pub(crate) is_nocow: bool,
     /// The numbers and digests of the chunks that are not holes, in order.
     pub(crate) chunks: Vec<(u64, Hash)>,
 }
@@ -45,9 +51,9 @@ pub(crate) fn check_length(bytes: u64) -> io::Result<()> {
 
 fn next(listing: &mut &[u8]) -> io::Result<(Frame, Option<Listed>)> {
     let frame = Frame::read(listing)?;
-    let (key, size) = match &frame {
+    let (key, size, modified, is_nocow) = match &frame {
         Frame::File { key, metadata, .. } if metadata.kind() == FileType::RegularFile => {
-            (*key, metadata.size)
+            (*key, metadata.size, metadata.modified, metadata.is_nocow())
         }
         _ => return Ok((frame, None)),
     };
@@ -61,7 +67,16 @@ fn next(listing: &mut &[u8]) -> io::Result<(Frame, Option<Listed>)> {
         chunks.push((number, fields.hash()?));
         lowest = number + 1;
     }
-    Ok((frame, Some(Listed { key, size, chunks })))
+    Ok((
+        frame,
+        Some(Listed {
+            key,
+            size,
+            modified,
+            is_nocow,
+            chunks,
+        }),
+    ))
 }
 
 /// The regular files of all trees.
@@ -71,6 +86,26 @@ pub(crate) fn files(mut listing: &[u8]) -> io::Result<Vec<Listed>> {
         files.extend(next(&mut listing)?.1);
     }
     Ok(files)
+}
+
+/// The end of a file's first path in its tree, for a message.
+pub(crate) fn path_of(mut listing: &[u8], wanted: &Hash) -> io::Result<String> {
+    let mut names = Vec::new();
+    loop {
+        match next(&mut listing)?.0 {
+            Frame::Enter { name, .. } => names.push(name),
+            Frame::Leave => drop(names.pop()),
+            Frame::File { name, key, .. } if key == *wanted => {
+                names.push(name);
+                let path = names.join(&b'/');
+                let hidden = path.len().saturating_sub(SHOWN_BYTES);
+                let dots = if hidden > 0 { "..." } else { "" };
+                let shown = String::from_utf8_lossy(&path[hidden..]);
+                return Ok(format!("{dots}{}", shown.escape_debug()));
+            }
+            _ => {}
+        }
+    }
 }
 
 /// Fails unless [`build`] can make this many trees of it on the file system of `scratch`.
@@ -168,13 +203,15 @@ fn try_metadata(
 }
 
 /// Makes the next tree of a listing in the empty directory `root`, of hard links to files in `store`. `stored` has the
-/// names there of the regular files, by key. Files of other kinds are created in `scratch`.
+/// names there of the regular files, by key. Files of other kinds are created in `scratch`. With `salvages`,
+/// a regular file that is not in `stored` is left out, and the others may have any size.
 pub(crate) fn build(
     listing: &mut &[u8],
     root: File,
     store: &File,
     stored: &BTreeMap<Hash, Hash>,
     scratch: &File,
+    salvages: bool,
 ) -> io::Result<()> {
     let Frame::Enter { metadata, .. } = next(listing)?.0 else {
         return Err(invalid());
@@ -184,7 +221,7 @@ pub(crate) fn build(
             .get(&key)
             .map_or((scratch, key), |name| (store, *name))
     };
-    let mut stack = Stack::new();
+    let (mut stack, mut lost) = (Stack::new(), BTreeSet::new());
     stack.push(b"", root, metadata)?;
     while let Some(level) = stack.top() {
         let (name, key, metadata) = match next(listing)?.0 {
@@ -207,12 +244,25 @@ pub(crate) fn build(
             Frame::Link { name, key } => (name, key, None),
             _ => return Err(invalid()),
         };
+        let is_regular = metadata
+            .as_ref()
+            .is_some_and(|it| it.kind() == FileType::RegularFile);
+        if salvages && is_regular && !stored.contains_key(&key) {
+            lost.insert(key);
+        }
+        if lost.contains(&key) {
+            continue;
+        }
         let (directory, key) = place(key);
-        let prepared = metadata.map_or(Ok(()), |metadata| {
-            if metadata.kind() != FileType::RegularFile {
+        let prepared = metadata.map_or(Ok(()), |mut metadata| {
+            if !is_regular {
                 create(directory, &inode_name(&key), &metadata)?;
             }
-            metadata.apply(&open(directory, &inode_name(&key))?, true)
+            let file = open(directory, &inode_name(&key))?;
+            if salvages && is_regular {
+                metadata.size = file.metadata()?.len();
+            }
+            metadata.apply(&file, true)
         });
         let linked = prepared.and_then(|()| link(directory, &key, advance(level, None)?, &name));
         linked.map_err(|error| stack.explain(&name, error))?;

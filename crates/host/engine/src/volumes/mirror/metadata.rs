@@ -3,8 +3,11 @@
 //! Files are `O_PATH` descriptors, so that no device or FIFO is ever opened. Calls that reject those get the
 //! descriptor's path in `/proc`, which leads to the file itself even if that is a symlink.
 
+use super::stack::reopen;
 use crate::volumes::KEPT_ATTRIBUTES;
-use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, Timespec, Timestamps, Uid, XattrFlags};
+use rustix::fs::{
+    AtFlags, CWD, FileType, Gid, IFlags, Mode, OFlags, Timespec, Timestamps, Uid, XattrFlags,
+};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -14,6 +17,9 @@ use std::path::Path;
 
 /// The kernel's limit in bytes for the names of a file's extended attributes, and for each value.
 const ATTRIBUTE_SIZE: usize = 64 << 10;
+
+/// Stands for Btrfs's flag `chattr +C`, which databases need. Releases before 0.5.0 store it like any other attribute.
+const NOCOW: &[u8] = b"trusted.starling.nocow";
 
 /// Extended attributes by name.
 pub(super) type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -58,6 +64,29 @@ fn attributes(path: &Path) -> io::Result<Attributes> {
     Ok(attributes)
 }
 
+/// The flags of a file that may be on Btrfs, with a descriptor for changing them.
+fn flags(file: &File, stat: &std::fs::Metadata) -> io::Result<Option<(File, IFlags)>> {
+    // Btrfs has anonymous devices, which spares the usual file systems three calls for each file.
+    if rustix::fs::major(stat.dev()) != 0 || !(stat.is_file() || stat.is_dir()) {
+        return Ok(None);
+    }
+    let file = reopen(file, OFlags::RDONLY)?;
+    Ok(rustix::fs::ioctl_getflags(&file).ok().map(|it| (file, it)))
+}
+
+/// Sets or clears `chattr +C` where that is possible: on Btrfs, for a directory or an empty file.
+pub(crate) fn set_nocow(file: &File, is_set: bool) -> io::Result<()> {
+    if let Some((file, flags)) = flags(file, &file.metadata()?)?
+        && flags.contains(IFlags::NOCOW) != is_set
+    {
+        match rustix::fs::ioctl_setflags(file, flags ^ IFlags::NOCOW) {
+            Ok(()) | Err(Errno::NOTSUP | Errno::NOTTY | Errno::INVAL) => {}
+            Err(errno) => return Err(errno.into()),
+        }
+    }
+    Ok(())
+}
+
 impl Metadata {
     pub(super) fn of(file: &File, stat: &std::fs::Metadata) -> io::Result<Metadata> {
         let mut metadata = Metadata {
@@ -70,6 +99,9 @@ impl Metadata {
             link: Vec::new(),
             attributes: attributes(&rooted::proc_path(file, b""))?,
         };
+        if flags(file, stat)?.is_some_and(|it| it.1.contains(IFlags::NOCOW)) {
+            metadata.attributes.insert(NOCOW.into(), Vec::new());
+        }
         if stat.is_symlink() {
             metadata.link = rustix::fs::readlinkat(file, "", Vec::new())?.into_bytes();
             // Reading a symlink changes its access time.
@@ -82,10 +114,29 @@ impl Metadata {
         FileType::from_raw_mode(self.mode)
     }
 
-    /// Gives `file` this metadata. With `verifies`, fails unless the file system has kept all of it.
+    pub(super) fn is_nocow(&self) -> bool {
+        self.attributes.contains_key(NOCOW)
+    }
+
+    fn without_nocow(mut self) -> Metadata {
+        self.attributes.remove(NOCOW);
+        self
+    }
+
+    /// Gives `file` this metadata. With `verifies`, fails unless the file system has kept all of it but [`NOCOW`].
     pub(super) fn apply(&self, file: &File, verifies: bool) -> io::Result<()> {
         let found = Metadata::of(file, &file.metadata()?)?;
         if found == *self {
+            return Ok(());
+        } else if found.is_nocow() != self.is_nocow() {
+            set_nocow(file, self.is_nocow())?;
+        }
+        let wanted = self.clone().without_nocow();
+        wanted.replace(&found.without_nocow(), file, verifies)
+    }
+
+    fn replace(&self, found: &Metadata, file: &File, verifies: bool) -> io::Result<()> {
+        if found == self {
             return Ok(());
         }
         let (uid, gid) = self.owner;
@@ -121,7 +172,7 @@ impl Metadata {
             last_modification: time(self.modified),
         };
         rustix::fs::utimensat(CWD, &path, &times, AtFlags::empty())?;
-        if verifies && Metadata::of(file, &file.metadata()?)? != *self {
+        if verifies && Metadata::of(file, &file.metadata()?)?.without_nocow() != *self {
             let text = "the file system did not keep its owner, mode, times or attributes";
             return Err(io::Error::other(text));
         }

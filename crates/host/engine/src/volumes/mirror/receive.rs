@@ -1,8 +1,8 @@
 //! Makes a directory equal to the tree that the sender lists, and verifies it.
 
 use super::frame::invalid;
-use super::metadata::Metadata;
-use super::stack::{self, Level, Stack, identity};
+use super::metadata::{Metadata, set_nocow};
+use super::stack::{self, LastWrite, Level, Stack, identity, last_write};
 use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Transfer, Written, digest};
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
 use rustix::io::Errno;
@@ -22,6 +22,7 @@ const BLOCKS_PER_WRITEBACK: u32 = 128;
 /// A file that was received.
 struct Held {
     blocks: Blocks,
+    last_write: LastWrite,
     /// The last pass that listed the file.
     pass: u32,
     is_inode: bool,
@@ -174,9 +175,9 @@ impl Receiver {
                 metadata,
             } => {
                 let parent = advance(level, Some(&name))?;
-                let old = self.files.remove(&key).map(|held| held.blocks);
+                let old = self.files.remove(&key);
                 let written = &mut self.written;
-                let blocks = match is_inode {
+                let (blocks, last_write) = match is_inode {
                     true => update(
                         &self.inodes,
                         &inode_name(&key),
@@ -189,6 +190,7 @@ impl Receiver {
                 };
                 let held = Held {
                     blocks,
+                    last_write,
                     pass: self.pass,
                     is_inode,
                 };
@@ -241,26 +243,38 @@ pub(super) fn link(inodes: &File, key: &Hash, parent: &File, name: &[u8]) -> io:
     replace(parent, name, make)
 }
 
-/// Creates a file, or updates the one that has the blocks `old`.
+/// Creates a file, or updates the one that an earlier pass has left.
 fn update(
     directory: &File,
     name: &[u8],
     metadata: &Metadata,
-    old: Option<Blocks>,
+    old: Option<Held>,
     input: &mut Input<'_, impl Read>,
     written: &mut Written,
-) -> io::Result<Blocks> {
+) -> io::Result<(Blocks, LastWrite)> {
     let is_new = old.is_none();
     if is_new {
         create(directory, name, metadata)?;
     }
-    let (file, mut blocks) = (open(directory, name)?, old.unwrap_or_default());
+    let disturbed =
+        || io::Error::other("another program has changed or removed its copy: try again");
+    let file = stack::open(directory, name)?.ok_or_else(disturbed)?;
     let stat = file.metadata()?;
+    if old
+        .as_ref()
+        .is_some_and(|it| it.last_write != last_write(&stat))
+    {
+        return Err(disturbed());
+    }
+    let mut blocks = old.map(|it| it.blocks).unwrap_or_default();
     if FileType::from_raw_mode(stat.mode()) != metadata.kind() {
         return Err(invalid());
     }
     if stat.is_file() {
         let content = stack::reopen(&file, OFlags::RDWR)?;
+        if is_new {
+            set_nocow(&content, metadata.is_nocow())?;
+        }
         let mut changes = |range| written.add(stat.ino(), range);
         if is_new || stat.len() != metadata.size {
             changes(stat.len().min(metadata.size)..u64::MAX);
@@ -269,7 +283,7 @@ fn update(
         blocks = receive_blocks(&content, metadata.size, blocks, input, changes)?;
     }
     metadata.apply(&file, input.is_last)?;
-    Ok(blocks)
+    Ok((blocks, last_write(&file.metadata()?)))
 }
 
 /// Applies the changed blocks, and compares the whole content with the sender's digest.

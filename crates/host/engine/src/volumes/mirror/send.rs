@@ -1,5 +1,6 @@
 //! Walks a tree and writes what the receiver lacks.
 
+use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
 use super::{BLOCK, BlockHash, Blocks, Frame, Hash, digest, hash};
@@ -17,6 +18,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 pub(super) const LARGE: u64 = 256 << 10;
 /// Two changes within this time may leave the same change time. Some file systems store only seconds.
 const GRANULARITY: Duration = Duration::from_secs(2);
+/// A last pass waits for the writes to a file that last changed this long ago. A backup trusts such a change time.
+const LONG_AGO: Duration = Duration::from_secs(60);
 /// The blocks between two signs of progress: 16 MiB.
 const BLOCKS_PER_SIGN: usize = 256;
 
@@ -94,6 +97,18 @@ pub(crate) fn measure(root: &File) -> io::Result<u64> {
     Ok(bytes)
 }
 
+/// A number that changes with any change that a program makes to a tree.
+pub(crate) fn fingerprint(root: &File) -> io::Result<Hash> {
+    let mut sum = Hash::default();
+    walk(root, &|| false, |found| {
+        if let Some(Found { path, stat, .. }) = found {
+            sum = hash(&[&sum, &path, &stamp(stat).to_be_bytes()]);
+        }
+        Ok(())
+    })?;
+    Ok(sum)
+}
+
 /// Visits the root and all below it, and `None` at the end of each directory. Entries that vanish are skipped. If the
 /// tree should be still, they are an error, and so is one that changes during its visit.
 pub(super) fn walk(
@@ -150,21 +165,32 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         self.pass += 1;
-        let thaws_at = self.thaws_at;
+        let (thaws_at, mut in_flight) = (self.thaws_at, InFlight::new(root));
+        let has_old_files = is_last && rooted::has_reliable_times(root)?;
+        let long_ago = SystemTime::now()
+            .checked_sub(LONG_AGO)
+            .filter(|_| has_old_files);
         walk(root, &|| is_last && is_frozen(thaws_at), |found| {
             let Some(found) = found else {
                 return Frame::Leave.write(out);
             };
-            self.entry(&found, is_settled(found.stat, settled), out)
+            let is_settled_at = |time| is_settled(found.stat, time);
+            let is_trusted = |file: &File| {
+                is_settled_at(settled.max(long_ago))
+                    && in_flight.wait(file, found.stat).is_ok()
+                    && is_settled_at(settled)
+            };
+            self.entry(&found, is_trusted, out)
         })?;
         self.files.retain(|_, sent| sent.pass == self.pass);
         out.flush()
     }
 
+    /// `is_trusted` is called before a file is read, and tells whether any later change sets a new change time.
     fn entry(
         &mut self,
         found: &Found<'_>,
-        is_settled: bool,
+        is_trusted: impl FnOnce(&File) -> bool,
         out: &mut impl Write,
     ) -> io::Result<()> {
         let (name, stat) = (found.name.to_vec(), found.stat);
@@ -179,7 +205,14 @@ impl Sender {
         };
         // The key includes what the receiver cannot change in an existing file.
         let kind = metadata.kind().as_raw_mode().to_be_bytes();
-        let key = hash(&[&which, &kind, &stat.rdev().to_be_bytes(), &metadata.link]);
+        let nocow = [u8::from(metadata.is_nocow())];
+        let key = hash(&[
+            &which,
+            &kind,
+            &nocow,
+            &stat.rdev().to_be_bytes(),
+            &metadata.link,
+        ]);
         let sent = self.files.entry(key).or_default();
         if sent.pass == self.pass {
             return Frame::Link { name, key }.write(out);
@@ -197,8 +230,9 @@ impl Sender {
         }
         if sent.stamp != stamp(stat) {
             let file = stack::reopen(found.file, OFlags::RDONLY)?;
+            let is_trusted = is_trusted(&file);
             sent.blocks = send_blocks(&file, stat.len(), &sent.blocks, self.block_hash, out)?;
-            sent.stamp = if is_settled { stamp(stat) } else { 0 };
+            sent.stamp = if is_trusted { stamp(stat) } else { 0 };
         }
         Frame::End(digest(&sent.blocks)).write(out)
     }

@@ -27,6 +27,13 @@ pub(crate) fn identity(stat: &std::fs::Metadata) -> (u64, u64) {
     (stat.dev(), stat.ino())
 }
 
+/// Shows whether a file of a copy was written to or replaced. Unlike the change time, new links leave it as it is.
+pub(super) type LastWrite = (u64, u64, i64, i64);
+
+pub(super) fn last_write(stat: &std::fs::Metadata) -> LastWrite {
+    (stat.ino(), stat.len(), stat.mtime(), stat.mtime_nsec())
+}
+
 /// Opens one name with `O_PATH`, if it exists. A symlink is not followed.
 pub(super) fn open(directory: &File, name: &[u8]) -> io::Result<Option<File>> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;

@@ -120,7 +120,7 @@ impl Area {
     }
 
     /// Returns whether this is the first reason, which stays.
-    fn abort(&self, why: String) -> bool {
+    pub(super) fn abort(&self, why: String) -> bool {
         self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
             failure.get_or_insert(why);

@@ -41,6 +41,11 @@ impl Version {
         }
     }
 
+    /// Makes its snapshot unusable, so that a new one is taken.
+    pub(crate) fn give_up(&self, why: String) {
+        self.area.abort(why);
+    }
+
     /// Fails if a volume is no longer the one that was copied.
     pub(crate) fn check_volumes(&self) -> io::Result<()> {
         for (volume, copied) in &self.volumes {

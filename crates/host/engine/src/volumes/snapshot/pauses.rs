@@ -27,7 +27,7 @@ fn remedy(has_reflinks: bool) -> &'static str {
             "set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
         }
         false => {
-            "keep the data root on XFS, where files are cloned instead of read, or set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
+            "keep the data root on XFS, where files are cloned instead of read (ext4 reads the changed ones during the pause, ZFS and others all), or set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
         }
     }
 }

@@ -1,12 +1,17 @@
 //! Moves a committed round into the copy's files. It can be interrupted anywhere, and is then repeated from its start.
+//!
+//! A file keeps a [stamp](super::check) only if it had one, and each new page has its listed hash. So if anything here is
+//! damaged, the next check reads the file.
 
+use super::check::{has_stamp, is_wrong, set_stamp, stamp_of};
 use super::record::{self, Contents, FILES, Record, SUMS, TREES, file_name, parse_name};
 use super::{remove, retain};
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, Hashes, PAGE, PAGES};
-use crate::volumes::mirror::{Hash, Step};
+use crate::volumes::mirror::listing::Listed;
+use crate::volumes::mirror::{Hash, Step, fast_hash};
 use rustix::fs::{Advice, FallocateFlags};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::num::NonZeroU64;
@@ -26,6 +31,9 @@ pub(super) struct Entry {
     pub(super) size: u64,
     /// By chunk. `None` if the staged file is complete, so that its data is written only once.
     pub(super) patches: Option<Vec<(u64, Patch)>>,
+    /// The stamp of the content to which the patches apply.
+    #[serde(default)]
+    pub(super) old_stamp: Option<u32>,
 }
 
 /// Two sets of a chunk's pages.
@@ -113,17 +121,23 @@ pub(super) fn finish(directory: &Path, round: u64, step: Step<'_>) -> io::Result
     let journal = staged.join(JOURNAL);
     if journal.try_exists()? {
         let disk = File::open(directory)?;
-        let entries: Vec<Entry> = serde_json::from_slice(&record::read_checked(&journal)?)?;
-        let names = BTreeSet::from_iter(Contents::read(directory, round)?.names);
-        retain(&files, |it| {
-            parse_name(it).is_some_and(|it| names.contains(&it))
-        })?;
-        remove(&record::listing_path(directory, round - 1))?;
-        for entry in entries {
-            step()?;
-            let name = file_name(&entry.name);
-            entry.apply(&staged.join(&name), &files.join(&name), step)?;
-        }
+        let applied = Contents::read(directory, round).and_then(|contents| {
+            let entries: Vec<Entry> = serde_json::from_slice(&record::read_checked(&journal)?)?;
+            let listed = BTreeMap::from_iter(contents.names.iter().zip(&contents.files));
+            retain(&files, |it| {
+                parse_name(it).is_some_and(|it| listed.contains_key(&it))
+            })?;
+            retain(directory, |it| {
+                record::listing_round(it).is_none_or(|it| it >= round)
+            })?;
+            for entry in entries {
+                step()?;
+                let (name, new) = (file_name(&entry.name), listed.get(&entry.name).copied());
+                unless_wrong(entry.apply(&staged.join(&name), &files.join(&name), new, step))?;
+            }
+            Ok(())
+        });
+        unless_wrong(applied)?;
         step()?;
         rustix::fs::syncfs(disk)?;
         step()?;
@@ -134,10 +148,21 @@ pub(super) fn finish(directory: &Path, round: u64, step: Step<'_>) -> io::Result
     remove(&staged)
 }
 
+/// Repeating would not help. The next check finds what is missing, and a round fetches it.
+fn unless_wrong(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if is_wrong(&error) { Ok(()) } else { Err(error) })
+}
+
 impl Entry {
-    fn apply(&self, from: &Path, to: &Path, step: Step<'_>) -> io::Result<()> {
+    fn apply(
+        &self,
+        from: &Path,
+        to: &Path,
+        new: Option<&Listed>,
+        step: Step<'_>,
+    ) -> io::Result<()> {
         let (sums_from, sums_to) = (from.with_extension(SUMS), to.with_extension(SUMS));
-        let has_sums = has_sums(self.size) && sums_from.try_exists()?;
+        let has_sums = sums_from.try_exists()?;
         let Some(patches) = &self.patches else {
             if has_sums {
                 fs::rename(sums_from, sums_to)?;
@@ -152,6 +177,8 @@ impl Entry {
             true => Some((File::open(sums_from)?, create(&sums_to)?)),
             false => None,
         };
+        let stat = to.metadata()?;
+        let mut is_known = self.old_stamp.is_some_and(|it| has_stamp(&stat, it));
         to.set_len(self.size)?;
         let (mut buffer, mut writeback) = (vec![0; PAGE as usize], Writeback::default());
         for &(number, patch) in patches {
@@ -160,6 +187,10 @@ impl Entry {
                 punch(&to, number * CHUNK..(number + 1) * CHUNK, self.size)?;
                 continue;
             }
+            // A chunk has none if it arrived while the file was smaller.
+            let hashes = sums.as_ref().and_then(|it| read_sums(&it.0, number).ok());
+            is_known &= hashes
+                .is_some_and(|it| Some(chunk::digest(&it)) == new.and_then(|it| it.digest(number)));
             for page in 0..PAGES {
                 let (offset, length) = chunk::locate(number, page, self.size);
                 if patch.holes >> page & 1 == 1 {
@@ -167,16 +198,19 @@ impl Entry {
                 } else if patch.data >> page & 1 == 1 {
                     let data = &mut buffer[..length as usize];
                     from.read_exact_at(data, offset)?;
+                    is_known &= hashes
+                        .as_ref()
+                        .is_some_and(|it| it[page] == fast_hash(data));
                     writeback.write(&to, data, offset)?;
                 }
             }
-            // A chunk has none if it arrived while the file was smaller.
-            if let Some((from, to)) = &sums
-                && let Ok(hashes) = read_sums(from, number)
-            {
+            if let Some(((_, to), hashes)) = sums.as_ref().zip(hashes) {
                 write_sums(to, number, &hashes)?;
             }
         }
-        Ok(())
+        match new.filter(|_| is_known) {
+            Some(new) => set_stamp(&to, stamp_of(new)),
+            None => Ok(()),
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! Turns a standby copy into volumes. A reservation makes their trees, and one rename installs each.
 
-use super::record::{Contents, FILES, Record, TREES};
-use super::{Standbys, journal, remove};
+use super::check::{self, Depth};
+use super::record::{FILES, Record, TREES};
+use super::{Standbys, remove};
 use crate::engine::Engine;
 use crate::volumes::copies::RETIRED_LABEL;
 use crate::volumes::mirror::listing;
@@ -13,6 +14,8 @@ use std::path::{Path, PathBuf};
 
 /// What a copy is reserved for while it is being retired. No mark has a space.
 const RETIRING: &str = "its retirement";
+/// The label of a retired copy that was damaged, which says where.
+const DAMAGED_LABEL: &str = "starling.damaged";
 /// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
 const SCRATCH: &str = ".scratch";
 
@@ -20,10 +23,15 @@ fn tree(directory: &Path, name: &str) -> PathBuf {
     directory.join(TREES).join(name)
 }
 
-/// Makes the trees of a copy that is not reserved, durably.
-pub(super) fn build(directory: &Path, record: &Record) -> io::Result<()> {
-    journal::finish(directory, record.round, &|| Ok(()))?;
-    let contents = Contents::read(directory, record.round)?;
+/// Checks a copy that is not reserved, and makes its trees, durably. With `salvages`, they get what is left of a damaged one.
+pub(super) fn build(directory: &Path, record: &Record, salvages: bool) -> io::Result<()> {
+    let (contents, damage) = check::copy(directory, record, Depth::Unknown, &|| Ok(()))?;
+    if let Some(damage) = damage.filter(|_| !salvages || contents.listing.is_empty()) {
+        return Err(io::Error::other(format!(
+            "the standby copy is damaged ({damage}): bring its primary back, which repairs it, or use another standby or a backup"
+        )));
+    }
+    disk::create_private_dir(&directory.join(FILES))?;
     let stored = BTreeMap::from_iter(contents.files.iter().map(|it| it.key).zip(contents.names));
     let make = |path: PathBuf| disk::create_private_dir(&path).and_then(|()| File::open(path));
     let (store, scratch) = (
@@ -33,7 +41,7 @@ pub(super) fn build(directory: &Path, record: &Record) -> io::Result<()> {
     let mut rest = &contents.listing[..];
     for name in record.volumes.keys() {
         let root = make(tree(directory, name).join("_data"))?;
-        listing::build(&mut rest, root, &store, &stored, &scratch)?;
+        listing::build(&mut rest, root, &store, &stored, &scratch, salvages)?;
     }
     remove(&tree(directory, SCRATCH))?;
     Ok(rustix::fs::syncfs(store)?)
@@ -106,7 +114,7 @@ impl Engine {
     /// Durably makes a standby copy the sealed copy of `mark`, in place of an earlier reservation. It then takes no rounds.
     ///
     /// # Errors
-    /// When it has no complete snapshot, is partly installed with another mark, or [`Engine::make_vacant`] fails.
+    /// When it has no complete snapshot, is damaged, is partly installed with another mark, or [`Engine::make_vacant`] fails.
     pub fn reserve_standby(&self, id: &str, mark: &str) -> io::Result<()> {
         self.0.volumes.standbys.change(id, |directory, _| {
             let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some()) else {
@@ -114,9 +122,15 @@ impl Engine {
             };
             let is_repeated = record.reserved_for.as_deref() == Some(mark);
             match record.reserved_for {
-                None => build(directory, &record)?,
+                None => build(directory, &record, false)?,
                 Some(_) if is_repeated => {}
-                Some(_) => check_whole(directory, &record)?,
+                // The earlier check may be long ago.
+                Some(_) => {
+                    check_whole(directory, &record)?;
+                    record.reserved_for = None;
+                    record.write(directory)?;
+                    build(directory, &record, false)?;
+                }
             }
             for name in remaining(directory, &record)? {
                 self.make_vacant(name)?;
@@ -167,10 +181,10 @@ impl Engine {
         Ok(())
     }
 
-    /// Turns each volume of a copy into a retired volume. A copy without a complete snapshot is deleted.
+    /// Turns each volume of a copy, even of a damaged one, into a retired volume. A copy without a complete snapshot is deleted.
     ///
     /// # Errors
-    /// When the copy is damaged, a name is taken, or on an I/O error. It can be repeated.
+    /// When its record or listing is damaged, a name is taken, or on an I/O error. It can be repeated.
     pub fn retire_standby(&self, id: &str) -> io::Result<()> {
         let store = &self.0.volumes;
         store.standbys.change(id, |directory, progress| {
@@ -180,15 +194,19 @@ impl Engine {
                 return store.standbys.discard(directory);
             };
             if record.reserved_for.replace(RETIRING.into()).is_none() {
-                build(directory, &record)?;
+                build(directory, &record, true)?;
             }
             record.write(directory)?;
+            let damage = check::damage(directory);
             let names = remaining(directory, &record)?.into_iter();
             for mut volume in names.filter_map(|name| volume(directory, &record, name)) {
                 let retired = model::moves::retired_name(&volume.name, id);
                 let name = std::mem::replace(&mut volume.name, retired);
                 volume.labels.remove(ANONYMOUS_LABEL);
                 volume.labels.insert(RETIRED_LABEL.into(), name.clone());
+                volume
+                    .labels
+                    .extend(damage.clone().map(|it| (DAMAGED_LABEL.into(), it)));
                 store.install_tree(&tree(directory, &name), &volume, None)?;
             }
             store.standbys.tidy_installed(directory)

@@ -1,11 +1,12 @@
 //! The standby's half of a round: it compares the listing with its own, fetches the differences, and commits them.
 
+use super::check::{self, Depth};
 use super::record::{self, Committed, Contents, FILES, Moment, Record};
 use super::staging::{self, Progress, Staging};
 use super::wire::{self, Header};
 use super::{journal, remove};
 use crate::volumes::mirror::listing::{self, Listed};
-use crate::volumes::mirror::{Frame, Hash, Step, Transfer, digest, hash, invalid, put};
+use crate::volumes::mirror::{Frame, Hash, Step, Transfer, digest, hash, invalid, measure, put};
 use crate::volumes::transfer::BUFFER;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -50,7 +51,7 @@ impl Round<'_> {
     /// `progress` is what earlier attempts at this round have left.
     pub(super) fn run(&self, progress: &mut Option<Progress>) -> io::Result<()> {
         let (directory, step) = (self.directory, self.step);
-        let record = match Record::read(directory)? {
+        let record = match Record::read_or_recover(directory)? {
             Some(record) => record,
             None => {
                 *progress = None;
@@ -62,19 +63,25 @@ impl Round<'_> {
                 "the standby copy is reserved for a promotion, so it takes no round",
             ));
         }
-        journal::finish(directory, record.round, step)?;
+        let (old, damage) = check::copy(directory, &record, Depth::Unknown, step)?;
+        if damage.is_some() {
+            // It says what the files lacked before they were damaged.
+            *progress = None;
+        }
         let mut input = BufReader::with_capacity(BUFFER, self.socket);
-        let next = self.stage(&record, &mut input, progress).or_else(|error| {
-            if matches!(
-                error.kind(),
-                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
-            ) {
-                // This host's own containers need the space.
-                *progress = None;
-                remove(&record::staged(directory, record.round + 1))?;
-            }
-            Err(error)
-        })?;
+        let (next, mut contents) =
+            self.stage(&record, old, &mut input, progress)
+                .or_else(|error| {
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+                    ) {
+                        // This host's own containers need the space.
+                        *progress = None;
+                        remove(&record::staged(directory, record.round + 1))?;
+                    }
+                    Err(error)
+                })?;
         self.send(&0_u64.to_be_bytes());
         let Frame::Leave = self.read(&mut input)? else {
             return Err(invalid());
@@ -83,6 +90,11 @@ impl Round<'_> {
         *progress = None;
         next.write(directory)?;
         journal::finish(directory, next.round, step)?;
+        if let Some(damage) = check::files(directory, &mut contents, Depth::Unstamped, step)? {
+            return Err(io::Error::other(format!(
+                "the standby's disk did not keep what it received ({damage}): check that disk"
+            )));
+        }
         self.send(&wire::COMMITTED.to_be_bytes());
         Ok(())
     }
@@ -163,21 +175,24 @@ impl Round<'_> {
         ))
     }
 
-    /// Makes all of the next round durable except its record, which is returned.
+    /// Makes all of the next round durable except its record, which is returned. `old` describes the present files.
     fn stage(
         &self,
         record: &Record,
+        old: Contents,
         input: &mut impl Read,
         kept: &mut Option<Progress>,
-    ) -> io::Result<Record> {
+    ) -> io::Result<(Record, Contents)> {
         let (directory, round) = (self.directory, record.round + 1);
-        let old = Contents::read(directory, record.round)?;
+        disk::create_private_dir(&directory.join(FILES))?;
         let (next, listing) = self.begin(round, input)?;
         let staged = record::staged(directory, round);
         disk::create_private_dir(&staged)?;
         let scratch = File::open(&staged)?;
-        let bytes = |it: &Record| it.snapshot.as_ref().map_or(0, |it| it.bytes);
-        staging::check_growth(&scratch, bytes(&next).saturating_sub(bytes(record)))?;
+        let bytes = |it: &Record| it.snapshot.as_ref().map(|it| it.bytes);
+        let held =
+            bytes(record).map_or_else(|| measure(&File::open(directory.join(FILES))?), Ok)?;
+        staging::check_growth(&scratch, bytes(&next).unwrap_or(0).saturating_sub(held))?;
         listing::check(&listing, self.volumes.len(), &scratch, self.step)?;
 
         let files = listing::files(&listing)?;
@@ -211,18 +226,18 @@ impl Round<'_> {
         }
         staging.write_journal(&changed, listing.len() as u64)?;
         (self.step)()?;
-        Contents {
+        let contents = Contents {
             listing,
             files,
             names,
-        }
-        .write(directory, round)?;
+        };
+        contents.write(directory, round)?;
         (self.step)()?;
         if let Err(error) = rustix::fs::syncfs(&progress.disk) {
             // The page cache may now have data that the disk has not.
             *kept = None;
             return remove(&staged).and(Err(error.into()));
         }
-        Ok(next)
+        Ok((next, contents))
     }
 }

@@ -86,11 +86,19 @@ pub(super) fn listing_path(directory: &Path, round: u64) -> PathBuf {
     directory.join(format!("listing.{round}"))
 }
 
+/// The round whose listing has this name.
+pub(super) fn listing_round(name: &str) -> Option<u64> {
+    name.strip_prefix("listing.")?.parse().ok()
+}
+
 fn damaged(path: &Path) -> io::Error {
-    io::Error::other(format!(
-        "{} is damaged or was written by a newer version: delete the directory of this standby copy, and the next round makes a new one",
-        path.display()
-    ))
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!(
+            "{} is damaged or was written by a newer version: delete the directory of this standby copy, and the next round makes a new one",
+            path.display()
+        ),
+    )
 }
 
 pub(super) fn write_checked(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
@@ -121,6 +129,34 @@ impl Record {
         let text = disk::read_if_exists(&path)?;
         text.map(|it| parse(it).ok_or_else(|| damaged(&path)))
             .transpose()
+    }
+
+    /// As [`Record::read`], but a record that is damaged or lost is replaced in memory by one without a snapshot. A round
+    /// then fetches only what differs from the newest listing, and commits a new record.
+    pub(super) fn read_or_recover(directory: &Path) -> io::Result<Option<Record>> {
+        let error = match Record::read(directory) {
+            Ok(None) if directory.join(FILES).try_exists()? => None,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error),
+            read => return read,
+        };
+        if let Some(error) = error {
+            let row = serde_json::from_slice::<serde_json::Value>(&std::fs::read(
+                directory.join(RECORD),
+            )?);
+            let is_newer = row.is_ok_and(|it| it["format"].as_u64() > Some(FORMAT.into()));
+            // A reserved copy may be the volume already.
+            if is_newer || directory.join(TREES).try_exists()? {
+                return Err(error);
+            }
+        }
+        let mut round = 0;
+        for entry in std::fs::read_dir(directory)? {
+            round = round.max(listing_round(&entry?.file_name().to_string_lossy()).unwrap_or(0));
+        }
+        Ok((round > 0).then(|| Record {
+            round,
+            ..Record::default()
+        }))
     }
 
     pub(super) fn write(&self, directory: &Path) -> io::Result<()> {

@@ -196,6 +196,11 @@ impl Shared {
             &|| version.check_files(),
             &confirm,
         )
+        .inspect_err(|error| {
+            if error.get_ref().is_some_and(|it| it.is::<wire::Damaged>()) {
+                version.give_up(error.to_string());
+            }
+        })
     }
 
     /// Blocks until there is a snapshot, and tells the standby of the progress. Another task takes it, because the first

@@ -3,13 +3,14 @@
 //! Nothing on disk says what has arrived. After a restart, the staged pages are hashed and offered to the primary like
 //! committed ones, so it does not matter which of them a crash has damaged, or of which snapshot they are.
 
+use super::check::stamp_of;
 use super::journal::{self, Entry, Patch, Writeback};
 use super::receive::Round;
 use super::record::{FILES, SUMS, file_name, parse_name};
 use super::wire::Request;
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, PAGE, PAGES};
 use crate::volumes::mirror::listing::Listed;
-use crate::volumes::mirror::{Frame, Hash, fast_hash, invalid, measure};
+use crate::volumes::mirror::{Frame, Hash, fast_hash, invalid, measure, set_nocow};
 use crate::volumes::snapshot::Space;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -118,6 +119,9 @@ impl<'a> Staging<'a> {
             check_room(&self.progress.disk, 0)?;
             let staged = journal::create(&self.directory.join(file_name(&file.name)))?;
             let (is_resumed, size) = (staged.metadata()?.len() > 0, file.new.size);
+            if !is_resumed {
+                set_nocow(&staged, file.new.is_nocow)?;
+            }
             staged.set_len(size)?;
             let clear = |range| {
                 if is_resumed {
@@ -223,7 +227,12 @@ impl<'a> Staging<'a> {
         if chunk::digest(&hashes) != wanted.digest {
             return Err(io::Error::other("the copy differs from the source"));
         }
-        if journal::has_sums(size) {
+        // Without the hashes, a check cannot tell a hole from zeros.
+        let is_blank = |page: usize| {
+            let (_, length) = chunk::locate(wanted.number, page, size);
+            length > 0 && chunk::is_blank(&hashes[page], length)
+        };
+        if journal::has_sums(size) || (0..PAGES).any(is_blank) {
             journal::write_sums(
                 &journal::create(&path.with_extension(SUMS))?,
                 wanted.number,
@@ -264,6 +273,7 @@ impl<'a> Staging<'a> {
                 name,
                 size: new.size,
                 patches,
+                old_stamp: old.map(stamp_of),
             });
         }
         check_room(&self.progress.disk, bytes)?;

@@ -1,6 +1,8 @@
 //! Rounds between directories, without an engine. These tests mount, so they need root.
 
+mod damage;
 mod faults;
+mod in_flight;
 mod rig;
 
 use super::record::{self, Moment};

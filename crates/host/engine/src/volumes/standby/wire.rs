@@ -9,7 +9,7 @@
 
 use super::record::Description;
 use crate::volumes::mirror::chunk::{self, HOLE, Hashes};
-use crate::volumes::mirror::{Fields, Frame, Hash, Index, Step, put};
+use crate::volumes::mirror::{Fields, Frame, Hash, Index, Step, fast_hash, put};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -44,6 +44,18 @@ fn invalid() -> io::Error {
         io::ErrorKind::InvalidData,
         "the standby sent an invalid request: run the same version on both hosts",
     )
+}
+
+/// The error for a snapshot whose files are not what its index says.
+#[derive(Debug, thiserror::Error)]
+#[error("its snapshot was damaged ({0}), so the next round takes a new one")]
+pub(super) struct Damaged(io::Error);
+
+fn damaged(error: io::Error) -> io::Error {
+    match super::check::is_damage(&error) {
+        true => io::Error::other(Damaged(error)),
+        false => error,
+    }
 }
 
 /// Reads a number that must be `wanted`.
@@ -104,7 +116,9 @@ pub(super) fn send(
             let Request { key, chunk, .. } = &requests[0];
             let index = indexes.iter().find(|it| it.chunk(key, *chunk).is_some());
             let index = index.ok_or_else(invalid)?;
-            let file = index.open(key).or_else(|error| check().and(Err(error)))?;
+            let file = index
+                .open(key)
+                .or_else(|error| check().and(Err(damaged(error))))?;
             for request in requests {
                 let sent = send_pages(index, &file, request, out);
                 check().and(sent)?;
@@ -134,7 +148,13 @@ fn send_pages(
             continue;
         }
         let mut data = vec![0; length as usize];
-        file.read_exact_at(&mut data, offset)?;
+        file.read_exact_at(&mut data, offset).map_err(damaged)?;
+        if fast_hash(&data) != hashes[page] {
+            return Err(damaged(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "a file has changed",
+            )));
+        }
         Frame::Block {
             number,
             is_sparse: false,

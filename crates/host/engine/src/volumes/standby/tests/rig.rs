@@ -28,7 +28,11 @@ impl Disk {
         );
         if !disk.run(&script) {
             test_support::not_checked(
-                "loop-mounts",
+                if kind == "btrfs" {
+                    "btrfs"
+                } else {
+                    "loop-mounts"
+                },
                 &format!("standby copies: cannot make and mount an image of {kind}"),
             );
             return None;
@@ -75,6 +79,8 @@ pub(super) struct Primary {
     pub(super) index: Option<Index>,
     /// That of another mirror.
     pub(super) other: Option<Index>,
+    /// Whether it uses no reflinks, like a move.
+    pub(super) copies_blocks: bool,
 }
 
 impl Primary {
@@ -84,6 +90,7 @@ impl Primary {
             mirror: None,
             index: None,
             other: None,
+            copies_blocks: false,
         };
         fs::create_dir(primary.live()).unwrap();
         primary
@@ -120,6 +127,12 @@ impl Primary {
         }
     }
 
+    /// A path in the snapshot.
+    pub(super) fn mirrored(&self, name: &str) -> PathBuf {
+        let root = rooted::proc_path(&self.mirror.as_ref().unwrap().0, b"");
+        root.read_link().unwrap().join(name)
+    }
+
     pub(super) fn restart(&mut self) {
         (self.mirror, self.index) = (None, None);
     }
@@ -130,6 +143,10 @@ impl Primary {
 
     /// Calls `change` before both passes, and during a first pass by reflinks.
     pub(super) fn snapshot_around(&mut self, change: impl FnMut(&Primary)) {
+        self.try_snapshot(change).unwrap();
+    }
+
+    pub(super) fn try_snapshot(&mut self, change: impl FnMut(&Primary)) -> io::Result<()> {
         let (root, mut cloner, mut sender, mut receiver) =
             self.mirror.take().unwrap_or_else(|| {
                 let paths = [(); 2].map(|()| tempfile::tempdir_in(&self.directory).unwrap().keep());
@@ -142,7 +159,7 @@ impl Primary {
                 )
             });
         let (live, change) = (File::open(self.live()).unwrap(), RefCell::new((change, 0)));
-        let has_reflinks = mirror::can_clone(&live, &root);
+        let has_reflinks = !self.copies_blocks && mirror::can_clone(&live, &root);
         for is_last in [false, true] {
             change.borrow_mut().0(self);
             let settled: Option<SystemTime> = (!is_last)
@@ -161,9 +178,7 @@ impl Primary {
             } else {
                 let mut stream = Vec::new();
                 sender.pass(&live, settled, is_last, &mut stream).unwrap();
-                receiver
-                    .pass(&mut &stream[..], is_last, &Transfer::default())
-                    .unwrap();
+                receiver.pass(&mut &stream[..], is_last, &Transfer::default())?;
             }
         }
         let written = if has_reflinks {
@@ -177,6 +192,7 @@ impl Primary {
         };
         self.index = Some(Index::new("data", &root, basis, &|| Ok(())).unwrap());
         self.mirror = Some((root, cloner, sender, receiver));
+        Ok(())
     }
 }
 
@@ -248,6 +264,7 @@ impl Standby {
                     &|| Ok(()),
                     &|| Ok(()),
                 )
+                .or_else(|error| mirror::Frame::Failed(error.to_string()).write(&mut out))
             });
             let round = receive::Round {
                 directory: &self.directory,
@@ -272,7 +289,7 @@ impl Standby {
         let record = Record::read(&self.directory)
             .unwrap()
             .filter(|it| it.snapshot.is_some())?;
-        promote::build(&self.directory, &record).unwrap();
+        promote::build(&self.directory, &record, false).unwrap();
         Some(self.directory.join("trees/data/_data"))
     }
 

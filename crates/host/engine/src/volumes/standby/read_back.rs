@@ -1,0 +1,176 @@
+//! Reads each copy back from the disk once a day, at a limited rate, to find what the disk has changed by itself.
+
+use super::check::{self, Stored};
+use super::record::{self, Contents, Moment, Record};
+use crate::engine::Engine;
+use crate::volumes::mirror::Hash;
+use crate::volumes::mirror::chunk::CHUNK;
+use isolation::lock;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+/// The bytes per second for all copies of a host: 1.4 TB a day, and a small part of what a cloud's disk delivers.
+const RATE: u64 = 16 << 20;
+/// The time from the end of one reading to the next.
+const INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// The most bytes of one step, for which a round or a promotion may have to wait.
+const STEP_BYTES: u64 = 16 << 20;
+/// The bytes that opening a file counts as, which limits small files to 256 a second.
+const FILE_BYTES: u64 = 64 << 10;
+/// The steps between two writes of the position. A restart repeats at most that many.
+const STEPS_PER_WRITE: u32 = 64;
+/// The pause while a copy has nothing to read. Timers stand still while a host is suspended, so it is not a day.
+const LOOK_AGAIN: Duration = Duration::from_secs(600);
+const POSITION: &str = "read-back";
+
+/// It is safe to lose.
+#[derive(Default, Serialize, Deserialize)]
+struct Position {
+    /// The name of the file and the chunk that are read next. Files are read in the order of their names.
+    next: (Hash, u64),
+    /// When the last reading ended, unless another has begun.
+    ended_at: Option<Moment>,
+}
+
+/// The state of [`Engine::read_back_standby`] for one copy.
+#[derive(Default)]
+pub struct ReadBack {
+    position: Option<Position>,
+    /// During a reading: a round, its listing, and the positions of its files by name.
+    listing: Option<(u64, Contents, Vec<usize>)>,
+    steps: u32,
+}
+
+/// The result of a step of [`Engine::read_back_standby`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadBackStep {
+    /// The time until the next step.
+    pub pause: Duration,
+    /// Whether it has found damage, which the next round repairs.
+    pub is_damaged: bool,
+}
+
+/// Reads from the chunk `next` on, until `bytes` reaches the limit of a step. Returns the chunk at which it has stopped.
+fn read_file(stored: &Stored<'_>, mut next: u64, bytes: &mut u64) -> io::Result<Option<u64>> {
+    let (file, size) = (File::open(&stored.path)?, stored.listed.size);
+    let differs = || Err(io::ErrorKind::InvalidData.into());
+    *bytes += FILE_BYTES;
+    if file.metadata()?.len() != size {
+        return differs();
+    }
+    while let Some(number) = stored.next_chunk(&file, next)? {
+        if *bytes >= STEP_BYTES {
+            return Ok(Some(number));
+        }
+        *bytes += size.saturating_sub(number * CHUNK).min(CHUNK);
+        if stored.read_chunk(&file, size, number, true)? != stored.listed.digest(number) {
+            return differs();
+        }
+        next = number + 1;
+    }
+    Ok(None)
+}
+
+impl ReadBack {
+    /// Returns the bytes that it has read and whether it has found damage, unless nothing is due.
+    pub(super) fn step(&mut self, directory: &Path) -> io::Result<Option<(u64, bool)>> {
+        let path = directory.join(POSITION);
+        let position = self.position.get_or_insert_with(|| {
+            let stored = record::read_checked(&path).ok();
+            stored
+                .and_then(|it| serde_json::from_slice(&it).ok())
+                .unwrap_or_default()
+        });
+        let now = Moment::now()?;
+        let is_due = position
+            .ended_at
+            .as_ref()
+            .is_none_or(|it| now.since(it) >= INTERVAL);
+        let is_readable =
+            |it: &Record| is_due && it.snapshot.is_some() && it.reserved_for.is_none();
+        let Some(Record { round, .. }) = Record::read(directory)?.filter(is_readable) else {
+            self.listing = None;
+            return Ok(None);
+        };
+        let (_, contents, order) = match &mut self.listing {
+            Some(known) if known.0 == round => known,
+            other => {
+                super::journal::finish(directory, round, &|| Ok(()))?;
+                let Some(contents) = check::read_listing(directory, round)? else {
+                    return Ok(Some((STEP_BYTES, true)));
+                };
+                let mut order = Vec::from_iter(0..contents.names.len());
+                order.sort_unstable_by_key(|it| contents.names[*it]);
+                other.insert((round, contents, order))
+            }
+        };
+        let (start, mut bytes, mut is_damaged) = (position.next, 0, false);
+        let (first, mut stopped) = (
+            order.partition_point(|it| contents.names[*it] < start.0),
+            None,
+        );
+        for &file in &order[first..] {
+            let (name, stored) = (contents.names[file], Stored::new(directory, contents, file));
+            let next = if name == start.0 { start.1 } else { 0 };
+            let read = match bytes < STEP_BYTES {
+                true => read_file(&stored, next, &mut bytes),
+                false => Ok(Some(next)),
+            };
+            stopped = match read {
+                Err(error) if check::is_damage(&error) => {
+                    if !std::mem::replace(&mut is_damaged, true) {
+                        check::note_damage(
+                            directory,
+                            &check::describe(contents, &stored.listed.key, 1)?,
+                        )?;
+                    }
+                    bytes += FILE_BYTES;
+                    stored.remove_stamp().map(|()| None)?
+                }
+                read => read?.map(|chunk| (name, chunk)),
+            };
+            if stopped.is_some() {
+                break;
+            }
+        }
+        *position = Position {
+            next: stopped.unwrap_or_default(),
+            ended_at: stopped.is_none().then_some(now),
+        };
+        self.steps += 1;
+        if stopped.is_none() || self.steps.is_multiple_of(STEPS_PER_WRITE) {
+            // On a full disk, a restart repeats more.
+            let _ = record::write_checked(&path, &[&serde_json::to_vec(position)?]);
+        }
+        self.listing.take_if(|_| stopped.is_none());
+        Ok(Some((bytes, is_damaged)))
+    }
+}
+
+impl Engine {
+    /// Reads the next part of a standby copy, if that is due and the rate allows it. This blocks, and waits for a round.
+    ///
+    /// # Errors
+    /// When the copy's record is damaged, or on an I/O error that does not indicate damage.
+    pub fn read_back_standby(&self, id: &str, state: &mut ReadBack) -> io::Result<ReadBackStep> {
+        let standbys = &self.0.volumes.standbys;
+        let time = |bytes: u64| Duration::from_micros(bytes * 1_000_000 / RATE);
+        let pause = || lock(&standbys.reads_from).saturating_duration_since(Instant::now());
+        let mut read = Some((0, false));
+        standbys.change(id, |directory, _| {
+            if pause().is_zero() {
+                read = state.step(directory)?;
+                let mut from = lock(&standbys.reads_from);
+                *from = Instant::now().max(*from) + time(read.map_or(0, |it| it.0));
+            }
+            Ok(())
+        })?;
+        Ok(ReadBackStep {
+            pause: read.map_or(LOOK_AGAIN, |_| pause()),
+            is_damaged: read.is_some_and(|it| it.1),
+        })
+    }
+}
