@@ -1,5 +1,6 @@
 //! `swarm backup` and `swarm restore`. Needs root, Docker's CLI and the programs `age` and `age-keygen`.
 
+mod freeze;
 mod rotation;
 pub(super) mod schedule;
 

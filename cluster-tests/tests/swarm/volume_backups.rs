@@ -110,6 +110,7 @@ fn one_command_brings_an_application_back_after_all_hosts_are_lost() -> Result<(
     })?;
     story.step("a dry run shows the volumes, and changes nothing", || {
         let offer = bucket.restore(new, "--dry-run", 0)?;
+        has(&offer, "are read from s3://backups/volumes at http")?;
         has(&offer, "data").and(has(&offer, "--hosts-lost"))?;
         has(&bucket.restore(new, "--hosts-lost --dry-run", 0)?, "late")?;
         let left =

@@ -165,6 +165,7 @@ pub(super) fn of_service(service: &Service) -> Option<json::StarlingService> {
         canary: service.canary_state().map_or("", |it| it.name()).into(),
         image_id: service.spec.task.pinned_id().unwrap_or_default().into(),
         frozen: None,
+        awaits_restore: false,
         held_back: service.held_back().map(|why| json::HeldBack {
             what: why.what.into(),
             count: why.count,

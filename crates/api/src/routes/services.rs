@@ -115,6 +115,9 @@ fn with_freeze(
     if let Some(why) = recovery.and_then(|it| it.frozen.get(id)) {
         shown.starling.get_or_insert_default().frozen = Some(why.clone());
     }
+    if recovery.is_some_and(|it| !it.awaited.is_empty()) {
+        shown.starling.get_or_insert_default().awaits_restore = true;
+    }
     shown
 }
 

@@ -70,6 +70,8 @@ go_json! {
         volumes: Vec<SavedVolume> = "Volumes" omitempty,
         /// What else keeps services from running without the former hosts, each with its remedy.
         obstacles: Vec<String> = "Obstacles" omitempty,
+        /// The services with an earlier revision whose pinned image is missing.
+        without_rollback: Vec<String> = "WithoutRollback" omitempty,
     }
 
     /// A claimed volume of a former host, and its newest backup.

@@ -156,6 +156,8 @@ go_json! {
         image_id: String = "ImageID" omitempty,
         /// Why a restore has frozen the service; absent unless it is frozen.
         frozen: Option<String> = "Frozen" omitempty,
+        /// Whether the swarm was restored and still waits for its nodes. It may freeze the service until then.
+        awaits_restore: bool = "AwaitsRestore" omitempty,
         /// Set if the service starts no new task, because an older version stored a spec that is too large.
         held_back: Option<HeldBack> = "HeldBack" omitempty,
     }

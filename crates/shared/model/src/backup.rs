@@ -23,6 +23,9 @@ pub struct Backups {
     /// Whether a rotation has replaced the CA's root since the last good backup. Workers refuse a manager that is
     /// restored from such a backup. Written by the store.
     pub predates_root: bool,
+    /// Whether the target for backups of volumes has changed since the last good backup, which names the former one.
+    /// Written by the store.
+    pub predates_target: bool,
     /// Set by `swarm restore`.
     pub recovery: Option<Recovery>,
 }
@@ -57,6 +60,11 @@ pub struct S3Access {
     pub access_key: String,
     /// Never returned by the API.
     pub secret_key: String,
+}
+
+impl S3Access {
+    /// At the start of an endpoint's host, this asks for virtual-hosted style: the bucket's name takes its place.
+    pub const BUCKET_HOST: &str = "{bucket}.";
 }
 
 impl fmt::Debug for S3Access {
@@ -105,10 +113,21 @@ impl Backups {
         self.schedule.as_ref().filter(|it| !it.paused && !waits)
     }
 
+    /// Records that a backup has succeeded.
+    pub fn note_good(&mut self, at: Timestamp) {
+        self.last_good = Some(at);
+        (self.predates_root, self.predates_target) = (false, false);
+    }
+
     /// Since when a scheduled backup is in progress at `now`. The leader begins one as soon as it is due.
     pub fn running_since(&self, now: Timestamp) -> Option<Timestamp> {
         self.active_schedule()?;
         Some(self.next_run()).filter(|since| *since <= now)
+    }
+
+    /// Whether the next backup is more than an interval away, which only a clock that was ahead can cause.
+    pub fn is_misdated(&self, now: Timestamp) -> bool {
+        (self.active_schedule()).is_some_and(|it| self.next_run().is_future(now + it.every))
     }
 
     /// When the leader next tries to make the backup that is due.

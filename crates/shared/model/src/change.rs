@@ -351,6 +351,8 @@ pub enum Change {
         /// The volume.
         volume: String,
     },
+    /// Sets the stored times from which waits and deadlines count to the proposal's, where they are in its future.
+    ClampTimes,
     /// Permanently enables a newer format of entries and snapshots, once all managers can read it.
     RaiseFormat {
         /// The format number.

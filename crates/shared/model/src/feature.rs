@@ -121,6 +121,9 @@ features! {
     Stacks:           "the history of stacks",                V0_4, Managers;
     Notifications:    "notifications",                        V0_4, Managers;
     NamedVolumes:     "reports of all named volumes",         V0_5, Managers;
+    ClampedTimes:     "the correction of stored times",       V0_5, Managers;
+    FormerTargets:    "backups that name a former target",    V0_5, Managers;
+    BucketHosts:      "{bucket} in an S3 endpoint",           V0_5, AllNodes;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -33,6 +33,31 @@ pub struct SiteCertificate {
     pub renew: bool,
 }
 
+impl SiteCertificate {
+    /// The object without the waits that a clock which was ahead has caused; `None` if it has none.
+    pub fn with_clamped_times(&self, now: Timestamp) -> Option<SiteCertificate> {
+        let begun = self.order.iter().map(|it| &it.begun_at);
+        let failed = self.failure.iter().map(|it| &it.at);
+        let mut times = self.history.iter().chain(begun).chain(failed);
+        let mut site = times.any(|at| at.is_future(now)).then(|| self.clone())?;
+        site.history.iter_mut().for_each(|at| at.clamp_to(now));
+        site.order
+            .iter_mut()
+            .for_each(|it| it.begun_at.clamp_to(now));
+        site.failure.iter_mut().for_each(|it| it.clamp_to(now));
+        Some(site)
+    }
+}
+
+impl OrderFailure {
+    /// Ends the wait after a failure that is dated in the future.
+    pub fn clamp_to(&mut self, now: Timestamp) {
+        if self.at.is_future(now) {
+            (self.at, self.retry_at) = (now, now);
+        }
+    }
+}
+
 /// A certificate with its key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Issued {

@@ -43,6 +43,7 @@ impl Heartbeats {
             let wants_answer = unanswered >= ASK_AFTER;
             let beat = message(ToManager::Heartbeat(pb::Heartbeat {
                 wants_answer,
+                clock: Some(crate::actions::now().0),
                 ..Default::default()
             }));
             if self.outbound.try_send(beat).is_err() {
@@ -117,6 +118,7 @@ mod tests {
             let Some(ToManager::Heartbeat(beat)) = self.beats.recv().await?.message else {
                 panic!("not a heartbeat");
             };
+            assert!(beat.clock.is_some_and(|at| at <= crate::actions::now().0));
             Some((began.elapsed(), beat.wants_answer))
         }
     }

@@ -4,6 +4,7 @@ mod tree;
 
 use crate::s3::{S3Folder, S3Settings};
 use crate::{Archive, Lock, retention};
+use model::time::FUTURE_TOLERANCE;
 use model::volume_backup::Location;
 use std::collections::BTreeMap;
 use std::io;
@@ -16,6 +17,15 @@ const MAX_CHOICE: usize = 20;
 
 /// A directory or a folder of a bucket.
 pub struct Destination(Kind);
+
+/// The backup that a restore uses unless one is named.
+#[derive(Debug, PartialEq, Eq)]
+pub struct NewestBackup {
+    /// Its file. It is dated in the future only if all are.
+    pub name: String,
+    /// The last file, if that was passed over because it is dated in the future, which says nothing about its age.
+    pub future: Option<String>,
+}
 
 enum Kind {
     Directory(PathBuf),
@@ -76,19 +86,19 @@ impl Destination {
         Destination::new(&location.destination, s3)
     }
 
-    /// Repeats requests for longer, and also after a lost connection: for work that is costly to begin again.
+    /// Repeats requests for minutes, and also after a lost connection: for work that is costly to begin again.
     pub fn patient(mut self) -> Destination {
         if let Kind::S3(folder) = &mut self.0 {
-            folder.is_patient = true;
+            folder.retries.is_patient = true;
         }
         self
     }
 
-    /// The name of the newest scheduled backup of a swarm, if there is one.
+    /// The newest scheduled backup of a swarm, if there is one. `now` is this host's Unix time.
     ///
     /// # Errors
     /// If the files cannot be listed, or are those of several swarms.
-    pub async fn newest_backup(&self) -> Result<Option<String>> {
+    pub async fn newest_backup(&self, now: i64) -> Result<Option<NewestBackup>> {
         let mut names = self.list(retention::START).await?;
         names.sort();
         let of_cluster = |name| Some((retention::cluster_of(name)?, name));
@@ -96,7 +106,17 @@ impl Destination {
         let choice = Vec::from_iter(newest.values().copied().take(MAX_CHOICE));
         match choice[..] {
             [] => Ok(None),
-            [only] => Ok(Some(only.to_owned())),
+            [last] => {
+                let cluster = newest.keys().next().copied().unwrap_or_default();
+                let limit = retention::file_name(cluster, now + FUTURE_TOLERANCE.as_secs() as i64);
+                let is_past =
+                    |name: &&String| **name <= limit && retention::cluster_of(name).is_some();
+                let name = names.iter().rfind(is_past).map_or(last, String::as_str);
+                Ok(Some(NewestBackup {
+                    name: name.into(),
+                    future: (name != last).then(|| last.into()),
+                }))
+            }
             _ => Err(DestinationError(format!(
                 "the destination has backups of {} swarms: name the file to restore, such as the newest of one: {}",
                 newest.len(),

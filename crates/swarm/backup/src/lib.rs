@@ -15,7 +15,7 @@ mod s3;
 mod target;
 
 pub use archive::{Archive, ArchiveError, Header, MAX_BYTES};
-pub use destination::{Destination, DestinationError};
+pub use destination::{Destination, DestinationError, NewestBackup};
 pub use encryption::{Key, KeyError, Lock, needs_passphrase, recipients_in};
 pub use repository_key::{RepositoryKey, file_id, repository_access};
 pub use retention::file_name;

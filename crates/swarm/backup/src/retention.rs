@@ -31,7 +31,8 @@ pub(crate) fn cluster_of(name: &str) -> Option<&str> {
     (!cluster.contains('/') && is_scheduled(cluster, name)).then_some(cluster)
 }
 
-/// The names to delete so that `keep` remain. `verified` always remains, even if a clock has named others later.
+/// The names to delete so that `keep` remain. `verified` always remains. It is the newest, so a later name comes from
+/// a clock that was ahead, and goes first: it would otherwise pass for the newest backup.
 pub(crate) fn expired(
     cluster: &str,
     mut names: Vec<String>,
@@ -39,7 +40,7 @@ pub(crate) fn expired(
     keep: usize,
 ) -> Vec<String> {
     names.retain(|name| name != verified && is_scheduled(cluster, name));
-    names.sort();
+    names.sort_by_cached_key(|name| (name.as_str() < verified, name.clone()));
     names.truncate(names.len().saturating_sub(keep.saturating_sub(1)));
     names
 }
@@ -59,5 +60,7 @@ mod tests {
         assert_eq!(expired(4, 2), [1, 2].map(ours));
         assert_eq!(expired(1, 1), [2, 3, 4].map(ours));
         assert_eq!(expired(4, 9), [""; 0]);
+        assert_eq!(expired(3, 3), [4].map(ours), "named in the future");
+        assert_eq!(expired(1, 3), [2].map(ours), "the clock is behind");
     }
 }

@@ -1,36 +1,33 @@
-//! A folder of an S3 bucket, addressed in path style.
+//! A folder of an S3 bucket, addressed in path style or in virtual-hosted style.
 
 mod answer;
+mod retries;
 #[cfg(test)]
 mod tests;
 
 use crate::DestinationError;
 use answer::Page;
-use backoff::Backoff;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use md5::{Digest, Md5};
 use model::backup::S3Access;
 use reqwest::header::HeaderMap;
 use reqwest::{Certificate, Client, RequestBuilder, StatusCode, Url, redirect};
+use retries::{Fault, Retries};
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use std::borrow::Cow;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// How long a signature is valid, and so how far this host's clock may be behind the server's.
 const SIGNATURE_VALIDITY: Duration = Duration::from_secs(900);
 /// A server that is up accepts a connection within a second.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a request is sent while the server is overloaded or failing, as S3 is now and then.
-const ATTEMPTS: u32 = 4;
-/// The same for a patient client, which outlasts a restart of the server.
-const PATIENT_ATTEMPTS: u32 = 6;
 /// After this time without a byte, a connection counts as lost. Servers answer within seconds.
 const MAX_SILENCE: Duration = Duration::from_secs(60);
 /// The bytes per second of the slowest upload that is waited for, which is slower than a mobile link.
 const MIN_UPLOAD_RATE: u64 = 32 << 10;
-/// The pause before the second attempt. It doubles each time, so all pauses take 3.5 s, or 15.5 s if patient.
-const FIRST_PAUSE: Duration = Duration::from_millis(500);
 /// How much is read of an error, or of the answer to a write. Those of S3 have under 4 KiB.
 const MAX_MESSAGE_BYTES: usize = 64 << 10;
 /// The memory for a list. It fits 200,000 files of a repository, which hold several terabytes.
@@ -72,8 +69,8 @@ pub(crate) struct S3Folder {
     credentials: Credentials,
     /// Empty, or ends with a slash.
     folder: String,
-    first_pause: Duration,
-    pub(crate) is_patient: bool,
+    pub(crate) retries: Retries,
+    has_answered: AtomicBool,
 }
 
 type Result<T> = std::result::Result<T, DestinationError>;
@@ -89,9 +86,18 @@ impl S3Folder {
             let has_login = !url.username().is_empty() || url.password().is_some();
             matches!(url.scheme(), "http" | "https") && !has_login && url.query().is_none()
         };
-        let endpoint = Url::parse(settings.endpoint).ok().filter(is_plain);
-        let endpoint = endpoint
-            .ok_or_else(|| wrong("--s3-endpoint must be a URL such as https://HOST:PORT"))?;
+        let placeholder = format!("://{}", S3Access::BUCKET_HOST);
+        let (endpoint, style) = match settings.endpoint.split_once(&placeholder) {
+            Some((scheme, host)) => (format!("{scheme}://{host}"), UrlStyle::VirtualHost),
+            None => (settings.endpoint.to_owned(), UrlStyle::Path),
+        };
+        let has_placeholder = endpoint.contains(S3Access::BUCKET_HOST);
+        let endpoint = Url::parse(&endpoint)
+            .ok()
+            .filter(|url| is_plain(url) && !has_placeholder);
+        let endpoint = endpoint.ok_or_else(|| {
+            wrong("--s3-endpoint must be a URL such as https://HOST:PORT or https://{bucket}.HOST")
+        })?;
         if settings.access_key.is_empty() || settings.secret_key.is_empty() {
             return Err(wrong("a bucket needs an access key and its secret"));
         }
@@ -100,14 +106,14 @@ impl S3Folder {
         let name = name.ok_or_else(|| wrong("name the bucket, as in s3://BUCKET/FOLDER"))?;
         let client = client(endpoint.scheme() == "https", settings.ca_pem)?;
         let (name, region) = (name.to_owned(), settings.region.to_owned());
-        let bucket = Bucket::new(endpoint, UrlStyle::Path, name, region);
+        let bucket = Bucket::new(endpoint, style, name, region);
         Ok(S3Folder {
             client,
             bucket: bucket.map_err(|error| wrong(&format!("the bucket is invalid: {error}")))?,
             credentials: Credentials::new(settings.access_key, settings.secret_key),
             folder: parts.flat_map(|part| [part, "/"]).collect(),
-            first_pause: FIRST_PAUSE,
-            is_patient: false,
+            retries: Retries::FEW,
+            has_answered: AtomicBool::new(false),
         })
     }
 
@@ -118,8 +124,11 @@ impl S3Folder {
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
         // A bucket with Object Lock refuses a write without a checksum.
         action.headers_mut().insert("content-md5", md5.clone());
-        let request = self.client.put(action.sign(SIGNATURE_VALIDITY));
-        let request = request.header("content-md5", md5).body(bytes);
+        let bytes = bytes::Bytes::from(bytes);
+        let request = || {
+            let request = self.client.put(action.sign(SIGNATURE_VALIDITY));
+            request.header("content-md5", &md5).body(bytes.clone())
+        };
         let sent = self.send("write", &key, request, MAX_MESSAGE_BYTES).await;
         sent.map(drop)
     }
@@ -128,14 +137,14 @@ impl S3Folder {
     pub(crate) async fn get(&self, name: &str, size: usize) -> Result<Vec<u8>> {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.get_object(Some(&self.credentials), &key);
-        let request = self.client.get(action.sign(SIGNATURE_VALIDITY));
+        let request = || self.client.get(action.sign(SIGNATURE_VALIDITY));
         self.send("read", &key, request, size + 1).await
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<()> {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.delete_object(Some(&self.credentials), &key);
-        let request = self.client.delete(action.sign(SIGNATURE_VALIDITY));
+        let request = || self.client.delete(action.sign(SIGNATURE_VALIDITY));
         let sent = self.send("delete", &key, request, MAX_MESSAGE_BYTES).await;
         sent.map(drop)
     }
@@ -149,11 +158,14 @@ impl S3Folder {
     ) -> Result<Option<Vec<u8>>> {
         let key = format!("{}{name}", self.folder);
         let action = self.bucket.get_object(Some(&self.credentials), &key);
-        let mut request = self.client.get(action.sign(SIGNATURE_VALIDITY));
-        if let Some(offset) = offset {
-            let last = offset + limit.max(1) as u64 - 1;
-            request = request.header("range", format!("bytes={offset}-{last}"));
-        }
+        let request = || {
+            let mut request = self.client.get(action.sign(SIGNATURE_VALIDITY));
+            if let Some(offset) = offset {
+                let last = offset + limit.max(1) as u64 - 1;
+                request = request.header("range", format!("bytes={offset}-{last}"));
+            }
+            request
+        };
         let answer = self.exchange("read", &key, request, limit).await?;
         match answer.status {
             StatusCode::OK if offset.is_some_and(|offset| offset > 0) => {
@@ -196,7 +208,7 @@ impl S3Folder {
             if let Some(token) = all.next.take() {
                 action.with_continuation_token(token);
             }
-            let request = self.client.get(action.sign(SIGNATURE_VALIDITY));
+            let request = || self.client.get(action.sign(SIGNATURE_VALIDITY));
             let page = self.send("list", &self.folder, request, room).await?;
             if page.len() == room {
                 break;
@@ -230,7 +242,7 @@ impl S3Folder {
         &self,
         verb: &str,
         key: &str,
-        request: RequestBuilder,
+        request: impl Fn() -> RequestBuilder,
         limit: usize,
     ) -> Result<Vec<u8>> {
         let answer = self.exchange(verb, key, request, limit).await?;
@@ -240,29 +252,28 @@ impl S3Folder {
         }
     }
 
-    /// Repeats a request while its failure may pass, and returns the last answer.
+    /// Repeats a request while its failure may pass, and returns the last answer. Each attempt is signed again, because a
+    /// stalled upload can outlast a signature.
     async fn exchange(
         &self,
         verb: &str,
         key: &str,
-        request: RequestBuilder,
+        request: impl Fn() -> RequestBuilder,
         limit: usize,
     ) -> Result<Answer> {
-        let mut left = if self.is_patient {
-            PATIENT_ATTEMPTS
-        } else {
-            ATTEMPTS
-        };
-        let mut backoff = Backoff::new(self.first_pause, Duration::MAX);
+        let (mut backoff, mut attempts, mut failed_at) = (self.retries.backoff(), 0, None);
         loop {
-            let copy = request.try_clone();
-            let copy = copy.ok_or_else(|| self.failed(verb, key, "the request is invalid"))?;
-            let answer = Answer::to(copy, limit).await;
-            let may_pass = answer.as_ref().map_or(self.is_patient, |it| {
-                it.status.is_server_error() || it.status == StatusCode::TOO_MANY_REQUESTS
-            });
-            left -= 1;
-            if !may_pass || left == 0 {
+            let answer = Answer::to(request(), limit).await;
+            let had_answered = self.has_answered.fetch_or(answer.is_ok(), Relaxed);
+            let fault = match &answer {
+                Ok(it) if it.status.is_success() => None,
+                Ok(it) => retries::passes(it.status, &it.text()).then_some(Fault::Busy),
+                Err(_) if had_answered => Some(Fault::Lost),
+                Err(_) => Some(Fault::Unreached),
+            };
+            attempts += 1;
+            let failing = failed_at.get_or_insert_with(Instant::now).elapsed();
+            if !fault.is_some_and(|it| self.retries.repeats(it, attempts, failing)) {
                 return answer.map_err(|why| self.failed(verb, key, &why));
             }
             tokio::time::sleep(backoff.next_pause()).await;

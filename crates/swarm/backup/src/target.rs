@@ -60,7 +60,7 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
 pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String>>> {
     let destination = Destination::at(location);
     Box::pin(async move {
-        let (destination, mut names) = (destination?, Vec::new());
+        let (destination, mut names) = (destination?.patient(), Vec::new());
         for name in folders(&destination).await? {
             let mut files = destination.files(&format!("{name}/config")).await?;
             if files.is_empty() {
@@ -165,18 +165,26 @@ mod tests {
     async fn the_newest_backup_is_that_of_the_only_swarm() {
         let dir = tempfile::tempdir().unwrap();
         let destination = Destination::at(&location(dir.path())).unwrap();
-        assert_eq!(destination.newest_backup().await.unwrap(), None);
+        assert_eq!(destination.newest_backup(9).await.unwrap(), None);
         let newest = file_name("abc", 9);
         for name in [&file_name("abc", 1), &newest, "starling-abc-by-hand.age"] {
             destination.write(name, vec![1, 2]).await.unwrap();
         }
         destination.read(&newest, 1).await.unwrap_err();
-        assert_eq!(destination.newest_backup().await.unwrap(), Some(newest));
+        let chosen = async |now| {
+            let found = destination.newest_backup(now).await.unwrap().unwrap();
+            (found.name, found.future)
+        };
+        assert_eq!(chosen(9).await, (newest.clone(), None));
+        let future = file_name("abc", 9_000);
+        destination.write(&future, vec![1]).await.unwrap();
+        assert_eq!(chosen(9).await, (newest, Some(future.clone())));
+        assert_eq!(chosen(-9_000).await, (future, None), "this clock is behind");
         destination
             .write(&file_name("xyz", 0), vec![])
             .await
             .unwrap();
-        destination.newest_backup().await.unwrap_err();
+        destination.newest_backup(9).await.unwrap_err();
     }
 
     /// Stored repositories depend on these bytes.

@@ -44,6 +44,7 @@ mod stacks;
 pub mod standbys;
 #[cfg(test)]
 mod tests;
+mod times;
 
 pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};

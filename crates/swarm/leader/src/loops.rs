@@ -38,6 +38,8 @@ pub(crate) struct LoopState {
     pub(crate) backups: Backups,
     pub(crate) backlog: Backlog,
     pub(crate) stacks: crate::stacks::Stacks,
+    /// Whether the state was searched for times in the future.
+    pub(crate) has_checked_times: bool,
 }
 
 impl LoopState {
@@ -182,7 +184,11 @@ impl Leader {
     pub(super) fn run_loops(&mut self, step: &mut Step<'_>) {
         let is_over = |at: &mut Timestamp| *at <= step.now || self.sessions.len() >= FIRST_SESSIONS;
         self.dirty.room |= self.loop_state.places_from.take_if(is_over).is_some();
-        if self.awaits_outcome() || self.awaits_nodes(step) || self.judges_stacks(step) {
+        if self.awaits_outcome()
+            || self.corrects_times(step)
+            || self.awaits_nodes(step)
+            || self.judges_stacks(step)
+        {
             return;
         }
         for changed in &self.dirty.services {
@@ -206,7 +212,7 @@ impl Leader {
         }
         let decided = decide(
             step.now,
-            Some(Timestamp(step.now.0.saturating_add(self.wall_ahead))),
+            Some(self.wall(step.now)),
             step.view,
             step.ids,
             &self.limits,

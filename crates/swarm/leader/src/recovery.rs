@@ -231,7 +231,10 @@ pub(crate) fn freeze_mounters(view: &Store, volume: &str, host: &str) -> Vec<Cha
     let mounters = scheduler::mounters(view, &BTreeSet::from([volume.to_owned()]));
     let mut seen = BTreeSet::new();
     let services = mounters.iter().map(|it| it.service);
-    let services = services.filter(|it| !view.is_frozen(&it.id) && seen.insert(it.id.clone()));
+    // An update during the wait is the operator's agreement.
+    let epoch = view.recovery().map_or(u64::MAX, |it| it.epoch);
+    let services = services.filter(|it| it.meta.version <= epoch && !view.is_frozen(&it.id));
+    let services = services.filter(|it| seen.insert(it.id.clone()));
     let frozen = services.map(|service| {
         let name = &service.spec.name;
         let why = format!(

@@ -196,6 +196,13 @@ impl Driver {
                 }
                 () = tokio::time::sleep_until(held.unwrap_or(now)), if held.is_some() => {}
             }
+            if self.leading.is_some() && self.in_flight.is_none() && self.clock.is_outdated() {
+                // Every time in the leader's memory is by the old clock, so it begins again as after an election.
+                tracing::warn!(
+                    "this host's clock was set: the leader begins again with the new time"
+                );
+                self.lose_leadership();
+            }
             self.follow_leadership(&mut leadership);
             self.report_refused();
         }

@@ -23,7 +23,7 @@ pub(super) async fn of_host(host: &dyn Host, engine: &Engine, swarm: &Swarm) -> 
     if swarm.is_renewal_overdue() {
         problems.push(Problem::warning(
             Problem::CERTIFICATES,
-            "the node's certificate is near its end, and was not renewed",
+            "the node's certificate is near its end or not valid yet, and was not renewed",
             "check the host's clock, and see its daemon's log",
         ));
     }

@@ -1,7 +1,7 @@
 //! Scheduled jobs: decides when a run starts and when it has ended. In between, [`crate::jobs`] runs it like any other.
 //!
 //! The change that starts a run also moves the schedule's next time past it, so neither a new leader nor a clock that
-//! is set back repeats a run. Of several times that are due, only the latest one runs.
+//! is set back by up to [`MAX_CLOCK_ERROR`] repeats a run. Of several times that are due, only the latest one runs.
 //!
 //! A time of a schedule starts at most one run. The change that starts it moves `ScheduleStatus::next` past it, and the
 //! store refuses to move that back. Only the leader evaluates expressions and time zones. Schedules alone follow steps
@@ -17,8 +17,8 @@ use model::schedule::{
 use model::{Change, DesiredState, SlotKey, TaskState, Timestamp};
 use std::time::Duration;
 
-/// A schedule that is changed or started again does not repeat times that are up to this far ahead of the clock. Later
-/// ones were reached with a wrong clock, and an operator needs a way to get rid of them.
+/// A schedule does not repeat times that are up to this far ahead of the clock. Later ones were reached with a wrong
+/// clock, and waiting for them could stop the job for years.
 const MAX_CLOCK_ERROR: Duration = Duration::from_secs(3600);
 
 /// Whether the service has a schedule and no run that continues.
@@ -66,11 +66,18 @@ pub(crate) fn advance(ctx: &Context<'_>, plan: &mut ServicePlan<'_>) {
             status.last_success = Some(wall);
         }
     }
+    status
+        .last_success
+        .iter_mut()
+        .for_each(|at| at.clamp_to(wall));
     let mut starts_run = false;
     // A task that this pass has created causes another pass, which sees it as part of its run.
     let is_settled = plan.slots.values().flatten().all(|m| m.task.is_some());
     if service.spec.stopped.is_none() && is_settled {
-        if status.next.is_none_or(|next| next <= wall)
+        if is_misdated(schedule, &status, wall) {
+            // The store lets no time go back, but the next pass computes an absent one.
+            status.next = None;
+        } else if status.next.is_none_or(|next| next <= wall)
             && let Ok(calendar) = Calendar::of(schedule)
         {
             starts_run = take_due_times(plan, schedule, &calendar, &mut status, wall);
@@ -87,6 +94,15 @@ pub(crate) fn advance(ctx: &Context<'_>, plan: &mut ServicePlan<'_>) {
             starts_run,
         });
     }
+}
+
+/// Whether the schedule would pass over a time that is more than [`MAX_CLOCK_ERROR`] ahead.
+fn is_misdated(schedule: &JobSchedule, status: &ScheduleStatus, wall: Timestamp) -> bool {
+    let limit = wall + MAX_CLOCK_ERROR;
+    status.next.is_some_and(|next| {
+        let first = || Calendar::of(schedule).ok()?.after(limit);
+        next > limit && first().is_some_and(|first| first < next)
+    })
 }
 
 /// Runs, skips or postpones the times up to `wall`. Returns whether a run starts.

@@ -229,18 +229,22 @@ impl Identity {
         )
     }
 
-    /// Whether the certificate should have been renewed a while ago.
+    /// Whether the certificate should have been renewed a while ago, or is not valid yet.
     pub fn is_overdue(&self, now: SystemTime) -> bool {
         self.until(now, OVERDUE).is_zero()
     }
 
-    /// The time until this part of the certificate's lifetime is over.
+    /// The time until this part of the certificate's lifetime is over. One that is not valid yet is of no more use than
+    /// one that has expired.
     fn until(&self, now: SystemTime, part: f64) -> Duration {
         let NodeCertificate {
             not_before,
             not_after,
             ..
         } = self.certificate;
+        if now < not_before {
+            return Duration::ZERO;
+        }
         // With the backdated hour, a certificate for one hour would be due as soon as it is issued.
         let issued = not_before + crate::BACKDATE;
         let whole = not_after.duration_since(issued).unwrap_or_default();

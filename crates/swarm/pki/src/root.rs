@@ -70,8 +70,7 @@ impl CertificateAuthority {
     pub fn create() -> Result<RootCa, CaError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(CaError::Make)?;
         let mut params = params(ROOT_VALIDITY);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        make_authority(&mut params);
         params
             .distinguished_name
             .push(DnType::CommonName, ROOT_NAME);
@@ -146,6 +145,14 @@ fn params(validity: Duration) -> CertificateParams {
     params.distinguished_name = DistinguishedName::new();
     set_validity(&mut params, validity);
     params
+}
+
+/// Makes the certificate that of a CA. It is valid from a fixed day: clients keep it, so one that a wrong clock had dated in
+/// the future could not be replaced.
+pub(crate) fn make_authority(params: &mut CertificateParams) {
+    params.not_before = params.not_before.min(rcgen::date_time_ymd(2020, 1, 1));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 }
 
 pub(crate) fn set_validity(params: &mut CertificateParams, validity: Duration) {

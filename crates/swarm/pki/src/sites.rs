@@ -7,13 +7,13 @@ mod tests;
 
 pub use bundle::{Bundle, UnusableBundle};
 
-use crate::root::set_validity;
+use crate::root::{make_authority, set_validity};
 use crate::{BACKDATE, CaError, random, users};
 use model::cluster::RootCa;
 use model::site_certificate::{Issued, PrivateKey};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
+    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+    KeyUsagePurpose,
 };
 use std::time::Duration;
 
@@ -34,8 +34,7 @@ pub fn create_ca() -> Result<RootCa, CaError> {
     let mut params = CertificateParams::default();
     set_validity(&mut params, CA_VALIDITY);
     params.distinguished_name = name(&format!("Starling routes CA {suffix}"));
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    make_authority(&mut params);
     Ok(RootCa {
         cert_pem: params.self_signed(&key).map_err(CaError::Make)?.pem(),
         key_pem: key.serialize_pem(),

@@ -1,14 +1,14 @@
 //! The users' CA. It signs the certificates of users and those that managers present to them, so a context does not
 //! depend on the CA of the nodes, and neither CA's certificates are valid for the other.
 
-use crate::root::set_validity;
+use crate::root::{make_authority, set_validity};
 use crate::tls::{TlsError, failed, provider, roots};
 use crate::{CaError, Certificate};
 use model::cluster::RootCa;
 use model::user::Fingerprint;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
-    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose,
 };
 use ring::digest::{SHA256, digest};
 use rustls::ServerConfig;
@@ -29,8 +29,7 @@ const SERVER_VALIDITY: Duration = Duration::from_secs(24 * 3600);
 pub fn create_ca() -> Result<RootCa, CaError> {
     let key = KeyPair::generate().map_err(CaError::Make)?;
     let mut params = params("starling-users-ca", Vec::new(), CA_VALIDITY)?;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    make_authority(&mut params);
     Ok(RootCa {
         cert_pem: params.self_signed(&key).map_err(CaError::Make)?.pem(),
         key_pem: key.serialize_pem(),

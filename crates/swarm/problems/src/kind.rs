@@ -46,6 +46,7 @@ kinds! {
     ManagerUnreachable "manager-unreachable" "node" "the leader reaches it, or it is demoted";
     QuorumAtRisk "quorum-at-risk" "quorum" "the swarm can lose another manager, or all are reachable";
     DiskFull "disk-full" "disk" "the node has space";
+    ClockSkew "clock-skew" "clocks" "all nodes' clocks agree with the leader's";
     HostSetup "host-setup" "host" "the node no longer reports it";
     RouterFailing "router-failing" "routes" "the node's router works";
     NodeCertificate "node-certificate" "certificates" "it is renewed, or the CA's rotation ends";
@@ -79,6 +80,7 @@ kinds! {
     BackupOverdue "backup-overdue" "backup" "a scheduled backup is stored";
     BackupPaused "backup-paused" "backup" "the schedule is replaced";
     BackupPredatesCa "backup-predates-ca" "backup" "a backup succeeds";
+    BackupPredatesTarget "backup-predates-target" "backup" "a backup succeeds";
     ClaimsOff "claims-off" "volumes" "claims are on, or no service needs them";
     BackupLabel "backup-label" "volumes" "the label takes effect";
     VolumeBackupTarget "volume-backup-target" "volumes" "the clone has its own target";
@@ -102,7 +104,9 @@ impl Kind {
             "services" | "jobs" | "stacks" | "notifications"
         ) && !matches!(
             self,
-            Kind::RouteWithoutTasks
+            // The doctor's probes have their own finding for clocks.
+            Kind::ClockSkew
+                | Kind::RouteWithoutTasks
                 | Kind::RootCertificate
                 | Kind::UserCertificate
                 | Kind::BackupOverdue

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod clocks;
 mod hosts;
 mod jobs;
 mod kind;
@@ -19,6 +20,7 @@ mod tests;
 mod upkeep;
 mod volumes;
 
+pub use clocks::skew;
 pub use hosts::absent;
 pub use jobs::success_due;
 pub use kind::Kind;
@@ -54,6 +56,8 @@ pub struct Facts {
     pub routes: Vec<RouteStatus>,
     /// What nodes say about their own hosts.
     pub hosts: BTreeMap<NodeId, Arc<HostReport>>,
+    /// The [`skew`] of each node that has one.
+    pub skews: BTreeMap<NodeId, i64>,
     /// When the root certificate expires.
     pub root_expiry: Option<Timestamp>,
 }
@@ -72,6 +76,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     for (id, report) in &facts.hosts {
         all.extend(view.node(id).into_iter().flat_map(|it| report.listed(it)));
     }
+    all.extend(clocks::of_swarm(view, &facts.skews));
     all.extend(facts.root_expiry.and_then(|at| upkeep::of_root(at, now)));
     all.extend(upkeep::of_swarm(view, cluster, now));
     all.extend(stacks::of_swarm(view));

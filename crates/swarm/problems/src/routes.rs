@@ -127,7 +127,7 @@ impl Routing<'_> {
             };
             let severity = match (is_valid, status.source) {
                 (false, _) => Severity::Error,
-                // Its only problem is that browsers do not trust it.
+                // Browsers do not trust it, or it is not valid yet and is being replaced.
                 (true, CertificateSource::Internal) => Severity::Note,
                 (true, _) => Severity::Warning,
             };

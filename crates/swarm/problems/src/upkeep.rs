@@ -77,12 +77,16 @@ pub fn of_backups(cluster: &Cluster, nodes: &[&Node]) -> Vec<Problem> {
         let remedy = "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`";
         all.push(Kind::BackupPaused.warning(SWARM, text, remedy));
     }
+    let remedy = match backups.active_schedule() {
+        Some(_) => "make a new one with `starling swarm backup schedule run`",
+        None => "make a new one with `starling swarm backup --output FILE --recipient KEY`",
+    };
+    if backups.predates_target {
+        let text = "the target for backups of volumes was changed after the last backup of the swarm, so a restore would not use the present one";
+        all.push(Kind::BackupPredatesTarget.warning(SWARM, text, remedy));
+    }
     if backups.predates_root {
         let text = "the CA was rotated after the last backup, so the workers would refuse a manager that is restored from it";
-        let remedy = match backups.active_schedule() {
-            Some(_) => "make a new one with `starling swarm backup schedule run`",
-            None => "make a new one with `starling swarm backup --output FILE --recipient KEY`",
-        };
         all.push(Kind::BackupPredatesCa.warning(SWARM, text, remedy));
     }
     if let Some(recovery) = &backups.recovery {
@@ -101,7 +105,13 @@ pub fn awaited(recovery: &Recovery, nodes: &[&Node]) -> Vec<String> {
         let is_back = node.status.state == NodeState::Ready && !recovery.unheard.contains(&node.id);
         recovery.awaited.contains(&node.id) && !is_back
     });
-    awaited.map(|node| node.hostname().into()).collect()
+    let mut hosts = Vec::from_iter(awaited.map(|node| node.hostname().to_owned()));
+    if hosts.is_empty() {
+        // The wait lasts until the leader has compared their copies of volumes, which may freeze services.
+        let all = nodes.iter().filter(|it| recovery.awaited.contains(&it.id));
+        hosts.extend(all.map(|node| node.hostname().to_owned()));
+    }
+    hosts
 }
 
 fn of_missing_nodes(recovery: &Recovery, nodes: &[&Node]) -> Option<Problem> {

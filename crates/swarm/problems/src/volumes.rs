@@ -222,9 +222,13 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
         add(Kind::VolumeBackupFailed, text);
     }
     if backups.is_overdue(now) {
+        let why = match backups.is_misdated(now) {
+            true => ", because the last one is dated in the future",
+            false => "",
+        };
         add(
             Kind::VolumeBackupOverdue,
-            format!("the backup of volume {volume} is overdue"),
+            format!("the backup of volume {volume} is overdue{why}"),
         );
     }
     all

@@ -13,6 +13,7 @@ mod service;
 mod stack;
 mod standbys;
 mod task;
+mod times;
 mod volume_backups;
 
 use crate::guard::slot_key;
@@ -111,8 +112,10 @@ impl Store {
             self.requests.insert(AppliedRequest { id, written });
         }
         for change in &proposal.changes {
-            if let Change::RaiseFormat { format } = change {
-                self.format = self.format.max(*format);
+            match change {
+                Change::RaiseFormat { format } => self.format = self.format.max(*format),
+                Change::ClampTimes => self.failures.clamp_times(proposal.at),
+                _ => {}
             }
         }
         for event in events {
@@ -229,6 +232,10 @@ impl Run<'_> {
             Change::Receivers(change) => self.change_receivers(change),
             Change::VolumeBackups(change) => self.change_volume_backups(change),
             Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),
+            Change::ClampTimes => {
+                self.clamp_times();
+                Ok(())
+            }
             // These are not objects; see `Store::remember`.
             Change::RaiseFormat { .. } | Change::Audit(_) => Ok(()),
         }

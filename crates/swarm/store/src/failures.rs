@@ -45,6 +45,11 @@ impl Failures {
         times.push(at);
     }
 
+    pub(crate) fn clamp_times(&mut self, now: Timestamp) {
+        let nodes = (self.by_service.values_mut()).flat_map(|it| it.nodes.values_mut());
+        nodes.flatten().for_each(|at| at.clamp_to(now));
+    }
+
     pub(crate) fn forget_service(&mut self, id: &ServiceId) {
         self.by_service.remove(id);
     }

@@ -233,7 +233,7 @@ pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
             count: failure.count,
             error: failure.error.clone(),
         }),
-        next_run: it.next_run().map(time),
+        next_run: it.next_run(now).map(time),
         overdue: it.is_overdue(now),
     }
 }

@@ -11,6 +11,10 @@ use crate::project::{self, invalid};
 use client::{Error, Result};
 use commands::service::{list, progress, spec};
 use console::session::Session;
+use std::time::Duration;
+
+/// How often the services are read while a restored swarm waits for its nodes.
+const RESTORE_POLL: Duration = Duration::from_millis(500);
 
 pub(super) struct Survey {
     pub(super) found: Found,
@@ -35,7 +39,7 @@ pub(super) async fn survey(
         ));
     }
     let mut found = Found {
-        services: parts(session, "/services", &stack.name).await?,
+        services: services(session, &stack.name, args.dry_run).await?,
         ..Found::default()
     };
     for service in &found.services {
@@ -52,6 +56,24 @@ pub(super) async fn survey(
         networks,
         secrets_and_configs,
     })
+}
+
+/// The stack's services, once it is known which of them a restore has frozen: a deploy updates those even if they are
+/// unchanged. The leader limits that wait, and would start no task before its end.
+async fn services(session: &Session, stack: &str, is_dry_run: bool) -> Result<Vec<Service>> {
+    let mut has_told = false;
+    loop {
+        let services: Vec<Service> = parts(session, "/services", stack).await?;
+        let mut additions = services.iter().flat_map(|it| &it.starling);
+        if is_dry_run || !additions.any(|it| it.awaits_restore) {
+            return Ok(services);
+        }
+        if !std::mem::replace(&mut has_told, true) {
+            let text = "Waiting until the restored swarm has heard from its nodes. 'starling node rm --force NODE' ends the wait for a lost one.";
+            session.console.line_err(text);
+        }
+        tokio::time::sleep(RESTORE_POLL).await;
+    }
 }
 
 /// Returns why a service cannot make progress unless it is updated again.

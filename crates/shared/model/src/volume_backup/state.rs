@@ -74,6 +74,11 @@ impl Failure {
         })
     }
 
+    /// When the next attempt begins, at most `limit` after the failure. One that is dated in the future causes no wait.
+    pub fn retry_at(&self, limit: Duration, now: Timestamp) -> Option<Timestamp> {
+        (!self.at.is_future(now)).then(|| self.at + self.retry_delay().min(limit))
+    }
+
     /// How long the next attempt waits.
     pub fn retry_delay(&self) -> Duration {
         let factor = 2_u32.saturating_pow(self.count.saturating_sub(1));
@@ -84,27 +89,36 @@ impl Failure {
 impl ClaimBackups {
     /// When the next run is to begin; `None` during a run, and without a request or a schedule. Only the schedule waits
     /// after a failure, and never for more than its interval.
-    pub fn next_run(&self) -> Option<Timestamp> {
+    pub fn next_run(&self, now: Timestamp) -> Option<Timestamp> {
         if self.run.is_some() {
             return None;
         }
-        let scheduled = self.due().map(|(due, every)| match &self.failure {
-            Some(it) => due.max(it.at + it.retry_delay().min(every)),
-            None => due,
+        let scheduled = self.due(now).map(|(due, every)| {
+            let retry = self.failure.as_ref().and_then(|it| it.retry_at(every, now));
+            retry.map_or(due, |at| at.max(due))
         });
-        self.requested.into_iter().chain(scheduled).min()
+        let requested = self.requested.map(|at| at.min(now));
+        requested.into_iter().chain(scheduled).min()
     }
 
-    /// Whether a scheduled backup is missing a whole interval after it was due. A backup may take that long.
+    /// Whether a scheduled backup is missing a whole interval after it was due. A backup may take that long. One that
+    /// is dated in the future may have any age.
     pub fn is_overdue(&self, now: Timestamp) -> bool {
-        (self.due()).is_some_and(|(due, every)| now > due + every.max(MIN_GRACE))
+        (self.due(now))
+            .is_some_and(|(due, every)| self.is_misdated(now) || now > due + every.max(MIN_GRACE))
+    }
+
+    /// Whether the last backup is dated in the future.
+    pub fn is_misdated(&self, now: Timestamp) -> bool {
+        self.last_good.iter().any(|it| it.at.is_future(now))
     }
 
     /// When the schedule wants the next backup, and its interval.
-    fn due(&self) -> Option<(Timestamp, Duration)> {
+    fn due(&self, now: Timestamp) -> Option<(Timestamp, Duration)> {
         let every = self.policy.every?;
-        let next = self.last_good.as_ref().map(|it| it.at + every);
-        Some((next.max(self.scheduled_since)?, every))
+        let last = self.last_good.as_ref().filter(|it| !it.at.is_future(now));
+        let since = self.scheduled_since.map(|at| at.min(now));
+        Some((last.map(|it| it.at + every).max(since)?, every))
     }
 
     /// Ends the run, if there is one. With both a backup and an error, pruning has failed.
@@ -168,13 +182,13 @@ mod tests {
     #[test]
     fn the_schedule_counts_from_the_last_backup_and_is_overdue_an_interval_later() {
         let mut backups = every(60);
-        assert_eq!(backups.next_run(), Some(minute(10)));
+        assert_eq!(backups.next_run(minute(10)), Some(minute(10)));
         assert!(!backups.is_overdue(minute(70)) && backups.is_overdue(minute(71)));
         backups.last_good.get_or_insert_default().at = minute(20);
-        assert_eq!(backups.next_run(), Some(minute(80)));
+        assert_eq!(backups.next_run(minute(20)), Some(minute(80)));
         assert!(!backups.is_overdue(minute(140)) && backups.is_overdue(minute(141)));
         backups.policy.every = None;
-        assert_eq!(backups.next_run(), None);
+        assert_eq!(backups.next_run(minute(20)), None);
         assert!(!backups.is_overdue(minute(9999)));
     }
 
@@ -184,9 +198,26 @@ mod tests {
             let mut backups = every(interval);
             let failure = backups.failure.get_or_insert_default();
             (failure.at, failure.count) = (minute(100), count);
-            assert_eq!(backups.next_run(), Some(minute(100 + delay)));
+            assert_eq!(backups.next_run(minute(100)), Some(minute(100 + delay)));
             backups.requested = Some(minute(100));
-            assert_eq!(backups.next_run(), Some(minute(100)));
+            assert_eq!(backups.next_run(minute(100)), Some(minute(100)));
         }
+    }
+
+    #[test]
+    fn times_in_the_future_make_a_backup_due_now() {
+        let (mut backups, now, ahead) = (every(60), minute(20), minute(500));
+        backups.last_good.get_or_insert_default().at = minute(21);
+        assert_eq!(backups.next_run(now), Some(minute(81)), "tolerated");
+        assert!(!backups.is_overdue(now));
+        backups.last_good.get_or_insert_default().at = ahead;
+        backups.failure.get_or_insert_default().at = ahead;
+        backups.scheduled_since = Some(ahead);
+        assert_eq!(backups.next_run(now), Some(now));
+        assert!(backups.is_overdue(now));
+        backups.failure.get_or_insert_default().at = now;
+        assert_eq!(backups.next_run(now), Some(minute(21)), "no tight loop");
+        (backups.policy.every, backups.requested) = (None, Some(ahead));
+        assert_eq!(backups.next_run(now), Some(now));
     }
 }

@@ -51,6 +51,12 @@ pub(super) fn lacks_file(xml: &str) -> bool {
     elements(xml, "Code").any(|code| code == "NoSuchKey")
 }
 
+/// Whether the error is one that AWS's own clients repeat, although its status blames the request.
+pub(super) fn is_transient(xml: &str) -> bool {
+    let codes = ["RequestTimeout", "IncompleteBody", "OperationAborted"];
+    elements(xml, "Code").any(|code| codes.contains(&code.as_str()))
+}
+
 /// Describes an answer that is not a success. `region` is the one that the request was signed for.
 pub(super) fn refusal(status: StatusCode, headers: &HeaderMap, xml: &str, region: &str) -> String {
     let is_word = |text: &String| {
@@ -61,7 +67,13 @@ pub(super) fn refusal(status: StatusCode, headers: &HeaderMap, xml: &str, region
     if let Some(code) = elements(xml, "Code").find(is_word) {
         text += &format!(" {code}");
     }
-    if [StatusCode::MOVED_PERMANENTLY, StatusCode::BAD_REQUEST].contains(&status) {
+    // The codes of Alibaba OSS and Tencent COS.
+    let refuses_paths = ["SecondLevelDomainForbidden", "PathStyleDomainForbidden"];
+    if elements(xml, "Code").any(|code| refuses_paths.contains(&code.as_str())) {
+        text += ": it needs virtual-hosted style, as in --s3-endpoint 'https://{bucket}.HOST'";
+    } else if [StatusCode::MOVED_PERMANENTLY, StatusCode::BAD_REQUEST].contains(&status)
+        && !is_transient(xml)
+    {
         let header = headers.get("x-amz-bucket-region");
         let header = header.and_then(|it| it.to_str().ok()).map(str::to_owned);
         let mut named = header.into_iter().chain(elements(xml, "Region"));

@@ -21,7 +21,7 @@ async fn served(answers: &[&str]) -> (S3Folder, Receiver<String>) {
         secret_key: "secret",
     };
     let mut folder = S3Folder::new("bucket/a&b", &settings).unwrap();
-    folder.first_pause = PAUSE;
+    folder.retries.first_pause = PAUSE;
     let answers = Vec::from_iter(answers.iter().map(|it| format!("HTTP/1.0 {it}")));
     let (heads, seen) = channel();
     tokio::spawn(async move {
@@ -182,6 +182,74 @@ async fn a_patient_client_repeats_a_request_whose_answer_was_cut() {
     let cut = "200 OK\r\ncontent-length: 3\r\n\r\na";
     let (mut folder, _) = served(&[cut, cut, "200 OK\r\n\r\nabc"]).await;
     folder.read("one", None, 9).await.unwrap_err();
-    folder.is_patient = true;
+    folder.retries.is_patient = true;
     assert_eq!(folder.read("one", None, 9).await.unwrap().unwrap(), b"abc");
+}
+
+#[tokio::test]
+async fn time_outs_are_repeated_and_not_blamed_on_the_region() {
+    let late = "400 Bad\r\n\r\n<Error><Code>RequestTimeout</Code></Error>";
+    let (folder, _) = served(&[late, "408 Timeout\r\n\r\n", "200 OK\r\n\r\n"]).await;
+    folder.put("one", b"abc".to_vec()).await.unwrap();
+    let error = served(&[late]).await.0.delete("one").await.unwrap_err().0;
+    assert!(error.ends_with("RequestTimeout"), "{error}");
+}
+
+#[tokio::test]
+async fn a_patient_client_outlasts_many_failures_and_signs_each_attempt() {
+    let (busy, cut) = ("503 Slow\r\n\r\n", "200 OK\r\ncontent-length: 3\r\n\r\na");
+    let answers = [&[busy; 4][..], &[cut; 4], &["200 OK\r\n\r\n"]].concat();
+    let (mut folder, seen) = served(&answers).await;
+    folder.retries.is_patient = true;
+    folder.put("one", b"abc".to_vec()).await.unwrap();
+    // The pauses add up to more than a second, which is the resolution of a signature's date.
+    let heads = Vec::from_iter(seen.try_iter());
+    assert_ne!(heads[0], heads[8]);
+}
+
+#[test]
+fn patience_lasts_five_minutes_unless_the_server_was_never_reached() {
+    let mut retries = Retries::FEW;
+    retries.is_patient = true;
+    let waited = |fault| {
+        let (mut backoff, mut attempts, mut failing) = (retries.backoff(), 1, Duration::ZERO);
+        while retries.repeats(fault, attempts, failing) {
+            (attempts, failing) = (attempts + 1, failing + backoff.next_pause());
+        }
+        failing.as_secs()
+    };
+    let faults = [Fault::Busy, Fault::Lost, Fault::Unreached];
+    assert_eq!(faults.map(waited), [300, 300, 15]);
+    assert!(!retries::passes(StatusCode::INSUFFICIENT_STORAGE, ""));
+}
+
+#[tokio::test]
+async fn the_bucket_is_in_the_host_only_if_the_endpoint_says_so() {
+    let url = |endpoint| {
+        let settings = S3Settings {
+            endpoint,
+            region: "here",
+            ca_pem: "",
+            access_key: "a",
+            secret_key: "b",
+        };
+        let folder = S3Folder::new("files/swarm", &settings).ok()?;
+        Some(folder.bucket.object_url("swarm/one").to_string())
+    };
+    for (endpoint, expected) in [
+        (
+            "http://{bucket}.s3.test:9",
+            Some("http://files.s3.test:9/swarm/one"),
+        ),
+        (
+            "http://files.s3.test",
+            Some("http://files.s3.test/files/swarm/one"),
+        ),
+        ("http://s3.{bucket}.test", None),
+    ] {
+        assert_eq!(url(endpoint).as_deref(), expected);
+    }
+    let refusal = "403 No\r\n\r\n<Code>SecondLevelDomainForbidden</Code>";
+    let error = served(&[refusal]).await.0.delete("one").await.unwrap_err();
+    assert!(error.0.contains("https://{bucket}.HOST"), "{error}");
 }

@@ -2,6 +2,8 @@
 //!
 //! Only its result is in the log, because its node is chosen by the [`Directory`], which is not. A new leader makes a
 //! new attempt, and the node skips what the repository already has.
+//!
+//! The target may lose images, for example when its bucket is emptied. So attempts are repeated even if none is missing.
 
 use super::{NotOrdered, STALL_LIMIT, active_target};
 use crate::images::Directory;
@@ -9,11 +11,22 @@ use crate::moves::reason;
 use model::volume_backup::{News, Order, Progress, Report, Target, VolumeBackupChange};
 use model::{BackupRunId, Change, Feature, IdSource, Node, NodeId, NodeState, Role, Timestamp};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use store::Store;
 
-/// The attempt in progress, if any.
+/// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads one list.
+pub const CHECK_PERIOD: Duration = Duration::from_secs(3600);
+/// The shortest such time. It applies after a backup of a volume, which a restore could not use without its image.
+pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
+
+/// What one leader remembers.
 #[derive(Debug, Default)]
-pub struct ImageBackups(Option<Attempt>);
+pub struct ImageBackups {
+    /// The attempt in progress.
+    attempt: Option<Attempt>,
+    /// When the last one began, or else when this leader first decided.
+    checked_at: Option<Timestamp>,
+}
 
 #[derive(Debug)]
 struct Attempt {
@@ -49,7 +62,8 @@ fn result(images: BTreeSet<String>, error: String) -> Change {
 }
 
 impl ImageBackups {
-    /// Begins an attempt if a ready node has a pinned image that the target lacks, or gives up one that is stuck.
+    /// Begins an attempt if a ready node has a pinned image that the target lacks or may have lost, or gives up one that
+    /// is stuck.
     pub fn decide(
         &mut self,
         view: &Store,
@@ -60,12 +74,13 @@ impl ImageBackups {
     ) -> Next {
         let state = view.cluster().map(|it| &it.volume_backups);
         let target = state.and_then(|it| it.active_target());
-        self.0
+        self.attempt
             .take_if(|it| target.is_none_or(|target| !target.has_repositories_of(&it.target)));
         let (Some(state), Some(target)) = (state, target) else {
             return Next::Wait(None);
         };
-        if let Some(attempt) = &self.0 {
+        if let Some(attempt) = &mut self.attempt {
+            attempt.since.clamp_to(now);
             let deadline = attempt.since + STALL_LIMIT;
             let error = match view.node(&attempt.node) {
                 None => "the node that stored them was removed".to_owned(),
@@ -81,12 +96,15 @@ impl ImageBackups {
         }
         let images = pinned(view);
         let missing = &images - &state.images;
-        if missing.is_empty() {
+        if images.is_empty() {
             return Next::Wait(None);
         }
         let failure = state.images_failure.as_ref();
+        let check_at = self.next_check(view, now);
+        let is_check = check_at <= now || (missing.is_empty() && failure.is_some());
+        let wanted = if is_check { &images } else { &missing };
         let failures = failure.map_or(0, |it| it.count);
-        let retry_at = failure.map(|it| it.at + it.retry_delay());
+        let retry_at = failure.and_then(|it| it.retry_at(Duration::MAX, now));
         if let Some(at) = retry_at.filter(|at| *at > now) {
             return Next::Wait(Some(at));
         }
@@ -94,15 +112,16 @@ impl ImageBackups {
         holders.retain(|node| {
             node.status.state == NodeState::Ready
                 && node.has(Feature::VolumeBackups)
-                && missing.iter().any(|id| directory.has(&node.id, id))
+                && wanted.iter().any(|id| directory.has(&node.id, id))
         });
         // Workers are trusted least with the key. After a failure, the next holder gets its turn.
         holders.sort_by_key(|node| (node.id != *own, node.role != Role::Manager));
         let Some(node) = holders.get(failures as usize % holders.len().max(1)) else {
-            return Next::Wait(None);
+            return Next::Wait(Some(check_at).filter(|at| *at > now));
         };
         let is_expected = |id: &&String| !missing.contains(*id) || directory.has(&node.id, id);
-        self.0 = Some(Attempt {
+        self.checked_at = Some(now);
+        self.attempt = Some(Attempt {
             id: BackupRunId::generate(ids),
             node: node.id.clone(),
             target: target.clone(),
@@ -114,9 +133,21 @@ impl ImageBackups {
         Next::Wait(Some(now + STALL_LIMIT))
     }
 
+    /// When to check that the target still has its images.
+    fn next_check(&mut self, view: &Store, now: Timestamp) -> Timestamp {
+        let last = self.checked_at.get_or_insert(now);
+        last.clamp_to(now);
+        let mut saved = (view.claims()).filter_map(|it| it.backups.as_ref()?.last_good.as_ref());
+        match saved.any(|it| it.at > *last && !it.at.is_future(now)) {
+            true => *last + MIN_CHECK_PAUSE,
+            false => *last + CHECK_PERIOD,
+        }
+    }
+
     /// The order of the attempt and its node, unless it began for another target.
     pub fn order(&self, target: &Target) -> Option<(NodeId, Order)> {
-        let attempt = (self.0.as_ref()).filter(|it| target.has_repositories_of(&it.target))?;
+        let attempt =
+            (self.attempt.as_ref()).filter(|it| target.has_repositories_of(&it.target))?;
         let (id, images) = (attempt.id.clone(), attempt.images.clone());
         Some((attempt.node.clone(), Order::Images { id, images }))
     }
@@ -136,7 +167,7 @@ impl ImageBackups {
         let is_ordered = |it: &&mut Attempt| {
             it.id == report.id && it.node == *node && target.has_repositories_of(&it.target)
         };
-        let attempt = self.0.as_mut().filter(is_ordered).ok_or(NotOrdered)?;
+        let attempt = self.attempt.as_mut().filter(is_ordered).ok_or(NotOrdered)?;
         let (images, error) = match report.news {
             News::Progress(_, progress) => {
                 if progress != attempt.progress {
@@ -158,6 +189,6 @@ impl ImageBackups {
 
     /// Ends this attempt, unless another has replaced it.
     pub fn end(&mut self, id: &BackupRunId) {
-        self.0.take_if(|it| it.id == *id);
+        self.attempt.take_if(|it| it.id == *id);
     }
 }

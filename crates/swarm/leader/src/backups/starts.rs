@@ -117,9 +117,8 @@ pub(super) fn begin(
     for &claim in claims {
         if let Some(run) = claim.backup_run() {
             running.entry(&run.node).or_default().insert(run.id.clone());
-        } else if let Some(at) = claim.backups.as_ref().and_then(|it| it.next_run())
-            // The clock of the leader that took a request may have been ahead.
-            && (is_requested(claim) || decided.has_come(at, now))
+        } else if let Some(at) = claim.backups.as_ref().and_then(|it| it.next_run(now))
+            && decided.has_come(at, now)
         {
             due.push((at, claim));
         }

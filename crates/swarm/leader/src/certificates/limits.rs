@@ -146,6 +146,10 @@ impl RecentOrders {
         oldest.map_or_else(Timestamp::default, |at| *at + ORDER_WINDOW)
     }
 
+    pub(super) fn clamp_times(&mut self, now: Timestamp) {
+        self.0.iter_mut().for_each(|at| at.clamp_to(now));
+    }
+
     pub(super) fn add(&mut self, now: Timestamp) {
         self.0.push(now);
         if self.0.len() > MAX_NEW_ORDERS {

@@ -140,6 +140,15 @@ impl Issuance {
             running: &mut running,
             next: NextSteps::default(),
         };
+        self.recent.clamp_times(now);
+        if let Some((_, failure)) = &mut self.account_failure {
+            failure.clamp_to(now);
+        }
+        // First, because a name has one step at a time.
+        for site in (view.site_certificates()).filter_map(|it| it.with_clamped_times(now)) {
+            let subject = Subject::Host(site.host.clone());
+            pass.start(subject, false, || Step::Write(put(site)));
+        }
         let sources = sources(view);
         let mut ordered = Vec::new();
         for (host, source) in &sources {
@@ -285,9 +294,10 @@ impl Issuance {
 }
 
 fn sign(pass: &mut Pass<'_>, site: &SiteCertificate) {
+    let is_early = site.issued.iter().any(|it| it.not_before > pass.now);
     if pass.cluster.routing.ca.is_none() {
         pass.start(Subject::Ca, false, || Step::CreateCa);
-    } else if pass.is_due(needed_at(site, "")) {
+    } else if is_early || pass.is_due(needed_at(site, "")) {
         let subject = Subject::Host(site.host.clone());
         pass.start(subject, false, || Step::Sign(Box::new(site.clone())));
     }

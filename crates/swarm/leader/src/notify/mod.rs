@@ -139,7 +139,7 @@ impl Planner {
         now: Timestamp,
     ) -> Option<Delivery> {
         let mut new = receiver.delivery.clone();
-        let since = new.failure.take().map_or(now, |it| it.since);
+        let since = new.failure.take().map_or(now, |it| it.since.min(now));
         let mut pause = MIN_PAUSE;
         let rejections = std::mem::take(&mut self.rejections);
         match result {

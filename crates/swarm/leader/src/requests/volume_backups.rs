@@ -3,6 +3,7 @@
 use super::moves::known_claim;
 use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition};
 use crate::backups::refusal;
+use model::backup::{BackupChange, S3Access};
 use model::control::Written;
 use model::volume_backup::{VolumeBackupChange, is_backup_label};
 use model::{Change, Feature, ServiceSpec, validate};
@@ -22,6 +23,34 @@ pub(super) fn check_labels(
     }
 }
 
+/// Older nodes would take the placeholder in an endpoint for a part of its host's name.
+fn check_endpoint(context: &RequestContext<'_>, s3: Option<&S3Access>) -> Result<(), Rejected> {
+    match s3.is_some_and(|it| it.endpoint.contains(S3Access::BUCKET_HOST)) {
+        true => super::networks::ensure_all_nodes_have(context, Feature::BucketHosts),
+        false => Ok(()),
+    }
+}
+
+/// A change to the backups of the swarm itself.
+pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange) -> Planned {
+    if let BackupChange::SetSchedule(schedule) = &change {
+        check_endpoint(context, schedule.s3.as_ref())?;
+    }
+    Ok((vec![Change::Backup(change)], Written::Done))
+}
+
+/// Whether the change makes a scheduled backup of the swarm due. A restore takes the target and its credentials from that.
+fn outdates_backups(view: &Store, change: &VolumeBackupChange) -> bool {
+    let new = match change {
+        VolumeBackupChange::SetTarget(target) => Some(&**target),
+        VolumeBackupChange::RemoveTarget => None,
+        _ => return false,
+    };
+    view.cluster().is_some_and(|it| {
+        it.volume_backups.target.as_ref() != new && it.backups.schedule.iter().any(|it| !it.paused)
+    })
+}
+
 pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) -> Planned {
     let view = context.view;
     ensure_managers_have(view, Feature::VolumeBackups)?;
@@ -37,8 +66,11 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
                 return precondition(format!("volume {volume} is not being backed up"));
             }
         }
+        VolumeBackupChange::SetTarget(it) => check_endpoint(context, it.location.s3.as_ref())?,
         _ if change.is_for_clients() => {}
         _ => return invalid("only the leader records the policies and the steps of backups"),
     }
-    Ok((vec![Change::VolumeBackups(change)], Written::Done))
+    let run_now = outdates_backups(view, &change).then_some(Change::Backup(BackupChange::RunNow));
+    let changes = [Change::VolumeBackups(change)].into_iter().chain(run_now);
+    Ok((changes.collect(), Written::Done))
 }

@@ -2,6 +2,7 @@
 
 mod images;
 mod stops;
+mod times;
 
 use super::claims::{db, mounting, on};
 use super::*;

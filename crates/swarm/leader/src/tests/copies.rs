@@ -363,3 +363,18 @@ fn a_restoring_host_gets_an_adopted_claim_only_with_its_volume() {
         assert_eq!(changes.iter().any(is_claim), is_moved);
     }
 }
+
+#[test]
+fn an_update_during_the_wait_of_a_restore_prevents_the_freeze() {
+    let (mut h, id, first) = reported();
+    let backup = h.store.snapshot();
+    h.scale(&id, 0);
+    h.release().unwrap();
+    h.choose("c", "import").unwrap();
+    let second = h.claimed_copy();
+    let lost = h.restore(backup);
+    h.scale(&id, 1);
+    h.all_report(&lost, &[("a", &first), ("c", &second)]);
+    h.advance(Duration::from_secs(10));
+    assert_eq!(h.placements(&id), "c:1");
+}

@@ -28,7 +28,7 @@ const ROUTERS_WAIT: Duration = Duration::from_secs(30);
 /// The pause after a step that could not record its result, which would otherwise be repeated at once.
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 /// The longest sleep until a wake-up time. Timers miss steps of the wall clock, by which certificates expire.
-const MAX_SLEEP: Duration = Duration::from_secs(3600);
+const MAX_SLEEP: Duration = Duration::from_secs(60);
 
 type StepError = Box<dyn std::error::Error + Send + Sync>;
 

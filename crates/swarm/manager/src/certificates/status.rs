@@ -57,6 +57,16 @@ impl<'a> Statuses<'a> {
             (true, false) => format!("the certificate has expired; {problem}"),
             (false, _) => problem,
         };
+        let problem = match site
+            .issued
+            .iter()
+            .any(|it| it.not_before.is_future(self.now))
+        {
+            true => {
+                "the certificate is not valid yet by the leader's clock: check that clock".into()
+            }
+            false => problem,
+        };
         Some(CertificateStatus {
             source,
             not_after,

@@ -66,6 +66,7 @@ impl LocalControl {
             standbys,
             routes,
             hosts: self.doctor.reports(),
+            skews: self.doctor.skews(),
             root_expiry: self.root_expiry(),
         };
         let mut all = problems::of_swarm(&self.machine.view(), &facts, now);

@@ -308,6 +308,7 @@ impl DispatcherService {
         self.sessions.close(session);
         self.logs.kept.forget(&node, session);
         self.doctor.hear(session, &node, Vec::new());
+        self.doctor.hear_skew(session, &node, None);
     }
 
     async fn read(
@@ -317,6 +318,7 @@ impl DispatcherService {
         incoming: &mut Streaming<ToManager>,
     ) -> String {
         let mut heard_at: Option<Instant> = None;
+        let mut was_skewed = false;
         loop {
             let message = match incoming.message().await {
                 Ok(Some(message)) => message.message,
@@ -325,6 +327,16 @@ impl DispatcherService {
             };
             if matches!(&message, Some(Message::Heartbeat(beat)) if beat.wants_answer) {
                 self.sessions.send(session, ToAgentMessage::Alive(Alive {}));
+            }
+            if let Some(Message::Heartbeat(Heartbeat {
+                clock: Some(clock), ..
+            })) = &message
+            {
+                let skew = problems::skew(model::Timestamp(*clock), crate::clock::wall());
+                // Other heartbeats do not take the lock, which all sessions share.
+                if std::mem::replace(&mut was_skewed, skew.is_some()) || was_skewed {
+                    self.doctor.hear_skew(session, node, skew);
+                }
             }
             let node = node.clone();
             let input = match message {

@@ -52,6 +52,8 @@ struct Inner {
     open: Option<(u32, Answers)>,
     /// The problems that nodes have reported in their open sessions.
     reports: BTreeMap<SessionId, (NodeId, Arc<HostReport>)>,
+    /// The sessions whose nodes' clocks are skewed, each with the nanoseconds by which it is ahead.
+    clocks: BTreeMap<SessionId, (NodeId, i64)>,
 }
 
 impl Doctor {
@@ -132,6 +134,20 @@ impl Doctor {
     /// The newest report of each node that has problems.
     pub(crate) fn reports(&self) -> BTreeMap<NodeId, Arc<HostReport>> {
         self.lock().reports.values().cloned().collect()
+    }
+
+    /// Notes how far a node's clock is ahead in this session, or that it is not skewed.
+    pub(crate) fn hear_skew(&self, session: SessionId, node: &NodeId, ahead: Option<i64>) {
+        let clocks = &mut self.lock().clocks;
+        match ahead {
+            Some(ahead) => clocks.insert(session, (node.clone(), ahead)),
+            None => clocks.remove(&session),
+        };
+    }
+
+    /// See [`problems::Facts::skews`].
+    pub(crate) fn skews(&self) -> BTreeMap<NodeId, i64> {
+        self.lock().clocks.values().cloned().collect()
     }
 
     /// Accepts a node's response.

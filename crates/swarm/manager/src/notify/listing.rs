@@ -16,7 +16,8 @@ const PAUSE_FACTOR: u32 = 50;
 /// The longest wait for an event. Some problems come without one, such as an overdue backup.
 const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The kinds that depend on reports which are not in the log.
-const REPORTED: [Kind; 8] = [
+const REPORTED: [Kind; 9] = [
+    Kind::ClockSkew,
     Kind::HostSetup,
     Kind::RouterFailing,
     Kind::NodeCertificate,

@@ -74,8 +74,12 @@ fn find(here: &LocalControl, is_it: impl Fn(&Receiver) -> bool) -> Option<(Strin
 
 /// Returns `id` once that receiver is removed.
 async fn serve(here: &LocalControl, id: String, mut problems: watch::Receiver<Listing>) -> String {
-    let (clock, mut planner, mut sender) = (Clock::start(), Planner::default(), Sender::default());
+    let (mut clock, mut planner, mut sender) =
+        (Clock::start(), Planner::default(), Sender::default());
     while let Some((swarm, receiver)) = find(here, |it| it.id == id) {
+        if clock.is_outdated() {
+            (clock, planner) = (Clock::start(), Planner::default());
+        }
         let now = clock.now();
         let action = planner.next(&receiver, &problems.borrow_and_update(), now);
         let delivery = match action {

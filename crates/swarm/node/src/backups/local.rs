@@ -216,7 +216,7 @@ impl Backups {
             && running.keep_only(&|name| state.run_of(name).is_some())
         {
             known.send_replace(terms(&state));
-            return state.next_time();
+            return state.next_time(now);
         }
         *job = None;
         let id = BackupRunId::generate(&mut pki::random::OsIds);
@@ -236,6 +236,6 @@ impl Backups {
             };
             *job = Some((run.start(self, Arc::new(self.local.clone())), known));
         }
-        state.next_time()
+        state.next_time(now)
     }
 }

@@ -177,6 +177,7 @@ async fn run(manager: &Manager, cluster: &Cluster, schedule: &Schedule) -> Run {
     let mut file = String::new();
     let work = async {
         let (lock, destination) = open(schedule)?;
+        let destination = destination.patient();
         let archive = archive(manager, false).await.map_err(text)?;
         let stored = destination.store(&name, lock, archive).await;
         stored.map_err(text)?;

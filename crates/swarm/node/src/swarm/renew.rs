@@ -43,7 +43,10 @@ impl LocalNode {
             self.note_refusal(updated.as_ref().err());
             match updated {
                 Ok(serial) => {
-                    backoff = new_backoff();
+                    // If this host's clock and the CA's are far apart, even a new certificate is due.
+                    if !(is_due && due().is_zero()) {
+                        backoff = new_backoff();
+                    }
                     let until_due = async {
                         while !due().is_zero() {
                             sleep(due().min(MAX_CHECK_INTERVAL)).await;

@@ -101,14 +101,19 @@ impl Swarm {
             return Err(SwarmError::Refused(text.into()));
         };
         let newest = repositories::newest(&state, true).await;
-        let (note, mut obstacles) =
-            repositories::load_images(&state, engine, request.dry_run).await;
+        let images = repositories::load_images(&state, engine, request.dry_run).await;
+        let mut obstacles = images.obstacles;
         obstacles.extend(lost::obstacles(&state));
         let here = Vec::from_iter(engine.volumes().into_iter().map(|it| it.volume.name));
         Ok(Restored {
             node_id: local_node.node().to_string(),
             cluster_id: state.cluster.iter().map(|it| it.id.as_str()).collect(),
-            notes: Vec::from_iter(note),
+            notes: Vec::from_iter(
+                repositories::note_of_target(&state)
+                    .into_iter()
+                    .chain(images.note),
+            ),
+            without_rollback: images.without_rollback,
             hosts_lost: true,
             continued: true,
             has_target: repositories::target(&state).is_some(),
@@ -141,12 +146,11 @@ impl Swarm {
         }
         let hosts_lost = request.hosts_lost.is_some();
         let newest = repositories::newest(&saved, hosts_lost).await;
-        let (mut images_note, mut obstacles) = (None, Vec::new());
+        let mut images = repositories::Images::default();
         if let Some(engine) = &request.hosts_lost {
             lost::claim_later_volumes(&mut saved, &newest, &mut OsIds);
             // Before the swarm exists, because a task without its image fails, and may not be restarted.
-            (images_note, obstacles) =
-                repositories::load_images(&saved, engine, request.dry_run).await;
+            images = repositories::load_images(&saved, engine, request.dry_run).await;
         }
         let saved_claims = saved.claims.clone();
         let manager = ManagerStatus {
@@ -167,6 +171,7 @@ impl Swarm {
             advertise_addr: addr,
             hosts_lost,
             has_target: repositories::target(&saved).is_some(),
+            without_rollback: images.without_rollback,
             ..Restored::default()
         };
         if !(request.dry_run && request.clone) {
@@ -180,7 +185,10 @@ impl Swarm {
         let own_volumes = request.host.volumes.clone();
         let (snapshot, note) = own_host::add(snapshot, &me, request.host, here);
         restored.notes = rewrite::notes(&snapshot, &cluster, hosts_lost);
-        restored.notes.extend(note.into_iter().chain(images_note));
+        let of_target = repositories::note_of_target(&snapshot);
+        restored
+            .notes
+            .extend([note, of_target, images.note].into_iter().flatten());
         restored
             .notes
             .extend(lost::unclaimed(&saved_claims, &newest));
@@ -190,8 +198,8 @@ impl Swarm {
         };
         restored.volumes = lost::volumes(&claims, &newest, &own_volumes);
         if hosts_lost {
-            obstacles.extend(lost::obstacles(&snapshot));
-            restored.obstacles = obstacles;
+            restored.obstacles = images.obstacles;
+            restored.obstacles.extend(lost::obstacles(&snapshot));
         }
         let recovery = snapshot.cluster.iter().flat_map(|it| &it.backups.recovery);
         restored.workers = (recovery.flat_map(|it| &it.awaited).map(ToString::to_string)).collect();

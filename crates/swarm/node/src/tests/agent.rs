@@ -287,3 +287,23 @@ async fn an_older_agent_is_not_examined() {
     );
     node.swarm.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clock_in_a_heartbeat_begins_and_ends_the_problem_of_skew() {
+    let leader = TestNode::first_manager().await;
+    let agent = FakeAgent::open(&leader.membership().connector, &leader.addr()).await;
+    for (ahead, is_listed) in [(3_600_000_000_000, true), (0, false)] {
+        let has_followed = || async {
+            let beat = to_manager::Message::Heartbeat(pb::Heartbeat {
+                clock: Some(crate::host::unix_nanos() + ahead),
+                ..Default::default()
+            });
+            agent.outgoing.send(wrap(beat)).await.unwrap();
+            let found = leader.swarm.query(Query::Problems(None)).await.unwrap();
+            let all = found.problems.unwrap().problems;
+            (all.iter().any(|it| it.kind == "clock-skew") == is_listed).then_some(())
+        };
+        test_support::eventually_some("the list follows the node's clock", has_followed).await;
+    }
+    leader.swarm.shutdown().await;
+}

@@ -107,3 +107,12 @@ fn certificates_are_renewed_between_half_and_four_fifths_of_their_time() {
     assert!(identity.is_overdue(late));
     assert!(!identity.is_overdue(now + identity.renew_in(now, 1.0)));
 }
+
+#[test]
+fn a_certificate_that_is_not_valid_yet_is_due_at_once() {
+    let identity = identity(&CertificateAuthority::create().unwrap(), Role::Manager);
+    let before = |minutes: u64| SystemTime::now() - Duration::from_secs(60 * minutes);
+    assert!(identity.renew_in(before(50), 0.0) > VALIDITY / 2);
+    assert_eq!(identity.renew_in(before(70), 1.0), Duration::ZERO);
+    assert!(identity.is_overdue(before(70)));
+}

@@ -124,14 +124,15 @@ fn only_the_latest_missed_time_runs_and_only_within_the_window() {
 }
 
 #[test]
-fn stop_and_start_recover_from_a_clock_that_was_years_ahead() {
+fn a_schedule_recovers_from_a_clock_that_was_years_ahead() {
     let mut world = world(ONCE, |s| image(s, "short"));
     world.step_clock_to(at("2036-01-01T00:00Z"));
-    world.step_clock_to(minute(1));
     assert_eq!(world.progress().next, Some(at("2036-01-01T00:10Z")));
-    world.update(|s| s.stopped = Some(0));
-    world.update(|s| s.stopped = None);
+    world.step_clock_to(minute(1));
     assert_eq!(world.progress().next, Some(minute(10)));
+    assert_eq!(world.progress().last_success, Some(minute(1)));
+    world.advance(9 * MINUTE);
+    assert_eq!(world.progress().last_run.unwrap().due, Some(minute(10)));
 }
 
 #[test]

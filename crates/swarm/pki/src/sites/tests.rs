@@ -133,3 +133,17 @@ fn openssl_accepts_ours_and_we_read_its_keys() {
         assert_eq!(covered, fault.map_or(Ok((true, false)), Err), "{line}");
     }
 }
+
+#[test]
+fn the_start_of_a_ca_does_not_depend_on_the_clock() {
+    let dir = tempfile::tempdir().unwrap();
+    for ca in [
+        create_ca(),
+        users::create_ca(),
+        CertificateAuthority::create(),
+    ] {
+        std::fs::write(dir.path().join("ca.pem"), ca.unwrap().cert_pem).unwrap();
+        let start = openssl(dir.path(), "x509 -in ca.pem -noout -startdate");
+        assert_eq!(start, "notBefore=Jan  1 00:00:00 2020 GMT\n");
+    }
+}

@@ -94,3 +94,43 @@ fn the_certificate_of_a_user_is_a_problem_from_its_last_14_days_on() {
     assert_eq!(ids(found(7)), "user-certificate/ci");
     assert!(found(21)[0].text.ends_with("has expired"));
 }
+
+#[test]
+fn skewed_clocks_are_one_problem_that_is_notified() {
+    let at = |seconds: i64| Timestamp(seconds * 1_000_000_000);
+    assert_eq!([skew(at(110), at(100)), skew(at(90), at(100))], [None; 2]);
+    let behind = skew(at(0), at(8 * 3600)).unwrap();
+    let facts = Facts {
+        skews: [("n".into(), behind), ("removed".into(), i64::MIN)].into(),
+        ..Facts::default()
+    };
+    let all = list(&swarm(), &facts, HOUR);
+    assert!(
+        all[0].text.ends_with("is 8 hours behind the leader's"),
+        "{all:?}"
+    );
+    assert_eq!(ids(all), "clock-skew/swarm");
+}
+
+#[test]
+fn a_restore_names_its_nodes_until_the_leader_has_ended_the_wait() {
+    let mut store = swarm();
+    set_node(&mut store, NodeState::Ready);
+    let nodes = Vec::from_iter(store.nodes().map(|it| &**it));
+    let mut recovery = model::backup::Recovery::default();
+    assert_eq!(awaited(&recovery, &nodes).len(), 0);
+    recovery.awaited.insert("n".into());
+    assert_eq!(awaited(&recovery, &nodes).len(), 1);
+}
+
+#[test]
+fn a_backup_of_the_swarm_that_names_a_former_target_is_a_problem() {
+    let (mut store, format) = (swarm(), Feature::FormerTargets.format());
+    let saved = || Change::Backup(model::backup::BackupChange::Saved);
+    apply(&mut store, vec![Change::RaiseFormat { format }, saved()]);
+    change(&mut store, VolumeBackupChange::SetTarget(Box::default()));
+    let listed = |store: &Store| ids(list(store, &Facts::default(), HOUR));
+    assert_eq!(listed(&store), "backup-predates-target/swarm");
+    apply(&mut store, vec![saved()]);
+    assert_eq!(listed(&store), "");
+}

@@ -44,13 +44,11 @@ impl Run<'_> {
                 ensure(run.due == backups.due, "this backup is not due any more")?;
                 backups.due = schedule.due_after(run);
                 if !run.file.is_empty() {
-                    (backups.last_good, backups.predates_root) = (Some(self.at), false);
+                    backups.note_good(self.at);
                 }
                 backups.last_run = Some(run.clone());
             }
-            BackupChange::Saved => {
-                (backups.last_good, backups.predates_root) = (Some(self.at), false)
-            }
+            BackupChange::Saved => backups.note_good(self.at),
         }
         self.put(cluster);
         Ok(())

@@ -90,6 +90,11 @@ impl Run<'_> {
             (state.images, state.images_failure) = Default::default();
         }
         let (is_active, now) = (state.active_target().is_some(), self.at);
+        // A restored swarm came from a backup, but a clone's is the original's.
+        let is_restored = cluster.backups.recovery.is_some() && old.iter().any(|it| !it.paused);
+        cluster.backups.predates_target |= (cluster.backups.last_good.is_some() || is_restored)
+            && old.as_ref() != new
+            && model::Feature::FormerTargets.is_in(self.format);
         self.put(cluster);
         for claim in self.claims_with_backups() {
             self.write_backups(claim, |it| {

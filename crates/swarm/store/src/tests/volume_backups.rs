@@ -10,6 +10,8 @@ use model::volume_backup::{
 use model::{Availability, Change, ClaimState, NodeState, TaskState};
 use std::time::Duration;
 
+const LATER: model::Timestamp = model::Timestamp(i64::MAX);
+
 fn step(step: Step) -> [Change; 1] {
     [Change::VolumeBackups(step)]
 }
@@ -199,9 +201,9 @@ fn a_request_lasts_until_a_run_begins_or_it_is_withdrawn() {
     f.must_apply(request.clone());
     let at = Some(seconds(f.store.index()));
     f.must_apply(request.clone());
-    assert_eq!(state(&f).next_run(), None);
+    assert_eq!(state(&f).next_run(LATER), None);
     f.must_apply(end("run", Some("b"), ""));
-    assert_eq!(state(&f).next_run(), at);
+    assert_eq!(state(&f).next_run(LATER), at);
     f.must_apply(begin(&["data"], Phase::Snapshot));
     assert_eq!(state(&f).requested, None);
     for withdrawal in [cancel.clone(), step(RemoveTarget)] {
@@ -220,7 +222,7 @@ fn a_run_ends_whenever_its_claim_may_leave_its_node() {
     restored.backups.as_mut().unwrap().requested = Some(seconds(1));
     restored.restore();
     assert_eq!(restored.backup_run(), None);
-    assert_eq!(restored.backups.unwrap().next_run(), None);
+    assert_eq!(restored.backups.unwrap().next_run(LATER), None);
     f.must_apply(volumes::begin(&["data"], "n2"));
     f.must_apply([set_state("t", TaskState::Shutdown)]);
     f.must_apply(advance("run", Phase::Snapshot, 0));

@@ -12,7 +12,7 @@ use model::backup::{BackupChange, Backups, Recovery, RecoveryChange, Run, S3Acce
 use std::collections::BTreeMap;
 
 messages! {
-    Backups = pb::Backups { schedule, due, last_run, last_good, predates_root, recovery }
+    Backups = pb::Backups { schedule, due, last_run, last_good, predates_root, predates_target, recovery }
     Schedule = pb::BackupSchedule {
         every: Required("the interval of backups"), keep, recipients, destination, s3, paused,
     }

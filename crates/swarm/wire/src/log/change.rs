@@ -93,6 +93,7 @@ oneof! {
         Standbys.0 = Standbys: Boxed,
         Routing.0 = Routing: Boxed,
     }
+    units { ClampTimes = ClampTimes(true) }
 }
 
 messages! {

@@ -50,6 +50,8 @@ fn evidence(feature: Feature) -> &'static str {
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
         NamedVolumes => "VolumeCopies.named ",
+        ClampedTimes | BucketHosts => "Change.clamp_times ",
+        FormerTargets => "Backups.predates_target ",
     }
 }
 

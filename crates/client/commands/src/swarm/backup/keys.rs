@@ -106,9 +106,18 @@ impl OpenFlags {
     /// Decrypts and verifies the backup. Returns its header and its archive.
     pub(super) async fn open(&self, session: &mut Session) -> Result<(Header, Vec<u8>)> {
         let (path, file) = match super::fetch::fetch(&self.file, self.s3.read()?).await? {
-            Some((name, file)) => {
+            Some(super::fetch::Fetched {
+                name,
+                bytes,
+                future,
+            }) => {
                 session.console.line_err(format!("Using {name}"));
-                (PathBuf::from(name), file)
+                if let Some(future) = future {
+                    session.console.line_err(format!(
+                        "WARNING: {future} was passed over, because it is dated in the future. To use it, name that file."
+                    ));
+                }
+                (PathBuf::from(name), bytes)
             }
             None => (self.file.clone(), read(&self.file)?),
         };

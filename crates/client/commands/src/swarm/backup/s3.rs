@@ -12,7 +12,8 @@ const DEFAULT_REGION: &str = "us-east-1";
 /// How to reach the server of a destination that is a bucket.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct S3Flags {
-    /// The URL of the S3 server
+    /// The URL of the S3 server; https://{bucket}.HOST for virtual-hosted style
+    #[allow(rustdoc::bare_urls, reason = "it is a help text")]
     #[arg(long, value_name = "URL")]
     s3_endpoint: Option<String>,
     /// The region of the bucket (default: AWS_REGION, AWS_DEFAULT_REGION, or us-east-1)

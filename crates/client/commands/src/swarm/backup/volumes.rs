@@ -36,6 +36,12 @@ pub(super) fn show(session: &mut Session, restored: &Restored, clone: bool) -> R
             "WARNING: the newest backup of {volume} is of a copy that the swarm's backup does not know, as after a later move or import. 'starling volume backup ls {volume}' lists the others."
         ));
     }
+    if !restored.without_rollback.is_empty() {
+        session.console.line_err(format!(
+            "WARNING: pinned images of earlier revisions were not found in the backups, so these services cannot be rolled back to them: {}.",
+            restored.without_rollback.join(", ")
+        ));
+    }
     if restored.has_target && !restored.hosts_lost {
         let offer = if clone { OFFER_TO_CLONE } else { OFFER };
         session.console.line(offer)?;
@@ -101,8 +107,13 @@ pub(super) async fn restore(session: &mut Session, restored: &Restored) -> Resul
             left.join("\n- ")
         )));
     }
-    let done = "No volume or pinned image is missing. 'starling service ls' shows the services as they start.";
-    session.console.line(done)
+    let which = match restored.without_rollback.is_empty() {
+        true => "",
+        false => " of a current revision",
+    };
+    session.console.line(format!(
+        "No volume or pinned image{which} is missing. 'starling service ls' shows the services as they start."
+    ))
 }
 
 #[cfg(test)]

@@ -338,3 +338,20 @@ fn the_limits_hold_over_weeks_of_random_failures() {
         }
     }
 }
+
+#[test]
+fn a_clock_that_was_ahead_delays_neither_a_signature_nor_an_order() {
+    let mut w = shop();
+    w.route(&["db.internal"]);
+    let now = w.now;
+    w.now = now + 365 * DAY;
+    w.server.unreachable.insert(SHOP.into());
+    w.run(MOMENT);
+    assert!(w.site(SHOP).failure.is_some());
+    w.server.unreachable.clear();
+    w.now = now;
+    w.run(MOMENT);
+    for host in [SHOP, "db.internal"] {
+        assert_eq!(w.site(host).issued.unwrap().not_before, now, "{host}");
+    }
+}

@@ -1,7 +1,7 @@
 //! The order to store pinned images.
 
 use super::*;
-use crate::backups::images::{ImageBackups, Next};
+use crate::backups::images::{CHECK_PERIOD, ImageBackups, MIN_CHECK_PAUSE, Next};
 use crate::images::{Directory, Holdings};
 use crate::tests::images::pin;
 use model::volume_backup::IMAGES_REPOSITORY;
@@ -78,7 +78,7 @@ fn each_holder_stores_its_images_and_the_leaders_node_comes_first() {
     case.finish(&["2"], "this node lacks image 1");
     assert_eq!(case.ordered(), "a");
     case.finish(&["1", "2", "unpinned"], "");
-    assert_eq!(case.decide(), Next::Wait(None));
+    assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));
     let state = &case.h.store.cluster().unwrap().volume_backups;
     assert_eq!((state.images.len(), &state.images_failure), (2, &None));
 }
@@ -88,7 +88,7 @@ fn an_image_that_no_suitable_node_has_causes_no_order() {
     let mut case = Case::new(&[("a", "1"), ("c", "2")]);
     assert_eq!(case.ordered(), "a");
     case.finish(&["1"], "this node lacks image 2");
-    assert_eq!(case.decide(), Next::Wait(None));
+    assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));
     case.h.ask_backups(target("/other", true));
     assert_eq!(case.ordered(), "");
     case.h.ask_backups(target("/other", false));
@@ -119,4 +119,29 @@ fn holders_with_separate_directories_do_not_take_turns_without_a_pause() {
     case.decide();
     case.finish(&["1"], "");
     assert_eq!(case.ordered(), "");
+}
+
+#[test]
+fn images_that_the_target_has_lost_are_stored_again() {
+    let mut case = Case::new(&[("a", "1"), ("b", "2")]);
+    case.decide();
+    case.finish(&["1", "2"], "");
+    case.h.skip(CHECK_PERIOD - SECOND);
+    assert_eq!(case.ordered(), "");
+    case.h.skip(SECOND);
+    assert_eq!(case.ordered(), "b");
+    case.finish(&["1", "2"], "");
+
+    // A backup of a volume brings the check forward, and that finds an emptied target.
+    case.h.skip(MIN_CHECK_PAUSE);
+    assert_eq!(case.ordered(), "");
+    case.h.start(writer("db", &["data"], &[HOURLY]));
+    case.h.tell_backup("data", stored());
+    assert_eq!(case.ordered(), "b");
+    case.finish(&["2"], "");
+    let state = &case.h.store.cluster().unwrap().volume_backups;
+    let failure = state.images_failure.clone().unwrap();
+    assert_eq!(failure.error, "the repository lacks image 1");
+    case.h.skip(failure.retry_delay());
+    assert_eq!(case.ordered(), "a");
 }

@@ -146,3 +146,19 @@ fn the_faults_of_a_secret_are_named() {
         assert_eq!(found.not_after, (days > 0).then_some(issued.not_after));
     }
 }
+
+#[test]
+fn a_certificate_that_is_not_valid_yet_is_reported() {
+    let edit = |cluster: &mut Cluster, all: &mut Snapshot| {
+        let mut issued = pki::sites::issue(&cluster.ca, "shop.internal").unwrap();
+        issued.not_before = wall() + DAY;
+        all.site_certificates = vec![Arc::new(SiteCertificate {
+            host: "shop.internal".into(),
+            issued: Some(issued),
+            ..SiteCertificate::default()
+        })];
+    };
+    let problem = |days| status("https://shop.internal", days, edit).unwrap().problem;
+    assert!(problem(0).contains("not valid yet"));
+    assert_eq!(problem(2), "");
+}

@@ -142,17 +142,24 @@ impl State {
     }
 
     /// The volume whose run is next, and when. Nothing is due without a target.
-    fn next_run(&self) -> Option<(Timestamp, &String)> {
+    fn next_run(&self, now: Timestamp) -> Option<(Timestamp, &String)> {
         let due = self.volumes.iter();
-        (due.filter_map(|(name, it)| Some((it.backups.next_run()?, name)))).min()
+        (due.filter_map(|(name, it)| Some((it.backups.next_run(now)?, name)))).min()
     }
 
     /// When something is to be done, unless an event comes first.
-    pub(super) fn next_time(&self) -> Option<Timestamp> {
-        self.deadline().or_else(|| Some(self.next_run()?.0))
+    pub(super) fn next_time(&self, now: Timestamp) -> Option<Timestamp> {
+        self.deadline().or_else(|| Some(self.next_run(now)?.0))
     }
 
     pub(super) fn end_stalled(&mut self, now: Timestamp) {
+        for Entry { backups, .. } in self.volumes.values_mut() {
+            backups.run.iter_mut().for_each(|it| it.since.clamp_to(now));
+            backups
+                .failure
+                .iter_mut()
+                .for_each(|it| it.at.clamp_to(now));
+        }
         if self.deadline().is_some_and(|it| it <= now) {
             let error = "it has stopped making progress: check the target and the command that runs before it";
             (self.volumes.values_mut()).for_each(|it| it.backups.end_run(None, error, now));
@@ -166,7 +173,7 @@ impl State {
         now: Timestamp,
     ) -> Option<(BTreeMap<String, u64>, SnapshotOptions)> {
         let is_due = |(at, _): &(Timestamp, &String)| *at <= now && self.deadline().is_none();
-        let first = self.next_run().filter(is_due)?.1.clone();
+        let first = self.next_run(now).filter(is_due)?.1.clone();
         let covered = self.plan.covered.get(&first).cloned().unwrap_or_default();
         let (mut volumes, snapshot) = (BTreeMap::new(), covered.policy.snapshot);
         for (name, entry) in &mut self.volumes {

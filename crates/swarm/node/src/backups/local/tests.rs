@@ -129,7 +129,7 @@ fn the_volumes_of_a_container_are_taken_together_and_one_run_at_a_time() {
     }
     assert_eq!(begin(&mut state, "two", 2), ["other"]);
     tell(&mut state, "two", "other", stored(""), 3);
-    assert_eq!(state.next_time(), Some(minute(60)));
+    assert_eq!(state.next_time(minute(59)), Some(minute(60)));
     assert!(begin(&mut state, "early", 59).is_empty());
     assert_eq!(problems(&state, minute(119)), "");
     assert!(problems(&state, minute(121)).contains("wal is overdue"));
@@ -172,7 +172,7 @@ fn failures_and_a_missing_target_are_problems() {
     assert!(!problems(&state, minute(2) + FAILURE_SHOWN).contains("data"));
     (state.apply(VolumeBackupChange::RemoveTarget, minute(3))).unwrap();
     assert!(problems(&state, minute(3)).contains("wal is not backed up"));
-    assert_eq!(state.next_time(), None);
+    assert_eq!(state.next_time(minute(59)), None);
     let request = VolumeBackupChange::Request("data".into());
     assert!(state.apply(request, minute(3)).is_err());
 }

@@ -11,7 +11,7 @@ use model::copies::VolumeCopy;
 use model::snapshot::Snapshot;
 use model::{
     Availability, Claim, ClaimState, IdSource, Meta, Node, NodeId, NodeState, Proposal, Service,
-    TaskId, Timestamp, constraint,
+    ServiceSpec, TaskId, Timestamp, constraint,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -161,13 +161,22 @@ pub(super) fn unclaimed(claims: &[Arc<Claim>], newest: &Newest) -> Option<String
 
 /// The IDs of the images that nodes keep copies of: those that services run, and those of a rollback.
 pub(super) fn pinned_images(state: &Snapshot) -> BTreeSet<String> {
-    let mut ids = BTreeSet::new();
-    for service in &state.services {
-        for spec in service.specs_in_use().chain(&service.previous_spec) {
-            ids.extend(spec.task.pinned_id().map(str::to_owned));
-        }
-    }
-    ids
+    let ids = specs_with_history(state).filter_map(|it| it.task.pinned_id());
+    ids.map(str::to_owned).collect()
+}
+
+fn specs_with_history(state: &Snapshot) -> impl Iterator<Item = &ServiceSpec> {
+    let of_services = state.services.iter().flat_map(|it| it.specs_with_history());
+    of_services.chain(state.stacks.iter().flat_map(|it| it.specs()))
+}
+
+/// The names of the services that have an earlier revision with one of the `missing` images.
+pub(super) fn without_rollback(state: &Snapshot, missing: &[String]) -> Vec<String> {
+    let in_use = state.services.iter().flat_map(|it| it.specs_in_use());
+    let in_use = BTreeSet::from_iter(in_use.filter_map(|it| it.task.pinned_id()));
+    let is_missing = |id: &str| !in_use.contains(id) && missing.iter().any(|it| it == id);
+    let specs = specs_with_history(state).filter(|it| it.task.pinned_id().is_some_and(is_missing));
+    Vec::from_iter(BTreeSet::from_iter(specs.map(|it| it.name.clone())))
 }
 
 /// Why services cannot run, or addresses cannot be held, on the nodes that are not down.

@@ -35,6 +35,27 @@ pub(super) fn target(state: &Snapshot) -> Option<&Target> {
     state.cluster.as_ref()?.volume_backups.target.as_ref()
 }
 
+/// Names the target, which may have been replaced after the swarm's backup.
+pub(super) fn note_of_target(state: &Snapshot) -> Option<String> {
+    let location = &target(state)?.location;
+    let server = location.s3.iter().map(|it| format!(" at {}", it.endpoint));
+    Some(format!(
+        "The backups of volumes and images are read from {}{}.",
+        location.destination,
+        String::from_iter(server)
+    ))
+}
+
+/// What has become of the pinned images.
+#[derive(Default)]
+pub(super) struct Images {
+    pub(super) note: Option<String>,
+    /// A problem for each service that cannot start for want of one.
+    pub(super) obstacles: Vec<String>,
+    /// The services that lack one for a rollback.
+    pub(super) without_rollback: Vec<String>,
+}
+
 /// Reads the swarm's repositories. Unless the result `is_needed`, a slow server does not hold up the restore.
 pub(super) async fn newest(state: &Snapshot, is_needed: bool) -> Newest {
     let Some(target) = target(state) else {
@@ -74,13 +95,8 @@ async fn read(target: &Target) -> Result<BTreeMap<String, Result<Backup, String>
     Ok(found)
 }
 
-/// Loads the pinned images that this host lacks, or in a dry run looks for them. Returns a note about them, and a problem
-/// for each service that cannot start for want of one.
-pub(super) async fn load_images(
-    state: &Snapshot,
-    engine: &Engine,
-    dry_run: bool,
-) -> (Option<String>, Vec<String>) {
+/// Loads the pinned images that this host lacks, or in a dry run looks for them.
+pub(super) async fn load_images(state: &Snapshot, engine: &Engine, dry_run: bool) -> Images {
     let mut ids = Vec::from_iter(lost::pinned_images(state));
     ids.retain(|id| engine.images().inspect(id).is_err());
     let access = target(state).map(|it| backup::repository_access(it, IMAGES_REPOSITORY));
@@ -110,5 +126,9 @@ pub(super) async fn load_images(
     let loaded = ids.len().saturating_sub(missing.len());
     let verb = if dry_run { "would be" } else { "were" };
     let note = format!("Pinned images that {verb} loaded from their backups: {loaded}.");
-    ((loaded > 0).then_some(note), problems)
+    Images {
+        note: (loaded > 0).then_some(note),
+        obstacles: problems,
+        without_rollback: lost::without_rollback(state, &missing),
+    }
 }

@@ -233,8 +233,9 @@ fn rewrite_cluster(
             schedule,
             last_run: None,
             last_good: backups.last_good.filter(|_| !target.clone),
-            // The backup that is being restored has this root.
+            // The backup that is being restored has this root and this target.
             predates_root: false,
+            predates_target: false,
             recovery: Some(recovery),
         },
         volume_backups,

@@ -60,6 +60,7 @@ pub fn backups() -> BoxedStrategy<Backups> {
             schedule,
             due,
             last_run,
+            predates_target: last_good.is_some_and(|at| at.0 % 3 == 0),
             predates_root: last_good.is_some_and(|at| at.0 % 2 == 0),
             last_good,
             recovery,

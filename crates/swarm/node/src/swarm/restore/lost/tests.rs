@@ -154,3 +154,36 @@ fn a_repeated_restore_leaves_later_claims_and_returned_hosts_alone() {
     }
     assert!(open(&claimed).is_empty() && open(&returned).is_empty());
 }
+
+#[test]
+fn the_images_of_all_revisions_are_loaded_or_named() {
+    let mut store = Store::restore(saved());
+    for id in ["1", "2", "3"] {
+        let old = store.service(&"db".into()).unwrap();
+        let mut spec = ServiceSpec::clone(&old.spec);
+        let task = Arc::make_mut(&mut spec.task);
+        task.container.image = id.into();
+        task.image_pin.get_or_insert_default().id = id.into();
+        let changes = vec![Change::UpdateService {
+            id: old.id.clone(),
+            if_version: old.meta.version,
+            spec: Arc::new(spec),
+            cause: model::service::RevisionCause::Update,
+            status: None,
+        }];
+        let (request, at) = (None, Timestamp(SAVED_AT));
+        let applied = store.apply(
+            store.index() + 1,
+            &[Proposal {
+                request,
+                at,
+                changes,
+            }],
+        );
+        assert_eq!(applied.outcomes, [Ok(())]);
+    }
+    let state = store.snapshot();
+    assert_eq!(Vec::from_iter(pinned_images(&state)), ["1", "2", "3"]);
+    assert_eq!(without_rollback(&state, &["1".into()]), ["db"]);
+    assert_eq!(without_rollback(&state, &["3".into()]), [""; 0]);
+}
