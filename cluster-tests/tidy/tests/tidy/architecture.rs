@@ -17,7 +17,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("scheduler", &["model", "store"]),
     (
         "problems",
-        &["leader", "model", "notation", "orchestrator", "store"],
+        &[
+            "leader",
+            "model",
+            "notation",
+            "orchestrator",
+            "scheduler",
+            "store",
+        ],
     ),
     ("wire", &["model"]),
     ("metrics", &[]),

@@ -1,44 +1,100 @@
-//! Warnings about the labels of a service that ask for backups or standbys, but have no effect.
+//! The warnings of a deploy about volumes that are split, left behind, or not protected as the labels ask.
 
 use super::claims::query_with_timeout;
 use crate::Api;
 use model::control::Query;
-use model::standby::STANDBY_LABEL;
-use model::volume_backup::BACKUP_LABEL;
-use model::{Cluster, ServiceId, ServiceSpec};
+use model::{ServiceId, ServiceSpec};
 
-/// The write has already succeeded, so if the cluster does not respond, only the warning is lost.
-pub(super) async fn warning(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> Option<String> {
-    let has = |key: &str| spec.labels.contains_key(key);
-    let subject = match (has(BACKUP_LABEL), has(STANDBY_LABEL)) {
-        (true, true) => format!("{BACKUP_LABEL} and {STANDBY_LABEL} have"),
-        (true, false) => format!("{BACKUP_LABEL} has"),
-        (false, true) => format!("{STANDBY_LABEL} has"),
-        (false, false) => return None,
+/// The volumes that a warning names.
+const MAX_NAMED: usize = 5;
+
+/// For each service, the listed problems that concern it and none before it. The write has already succeeded, so if the
+/// cluster does not respond, only the warnings are lost.
+pub(super) async fn warnings(
+    api: &Api,
+    services: &[(&ServiceId, &ServiceSpec)],
+) -> Vec<Vec<String>> {
+    let has_data = |(id, spec): &(&ServiceId, &ServiceSpec)| {
+        spec.asks_for_protection() || !spec.local_volumes(id).is_empty()
     };
-    let cluster = query_with_timeout(api, Query::Cluster)
-        .await
-        .ok()?
-        .cluster?;
-    if let Some(why) = without_claims(&cluster, id, spec) {
-        return Some(format!("{subject} no effect yet, because {why}"));
+    let mut listed = Vec::new();
+    if services.iter().any(has_data) {
+        let found = query_with_timeout(api, Query::Problems(None)).await;
+        listed = found
+            .ok()
+            .and_then(|it| it.problems)
+            .unwrap_or_default()
+            .problems;
     }
-    let lacks_target = has(BACKUP_LABEL) && cluster.volume_backups.active_target().is_none();
-    lacks_target.then(|| format!(
-        "{BACKUP_LABEL} has no effect yet, because the swarm has no target of its own for backups: run 'starling volume backup target set'"
-    ))
+    let of_service = |(id, spec): &(&ServiceId, &ServiceSpec)| {
+        let own = listed.extract_if(.., |problem| problems::concerns(problem, id, spec));
+        own.map(problems::warning).collect()
+    };
+    services.iter().map(of_service).collect()
 }
 
-fn without_claims(cluster: &Cluster, id: &ServiceId, spec: &ServiceSpec) -> Option<&'static str> {
-    // A service without replicas claims its volumes when it gets one.
-    let may_claim = |it: &model::claim::LocalVolume| {
-        it.is_claimed_by(spec) || (it.writable && spec.replicas() == 0 && !spec.mode.is_job())
+/// Names the volumes of the slots that an update removes.
+pub(super) fn of_scaling_down(
+    id: &ServiceId,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+) -> Option<String> {
+    let removed = new.concurrent_tasks().max(1) + 1..=old.replicas();
+    let of_slot = |slot| {
+        let volumes = old.volumes_of_slot(id, slot).into_iter();
+        volumes
+            .filter(|it| it.per_slot && it.writable)
+            .map(|it| it.name)
     };
-    if !spec.local_volumes(id).iter().any(may_claim) {
-        return Some(
-            "the service claims no volume: mount a named volume in a single replica, or put {{.Task.Slot}} in its name",
-        );
+    let mut names = Vec::from_iter(removed.take(MAX_NAMED + 1).flat_map(of_slot));
+    if names.len() > MAX_NAMED {
+        names.splice(MAX_NAMED.., ["...".to_owned()]);
     }
-    (!cluster.spec.volume_claims)
-        .then_some("volume claims are off: run 'starling swarm update --volume-claims'")
+    let unprotected = match old.asks_for_protection() {
+        true => ", without standbys or new backups",
+        false => "",
+    };
+    (!names.is_empty()).then(|| {
+        format!(
+            "WARNING: the removed replicas of service {} leave their data in {}{unprotected}",
+            old.name,
+            names.join(", ")
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::Mode;
+    use model::container::{Mount, MountKind};
+    use std::sync::Arc;
+
+    #[test]
+    fn scaling_down_names_the_volumes_of_the_removed_slots() {
+        let spec = |replicas| {
+            let mut spec = ServiceSpec {
+                mode: Mode::Replicated {
+                    replicas: Some(replicas),
+                },
+                ..ServiceSpec::default()
+            };
+            Arc::make_mut(&mut spec.task).container.mounts.push(Mount {
+                kind: MountKind::Volume(None),
+                source: "q{{.Task.Slot}}".into(),
+                target: "/data".into(),
+                read_only: false,
+                consistency: String::new(),
+            });
+            spec
+        };
+        for (old, new, expected) in [
+            (3, 1, "q2, q3"),
+            (9, 2, "q3, q4, q5, q6, q7, ..."),
+            (2, 3, ""),
+        ] {
+            let said = of_scaling_down(&"id".into(), &spec(old), &spec(new)).unwrap_or_default();
+            assert_eq!(said.rsplit(" in ").next(), Some(expected));
+        }
+    }
 }

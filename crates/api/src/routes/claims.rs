@@ -6,7 +6,6 @@ use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::starling::{RetiredCopy, StarlingVolumeList, VolumeClaim};
 use http::{Response, StatusCode};
-use model::claim::CLAIM_LABEL;
 use model::control::{ControlError, Found, Query, Selector, Write};
 use model::{Availability, Claim, Node, NodeState, ServiceId, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,7 +117,7 @@ async fn claims_enabled(api: &Api) -> Result<bool, ControlError> {
     Ok(cluster.is_some_and(|cluster| cluster.spec.volume_claims))
 }
 
-/// Warnings for a service that now has several replicas writing to one volume name. The write has already succeeded,
+/// Warnings for a service that now has several replicas writing to one claimed volume. The write has already succeeded,
 /// so if the cluster does not respond, only the warnings are lost.
 pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
     let mut shared = spec.local_volumes(id);
@@ -130,14 +129,12 @@ pub(super) async fn warnings(api: &Api, id: &ServiceId, spec: &ServiceSpec) -> V
         return Vec::new();
     };
     let claims = std::collections::BTreeMap::from_iter(claims.iter().map(|it| (&*it.volume, it)));
-    let warning = |name: &str| match claims.get(name) {
-        Some(claim) => format!(
-            "volume {name} is claimed on host {}: all replicas run there and share it",
-            claim.host
-        ),
-        None => format!(
-            "each host has its own volume {name}, and a replica that moves leaves its data behind: put {{{{.Task.Slot}}}} in the name to keep replicas with their data, or label a cache {CLAIM_LABEL}=false"
-        ),
+    let claimed = shared.iter().filter_map(|volume| claims.get(&*volume.name));
+    let warning = |claim: &&VolumeClaim| {
+        format!(
+            "volume {} is claimed on host {}: all replicas run there and share it",
+            claim.volume, claim.host
+        )
     };
-    shared.iter().map(|volume| warning(&volume.name)).collect()
+    claimed.map(warning).collect()
 }

@@ -75,7 +75,7 @@ pub(super) async fn warnings(api: &Api, nodes: &[FoundNode]) -> Vec<String> {
     let found = claims::query(api).await.unwrap_or_default();
     findings(&found)
         .into_iter()
-        .map(super::problems::warning)
+        .map(problems::warning)
         .collect()
 }
 

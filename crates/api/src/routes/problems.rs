@@ -36,8 +36,3 @@ fn shown(it: Problem) -> types::Problem {
         since: it.since.map(|at| Timestamp::from_unix_nanos(at.0)),
     }
 }
-
-/// A problem as a warning of `info`.
-pub(super) fn warning(it: Problem) -> String {
-    format!("WARNING: {}; {}", it.text, it.remedy)
-}

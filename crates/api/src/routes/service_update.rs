@@ -137,6 +137,11 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         plan.diff
             .extend(pins::difference(Some(&*service.spec), &new));
         plan.notes.extend(warnings);
+        plan.notes.extend(super::backup_labels::of_scaling_down(
+            &service.id,
+            &service.spec,
+            &new,
+        ));
         plan.notes
             .extend(note.as_ref().map(|it| it.message.clone()));
         plan.image_note = note;
@@ -151,6 +156,11 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     api.write(write).await?;
     warnings.extend(note.as_ref().map(|it| it.message.clone()));
     warnings.extend(warnings_after(&api, &service.id, Some(&*service.spec), &new).await);
+    warnings.extend(
+        super::backup_labels::warnings(&api, &[(&service.id, &new)])
+            .await
+            .concat(),
+    );
     Ok(json(&json_service::ServiceUpdateResponse {
         warnings: (!warnings.is_empty()).then_some(warnings),
         image_note: note,
@@ -177,7 +187,7 @@ pub(super) async fn warnings_after(
     if has_new_mounts || old.is_some_and(|old| old.replicas() <= 1) {
         warnings.extend(super::claims::warnings(api, id, new).await);
     }
-    warnings.extend(super::backup_labels::warning(api, id, new).await);
+    warnings.extend(old.and_then(|old| super::backup_labels::of_scaling_down(id, old, new)));
     warnings
 }
 

@@ -154,7 +154,11 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     match call.api.write(write).await? {
         Written::Service(id) => {
             let mut warnings = super::claims::warnings(&call.api, &id, &spec).await;
-            warnings.extend(super::backup_labels::warning(&call.api, &id, &spec).await);
+            warnings.extend(
+                super::backup_labels::warnings(&call.api, &[(&id, &spec)])
+                    .await
+                    .concat(),
+            );
             warnings.extend(tolerated);
             warnings.extend(
                 spec.task

@@ -155,8 +155,10 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
     };
     let write = write(name, request.after, StackAction::Deploy(plan));
     if dry_run {
-        planned(api, write).await?;
-        return Ok(json(&sent::StackDeployResponse::default()));
+        return Ok(json(&sent::StackDeployResponse {
+            warnings: planned(api, write).await?.notes,
+            ..Default::default()
+        }));
     }
     api.write(write).await?;
     let (stack, after) = find(api, name).await?;
@@ -169,7 +171,19 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
                 .extend(service_update::warnings_after(api, &service.id, old, spec).await);
         }
     }
+    let all = Vec::from_iter(after.iter().map(|it| (&it.id, &*it.spec)));
+    let mut warnings = Vec::new();
+    for ((_, spec), own) in all
+        .iter()
+        .zip(super::backup_labels::warnings(api, &all).await)
+    {
+        match results.iter_mut().find(|it| it.0.name == spec.name) {
+            Some((result, ..)) => result.warnings.extend(own),
+            None => warnings.extend(own),
+        }
+    }
     Ok(json(&sent::StackDeployResponse {
+        warnings,
         revision: shown::recorded(&stack, request.after),
         services: results.into_iter().map(|it| it.0).collect(),
     }))

@@ -1,12 +1,12 @@
 //! `/_ping`, `/version`, `/info`.
 
 use super::claims::query_with_timeout;
-use super::problems::warning;
 use crate::ApiError;
 use crate::backend::LocalState;
 use crate::body::{self, Body, full, json};
 use crate::convert;
 use crate::router::Call;
+use ::problems::warning;
 use api_types::swarm;
 use http::{HeaderValue, Response, header};
 use model::control::{Query, Selector};

@@ -113,8 +113,13 @@ async fn a_refusal_names_the_age_or_what_is_missing() {
 }
 
 #[tokio::test]
-async fn the_label_needs_a_service_that_claims_a_volume() {
-    let (server, _) = crate::start();
+async fn a_deploy_prints_the_problems_of_its_labels_and_a_lone_host_refuses_them() {
+    let (server, fake) = crate::start();
+    let problem = |service: &str| model::problem::Problem {
+        service: service.into(),
+        ..problems::Kind::StandbyLabel.warning(service, format!("{service} has none"), "mount one")
+    };
+    fake.state().problems = vec![problem("other"), problem("web")];
     let labels = json!({"starling.standby": "copies=1"});
     let mut spec = crate::spec("web", json!({"Replicated": {"Replicas": 1}}));
     spec["Labels"] = labels.clone();
@@ -122,8 +127,11 @@ async fn the_label_needs_a_service_that_claims_a_volume() {
         .post("/services/create", spec)
         .await
         .expect(201)
-        .text();
-    assert!(said.contains("the service claims no volume"), "{said}");
+        .json();
+    assert_eq!(
+        said["Warnings"],
+        json!(["WARNING: web has none; mount one"])
+    );
     server
         .post("/volume-backups/labels", labels)
         .await

@@ -90,6 +90,8 @@ go_json! {
         revision: u64 = "Revision",
         /// In the order of the request.
         services: Vec<StackServiceWritten> = "Services",
+        /// Those about the services that the request leaves unchanged; in a dry run, what those of single services miss.
+        warnings: Vec<String> = "Warnings" omitempty,
     }
 
     /// A service that a deploy has created or updated.

@@ -82,12 +82,16 @@ kinds! {
     BackupPredatesCa "backup-predates-ca" "backup" "a backup succeeds";
     BackupPredatesTarget "backup-predates-target" "backup" "a backup succeeds";
     ClaimsOff "claims-off" "volumes" "claims are on, or no service needs them";
+    VolumeSplit "volume-split" "volumes" "one host has the data, or the mount opts out of claims";
+    LabelDenied "label-denied" "volumes" "the stack owns all volumes that the labels would affect";
     BackupLabel "backup-label" "volumes" "the label takes effect";
     VolumeBackupTarget "volume-backup-target" "volumes" "the clone has its own target";
     VolumeBackupFailed "volume-backup-failed" "volumes" "a backup succeeds";
     VolumeBackupOverdue "volume-backup-overdue" "volumes" "a backup is stored";
     ImageBackup "image-backup" "volumes" "the target has all pinned images";
     StandbyLabel "standby-label" "volumes" "the label takes effect";
+    FailoverAtRisk "failover-at-risk" "volumes" "there are three managers, or workers have the volume and its standbys";
+    ReaderLeftBehind "reader-left-behind" "volumes" "the service can follow a failover";
     StandbyFailing "standby-failing" "volumes" "the standby has a fresh copy, or is replaced";
     StandbyShortage "standby-shortage" "volumes" "there are enough standbys";
     VolumeFailedOver "volume-failed-over" "volumes" "the retired copy is removed";

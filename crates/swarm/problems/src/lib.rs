@@ -9,6 +9,7 @@ mod clocks;
 mod hosts;
 mod jobs;
 mod kind;
+mod labels;
 mod reports;
 mod routes;
 mod services;
@@ -24,6 +25,7 @@ pub use clocks::skew;
 pub use hosts::absent;
 pub use jobs::success_due;
 pub use kind::Kind;
+pub use labels::{concerns, of_dry_run, warning};
 pub use reports::{HostReport, reported_check};
 pub use services::{costly_templates, held_back, of_service, rolled_back_at};
 pub use upkeep::{awaited, of_backups};
@@ -81,6 +83,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     all.extend(upkeep::of_swarm(view, cluster, now));
     all.extend(stacks::of_swarm(view));
     all.extend(routes::of_swarm(view, cluster, &facts.routes, now));
+    all.extend(labels::of_swarm(view));
     all.extend(volumes::of_swarm(view, cluster, &facts.standbys, now));
     all
 }
@@ -116,6 +119,8 @@ pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
             Some(Kind::VolumeUnprotected | Kind::VolumeStranded | Kind::VolumeFailedOver) => {
                 continue;
             }
+            // These name only what the stack's services mount.
+            Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => continue,
             Some(Kind::VolumeBackupFailed | Kind::VolumeBackupOverdue) => "backups",
             Some(Kind::StandbyFailing | Kind::StandbyShortage | Kind::FailoverBlocked) => {
                 "standbys"

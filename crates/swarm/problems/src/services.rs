@@ -1,7 +1,7 @@
 //! Services: their replicas, updates and specs.
 
 use crate::slots::{self, see_tasks};
-use crate::{DAY, GRACE, Kind, jobs, since, stack_of, standbys, volumes};
+use crate::{DAY, GRACE, Kind, jobs, since, stack_of, volumes};
 use model::held_back::HeldBack;
 use model::problem::Problem;
 use model::replicas::Replicas;
@@ -14,8 +14,6 @@ use store::Store;
 /// The problems of one service. This reads all its tasks.
 pub fn of_service(view: &Store, service: &Service, now: Timestamp) -> Vec<Problem> {
     let mut all = Vec::from_iter(held_back(service));
-    all.extend(volumes::of_label(view, &service.spec));
-    all.extend(standbys::of_label(view, &service.spec));
     if !service.is_idle() {
         let tasks = Vec::from_iter(view.tasks_of_service(&service.id).cloned());
         all.extend(of_update(service, &tasks, now));

@@ -1,28 +1,15 @@
 //! The standby copies of volumes.
 
-use crate::volumes::{TURN_ON, restore_advice};
+use crate::volumes::restore_advice;
 use crate::{Kind, on_host, since};
 use model::problem::Problem;
-use model::standby::{CopyStatus, Policy, Status};
-use model::{Claim, Feature, ServiceSpec, Timestamp};
+use model::standby::{CopyStatus, Status};
+use model::{Claim, Timestamp};
 use notation::units::human_duration;
 use std::time::Duration;
-use store::Store;
 
 /// How long a failover is more than a note, so that the team is told of the lost writes.
 const FAILOVER_WARNING: Duration = Duration::from_secs(3600);
-
-/// A label that has no effect.
-pub(crate) fn of_label(view: &Store, spec: &ServiceSpec) -> Option<Problem> {
-    let remedy = match Policy::of_labels(&spec.labels) {
-        Err(why) => why,
-        Ok(Some(_)) if !view.claims_are_on() => format!("run {TURN_ON}"),
-        Ok(_) => return None,
-    };
-    let text = format!("the volumes of service {} get no standbys", spec.name);
-    view.has(Feature::Standbys)
-        .then(|| Kind::StandbyLabel.warning(&spec.name, text, remedy))
-}
 
 /// `is_lost` tells whether the volume's host is down or removed.
 pub(crate) fn of_claim(
@@ -124,11 +111,10 @@ fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{apply, swarm};
-    use model::Change;
+    use crate::tests::swarm;
     use model::moves::Leftover;
     use model::problem::Severity;
-    use model::standby::{Failover, Member, STANDBY_LABEL};
+    use model::standby::{Failover, Member};
 
     const AGE: Option<Duration> = Some(Duration::from_secs(600));
 
@@ -181,19 +167,6 @@ mod tests {
                 "{it:?}"
             );
         }
-    }
-
-    #[test]
-    fn an_invalid_stored_label_is_a_problem() {
-        let spec = ServiceSpec {
-            name: "db".into(),
-            labels: [(STANDBY_LABEL.into(), "copies=9".into())].into(),
-            ..ServiceSpec::default()
-        };
-        let (mut store, id, spec) = (swarm(), "s".into(), spec.into());
-        apply(&mut store, vec![Change::CreateService { id, spec }]);
-        let found = of_label(&store, &store.services().next().unwrap().spec);
-        assert!(found.unwrap().remedy.contains("from 1 to"));
     }
 
     #[test]

@@ -99,7 +99,7 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
         name: "db".into(),
         labels: [(BACKUP_LABEL.into(), "every=1h".into())].into(),
         mode: Mode::Replicated { replicas: Some(0) },
-        ..ServiceSpec::default()
+        ..crate::labels::tests::service("db", 0, "data")
     };
     let policy = Policy::of_labels(&spec.labels).unwrap().unwrap();
     let (id, spec, volume) = ("s".into(), spec.into(), || String::from("data"));

@@ -7,16 +7,15 @@ use model::copies::Doubt;
 use model::problem::Problem;
 use model::restore::{advice, backup_command, import_command};
 use model::standby::{STANDBY_LABEL, Status};
-use model::volume_backup::{BACKUP_LABEL, Failure, Policy, VolumeBackups};
+use model::volume_backup::{BACKUP_LABEL, Failure, VolumeBackups};
 use model::{
-    Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, ServiceSpec, Task,
-    Timestamp,
+    Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, Task, Timestamp,
 };
 use notation::units::human_duration;
 use std::collections::BTreeMap;
 use store::Store;
 
-const SET_TARGET: &str = "run 'starling volume backup target set'";
+pub(crate) const SET_TARGET: &str = "run 'starling volume backup target set'";
 pub(crate) const TURN_ON: &str = "'starling swarm update --volume-claims'";
 
 pub(crate) fn of_swarm(
@@ -177,26 +176,6 @@ pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Pr
     ))
 }
 
-/// A label that has no effect.
-pub(crate) fn of_label(view: &Store, spec: &ServiceSpec) -> Option<Problem> {
-    let cluster = view
-        .cluster()
-        .filter(|_| view.has(Feature::VolumeBackups))?;
-    let (why, remedy) = match Policy::of_labels(&spec.labels).map(|it| it?.every) {
-        Err(why) => ("its label is invalid", why),
-        Ok(Some(_)) if cluster.volume_backups.target.is_none() => {
-            ("the swarm has no target for them", SET_TARGET.into())
-        }
-        Ok(Some(_)) if !view.claims_are_on() => ("volume claims are off", format!("run {TURN_ON}")),
-        Ok(_) => return None,
-    };
-    let text = format!(
-        "service {} asks for backups of its volumes, but {why}",
-        spec.name
-    );
-    Some(Kind::BackupLabel.warning(&spec.name, text, remedy))
-}
-
 /// No service is broken by a missing backup, so these are warnings.
 fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let (volume, mut all) = (&claim.volume, Vec::new());
@@ -234,7 +213,7 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     all
 }
 
-fn of_target(view: &Store, state: &VolumeBackups) -> Option<Problem> {
+pub(crate) fn of_target(view: &Store, state: &VolumeBackups) -> Option<Problem> {
     if state.target.as_ref()?.paused {
         let text = "no volume is backed up, because this swarm is a clone and the target is the original's";
         return Some(Kind::VolumeBackupTarget.note(

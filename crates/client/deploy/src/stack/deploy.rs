@@ -9,6 +9,7 @@ use compose::stack::{self, Stack};
 use super::survey::{Survey, survey};
 use super::{DeployArgs, about, history, label, outcome, trial, write};
 use crate::project::{self, Disk, invalid};
+use api_types::standby::STANDBY_LABEL;
 use client::{Error, Result};
 use console::session::{Session, object};
 
@@ -106,7 +107,7 @@ async fn prepare(
     // Without an earlier write, the deploy itself is refused soon enough.
     let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
     if let Some(after) = after.filter(|_| args.atomic && writes_first && !args.dry_run) {
-        write::try_atomic(session, args, &survey, &plan, &outcomes, after).await?;
+        write::try_whole(session, args, &survey, &plan, &outcomes, after).await?;
     }
     crate::project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
@@ -117,6 +118,16 @@ async fn prepare(
     }
     project::warn(session, &trial::waits(&plan, &outcomes));
     if args.dry_run {
+        let has_standbys = plan
+            .steps
+            .iter()
+            .any(|it| it.spec.labels.contains_key(STANDBY_LABEL));
+        if let Some(after) = after.filter(|_| has_standbys) {
+            for warning in write::try_whole(session, args, &survey, &plan, &outcomes, after).await?
+            {
+                session.console.line_err(warning);
+            }
+        }
         return trial::show(session, args, &survey, &plan, &outcomes)
             .await
             .map(|()| None);

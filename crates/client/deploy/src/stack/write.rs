@@ -100,6 +100,9 @@ pub(super) async fn services(
             session.console.line_err(warning);
         }
     }
+    for warning in recorded.iter().flat_map(|it| &it.warnings) {
+        session.console.line_err(warning);
+    }
     let revision = recorded.map(|it| it.revision);
     if let Some(number) = revision.filter(|_| !args.quiet && revision != after) {
         session.console.line_err(format!(
@@ -110,22 +113,26 @@ pub(super) async fn services(
     Ok(revision)
 }
 
-/// Fails if an atomic deploy is too large or not allowed, which the dry runs of its single services do not show.
-pub(super) async fn try_atomic(
+/// Tries the deploy as a whole, for what the dry runs of its single services do not show. It fails if an atomic deploy is
+/// too large or not allowed, and returns the warnings about several services.
+pub(super) async fn try_whole(
     session: &Session,
     args: &DeployArgs,
     survey: &Survey,
     plan: &DeployPlan,
     outcomes: &Outcomes,
     after: u64,
-) -> Result<()> {
+) -> Result<Vec<String>> {
     let changed = plan
         .steps
         .iter()
         .map(|it| &it.trial)
         .filter(|it| outcomes.contains_key(&it.name));
     let request = request(session, args, survey, plan, changed, after)?;
-    record(session, args, &request, &[DRY_RUN]).await.map(drop)
+    let answer = record(session, args, &request, &[DRY_RUN]).await?;
+    let mut warnings = answer.unwrap_or_default().warnings;
+    warnings.retain(|it| outcomes.values().all(|known| !known.notes.contains(it)));
+    Ok(warnings)
 }
 
 fn request<'a>(

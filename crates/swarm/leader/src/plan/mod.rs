@@ -49,23 +49,33 @@ pub fn plan(
     write: Write,
 ) -> Result<WritePlan, ControlError> {
     let admin = Grant::of(UserRole::Admin);
-    plan_as(&admin, |_| Ok(()), state, now, limits, write)
+    plan_as(
+        &admin,
+        |_| Ok(()),
+        &|_| Vec::new(),
+        state,
+        now,
+        limits,
+        write,
+    )
 }
 
 /// Like [`plan`], but its refusals and notes name only the services that `grant` may see, and it checks keys.
+/// `warn` adds notes about the predicted state.
 ///
 /// # Errors
 /// As [`plan`].
 pub fn plan_as(
     grant: &Grant,
     check_key: crate::CheckKey,
+    warn: &dyn Fn(&Store) -> Vec<String>,
     mut state: Store,
     now: Timestamp,
     limits: &Limits,
     write: Write,
 ) -> Result<WritePlan, ControlError> {
     let subject = Subject::of(&write)?;
-    let before = state.clone();
+    let (before, is_stack) = (state.clone(), matches!(write, Write::Stack(_)));
     let mut ids = SequentialIds::default();
     let mut context = RequestContext {
         proposed_networks: &[],
@@ -77,7 +87,19 @@ pub fn plan_as(
     };
     let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
-        return Ok(WritePlan::default());
+        let is_deployed = is_stack
+            && Simulation::new(&mut state, now, limits, ids)
+                .apply(changes)
+                .is_ok();
+        let notes = if is_deployed {
+            warn(&state)
+        } else {
+            Vec::new()
+        };
+        return Ok(WritePlan {
+            notes,
+            ..WritePlan::default()
+        });
     }
     // Changes that would happen anyway are not attributed to the write.
     let mut without = before.clone();
@@ -110,6 +132,7 @@ pub fn plan_as(
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
     plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
     plan.notes.extend(routes.into_iter().flatten());
+    plan.notes.extend(warn(&state));
     let service = own.and_then(|name| state.service_by_name(name));
     plan.notes
         .extend(service.and_then(|it| next_runs(&it.spec, now)));

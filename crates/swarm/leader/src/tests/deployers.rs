@@ -122,6 +122,7 @@ fn refusals_name_no_service_of_another_stack() {
     let dry_run = crate::plan_as(
         &shop(),
         |_| Ok(()),
+        &|_| Vec::new(),
         state,
         harness.now,
         &limits,

@@ -248,6 +248,7 @@ fn conflicts_name_the_other_service_and_dry_runs_list_routes() {
         crate::plan_as(
             &Grant::of(role),
             |_| Ok(()),
+            &|_| Vec::new(),
             h.store.clone(),
             h.now,
             &Limits::default(),

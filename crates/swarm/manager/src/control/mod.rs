@@ -210,10 +210,11 @@ impl LocalControl {
             plan_as(
                 &grant,
                 crate::certificates::check_key,
+                &|after| ::problems::of_dry_run(after, &grant, &write),
                 state,
                 wall(),
                 &limits,
-                write,
+                write.clone(),
             )
         });
         let ended = |error: tokio::task::JoinError| match error.is_panic() {

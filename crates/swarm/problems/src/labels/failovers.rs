@@ -1,0 +1,184 @@
+//! What would keep a service down although its volumes have standbys.
+
+use super::{about, names};
+use crate::Kind;
+use model::claim::CLAIM_LABEL;
+use model::problem::Problem;
+use model::standby::{Policy, STANDBY_LABEL};
+use model::{Availability, Node, ServiceSpec, constraint};
+use scheduler::{Mounter, VolumeGroups};
+use std::collections::BTreeSet;
+use store::Store;
+
+/// The fewest managers that keep their quorum when one is lost.
+const ENOUGH_MANAGERS: usize = 3;
+
+pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
+    let labelled = mounters
+        .iter()
+        .filter_map(|it| Some((it, it.protection.standby?)));
+    let (labelled, mut all) = (Vec::from_iter(labelled), Vec::new());
+    if labelled.is_empty() {
+        return all;
+    }
+    let managers = Vec::from_iter(
+        view.nodes()
+            .filter(|it| it.manager.is_some())
+            .map(AsRef::as_ref),
+    );
+    if managers.len() < ENOUGH_MANAGERS {
+        let found = labelled
+            .iter()
+            .filter_map(|(it, policy)| too_few_managers(view, &managers, it, policy));
+        all.extend(found);
+    }
+    let groups = VolumeGroups::of(mounters.iter().map(Mounter::failing_over_together));
+    let first = labelled
+        .iter()
+        .filter_map(|(it, _)| it.failing_over_together().first().copied());
+    let with_standbys = BTreeSet::from_iter(first.filter_map(|volume| groups.number(volume)));
+    // A job that has had its only run needs no volume any more.
+    for mounter in mounters
+        .iter()
+        .filter(|it| !it.service.is_idle() && !it.spec.is_one_off())
+    {
+        let has_standbys = |volume: &&String| {
+            groups
+                .number(volume)
+                .is_some_and(|it| with_standbys.contains(&it))
+        };
+        let mut volumes = mounter.volumes.iter().filter(has_standbys);
+        all.extend(volumes.find_map(|volume| left_behind(view, &groups, mounter, volume)));
+    }
+    all
+}
+
+fn allows(spec: &ServiceSpec, node: &Node) -> bool {
+    (spec.task.placement.iter()).all(|it| constraint::all_match(&it.constraints, node))
+}
+
+/// The loss of any of `managers` leaves no leader. A failover needs one, and without it a lease needs all standbys.
+fn too_few_managers(
+    view: &Store,
+    managers: &[&Node],
+    mounter: &Mounter<'_>,
+    policy: &Policy,
+) -> Option<Problem> {
+    let fits =
+        |node: &Node| node.spec.availability == Availability::Active && allows(mounter.spec, node);
+    let fitting = || managers.iter().copied().filter(|node| fits(node));
+    let volumes = mounter.failing_over_together();
+    let (volume, claim) = match volumes.iter().find_map(|name| view.claim(name)) {
+        Some(claim) => (&claim.volume, Some(claim)),
+        None => (
+            *volumes
+                .iter()
+                .find(|name| mounter.written.contains(**name))?,
+            None,
+        ),
+    };
+    let risk = match claim {
+        None if mounter.service.is_idle() || fitting().next().is_none() => return None,
+        None => format!(
+            "volume {volume} does not fail over if it is placed on {} and that host is lost",
+            names(fitting())
+        ),
+        Some(claim) if managers.iter().any(|it| it.id == claim.node) => {
+            format!(
+                "volume {volume} does not fail over if {} is lost",
+                claim.host
+            )
+        }
+        Some(claim) => {
+            let chosen = claim
+                .standbys
+                .as_deref()
+                .filter(|it| !it.members.is_empty());
+            let is_spare =
+                |node: &&Node| node.manager.is_none() && node.id != claim.node && fits(node);
+            let spare = || view.nodes().map(AsRef::as_ref).filter(is_spare).count();
+            let standby = match chosen {
+                Some(state) => managers
+                    .iter()
+                    .copied()
+                    .find(|it| state.members.iter().any(|member| member.node == it.id)),
+                // Workers are chosen first.
+                None => fitting()
+                    .next()
+                    .filter(|_| spare() < policy.copies as usize),
+            };
+            let is_automatic = chosen.map_or(policy.is_automatic, |it| it.policy.is_automatic);
+            let host = standby.filter(|_| is_automatic)?.hostname();
+            format!(
+                "the writers of volume {volume} freeze if {host} is lost, which is also its standby"
+            )
+        }
+    };
+    let count = if managers.len() == 1 {
+        "one manager"
+    } else {
+        "two managers"
+    };
+    let (name, text) = (
+        &mounter.spec.name,
+        format!("the swarm has only {count}, so {risk}"),
+    );
+    let remedy = format!(
+        "run three managers ('starling node promote NODE'), or keep the volume and its standbys on workers: move it to one with 'starling volume move', and give service {name} the constraint node.role==worker"
+    );
+    Some(about(
+        mounter.service,
+        Kind::FailoverAtRisk.warning(name, text, remedy),
+    ))
+}
+
+/// Why the slot could not run where `volume` fails over to.
+fn left_behind(
+    view: &Store,
+    groups: &VolumeGroups<'_>,
+    mounter: &Mounter<'_>,
+    volume: &str,
+) -> Option<Problem> {
+    let (spec, name) = (mounter.spec, &mounter.spec.name);
+    let own = spec.local_volumes(&mounter.service.id);
+    let is_claimed = |other: &str| {
+        view.claim(other).is_some()
+            || own
+                .iter()
+                .any(|it| it.name == other && it.is_claimed_by(spec))
+    };
+    let mut others = mounter
+        .volumes
+        .iter()
+        .filter(|it| groups.number(it) != groups.number(volume));
+    let (why, remedy) = match others.find(|other| is_claimed(other)) {
+        Some(other) => (
+            format!("its volume {other} stays behind"),
+            format!(
+                "give it the same label {STANDBY_LABEL}, so that its volumes fail over together, or label a cache {CLAIM_LABEL}=false; after a failover, 'starling volume move {other} NODE' brings that volume along"
+            ),
+        ),
+        // With the label, it gets only standbys that suit it.
+        None if mounter.protection.standby.is_some() => return None,
+        None => {
+            let members = &view.claim(volume)?.standbys.as_ref()?.members;
+            let mut nodes = members.iter().filter_map(|member| view.node(&member.node));
+            let host = nodes.find(|node| !allows(spec, node))?.hostname();
+            (
+                format!("its constraints exclude the standby {host}"),
+                format!(
+                    "remove those constraints, or give it the same label {STANDBY_LABEL}, so that the standbys suit it too"
+                ),
+            )
+        }
+    };
+    let text = format!("service {name} cannot follow a failover of volume {volume}, because {why}");
+    let problem = Kind::ReaderLeftBehind.warning(name, text, remedy);
+    Some(about(
+        mounter.service,
+        Problem {
+            volume: volume.into(),
+            ..problem
+        },
+    ))
+}

@@ -1,0 +1,109 @@
+//! Services whose volumes are not protected as their labels ask, or are split. A deploy prints these problems too.
+
+mod effect;
+mod failovers;
+mod split;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use crate::{Kind, stack_of};
+use model::actor::{Grant, UserRole};
+use model::control::Write;
+use model::problem::Problem;
+use model::stack::StackAction;
+use model::volume_backup::BACKUP_LABEL;
+use model::{Node, Service, ServiceId, ServiceSpec};
+use std::collections::BTreeSet;
+use store::Store;
+
+/// The hosts that a text names.
+const MAX_HOSTS: usize = 5;
+
+pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
+    let mut all = Vec::new();
+    for service in view.services() {
+        let found = effect::of_service(view, service).into_iter();
+        all.extend(found.map(|problem| about(service, problem)));
+    }
+    if view.claims_are_on() {
+        let mounters = scheduler::all_mounters(view);
+        all.extend(mounters.iter().filter_map(effect::denied));
+        all.extend(split::of_swarm(view, &mounters));
+        all.extend(failovers::of_swarm(view, &mounters));
+    }
+    // The slots of a service have the same problems.
+    let mut seen = BTreeSet::new();
+    all.retain(|problem| seen.insert(problem.id()));
+    all
+}
+
+/// Whether a deploy of the service prints this problem of the list.
+pub fn concerns(problem: &Problem, id: &ServiceId, spec: &ServiceSpec) -> bool {
+    let mounts = || (spec.local_volumes(id).iter()).any(|volume| volume.name == problem.volume);
+    match Kind::of(problem) {
+        Some(Kind::BackupLabel | Kind::StandbyLabel | Kind::LabelDenied | Kind::FailoverAtRisk) => {
+            problem.service == spec.name
+        }
+        Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => mounts(),
+        Some(Kind::VolumeBackupTarget) => spec.labels.contains_key(BACKUP_LABEL),
+        _ => false,
+    }
+}
+
+/// A problem as a command prints it beside its result.
+pub fn warning(problem: Problem) -> String {
+    format!("WARNING: {}; {}", problem.text, problem.remedy)
+}
+
+/// The warnings of a dry run of `write`, after which the state is `view`.
+pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
+    let (services, is_stack): (Vec<_>, _) = match write {
+        Write::CreateService(spec) => (
+            view.service_by_name(&spec.name).into_iter().collect(),
+            false,
+        ),
+        Write::UpdateService { id, .. } | Write::RollbackService { id, .. } => {
+            (view.service(id).into_iter().collect(), false)
+        }
+        Write::Stack(write) => (
+            view.services_in(&write.name).collect(),
+            matches!(write.action, StackAction::Deploy(_)),
+        ),
+        _ => return Vec::new(),
+    };
+    let mut all = of_swarm(view);
+    all.extend(
+        view.cluster()
+            .and_then(|it| crate::volumes::of_target(view, &it.volume_backups)),
+    );
+    all.retain(|problem| {
+        services
+            .iter()
+            .any(|it| concerns(problem, &it.id, &it.spec))
+    });
+    // A deploy tries each of its services alone, which shows all but what lies between two of them.
+    all.retain(|problem| !is_stack || Kind::of(problem) == Some(Kind::ReaderLeftBehind));
+    if grant.role == UserRole::Deployer {
+        crate::confine(&mut all, &grant.stacks);
+    }
+    all.into_iter().map(warning).collect()
+}
+
+fn about(service: &Service, problem: Problem) -> Problem {
+    Problem {
+        service: service.spec.name.clone(),
+        stack: stack_of(service),
+        ..problem
+    }
+}
+
+/// The sorted names of the first hosts.
+fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
+    let mut names = Vec::from_iter(nodes.into_iter().map(Node::hostname));
+    names.sort_unstable();
+    let more = names.split_off(names.len().min(MAX_HOSTS)).len();
+    match more {
+        0 => names.join(", "),
+        _ => format!("{} and {more} more", names.join(", ")),
+    }
+}

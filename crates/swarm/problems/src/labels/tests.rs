@@ -1,0 +1,341 @@
+//! Each problem of a label begins with its cause, and ends with its remedy.
+
+use super::*;
+use crate::tests::{apply, swarm};
+use model::actor::STACK_LABEL;
+use model::claim::CLAIM_LABEL;
+use model::container::{Mount, MountKind, VolumeOptions};
+use model::copies::Copies;
+use model::named_volumes::{NamedVolume, NamedVolumes};
+use model::node::ManagerStatus;
+use model::standby::{Member, Policy, STANDBY_LABEL, StandbyChange, Standbys};
+use model::task::Placement;
+use model::volume_backup::VolumeBackupChange;
+use model::{Change, Claim, ClaimState, Feature, Mode};
+use std::sync::Arc;
+
+const AUTO: &str = "failover=auto";
+
+/// A service with these mounts: `NAME`, `NAME:ro`, `NAME:cache`, or a path to bind.
+pub(crate) fn service(name: &str, replicas: u64, mounts: &str) -> ServiceSpec {
+    let mut spec = ServiceSpec {
+        name: name.into(),
+        mode: Mode::Replicated {
+            replicas: Some(replicas),
+        },
+        ..ServiceSpec::default()
+    };
+    let mount = |text: &str| {
+        let (source, option) = text.split_once(':').unwrap_or((text, ""));
+        let options = VolumeOptions {
+            labels: [(CLAIM_LABEL.into(), "false".into())].into(),
+            ..VolumeOptions::default()
+        };
+        Mount {
+            kind: match source.starts_with('/') {
+                true => MountKind::Bind(None),
+                false => MountKind::Volume((option == "cache").then_some(options)),
+            },
+            source: source.into(),
+            target: format!("/mnt/{}", source.trim_start_matches('/')),
+            read_only: option == "ro",
+            consistency: String::new(),
+        }
+    };
+    Arc::make_mut(&mut spec.task).container.mounts = mounts.split_whitespace().map(mount).collect();
+    spec
+}
+
+fn with(mut spec: ServiceSpec, key: &str, value: &str) -> ServiceSpec {
+    spec.labels.insert(key.into(), value.into());
+    spec
+}
+
+fn placed(mut spec: ServiceSpec, max_replicas: u64, constraint: &str) -> ServiceSpec {
+    Arc::make_mut(&mut spec.task).placement = Some(Placement {
+        max_replicas,
+        constraints: constraint.split_whitespace().map(String::from).collect(),
+        ..Placement::default()
+    });
+    spec
+}
+
+/// The nodes `n`, `b` and `c`, a target for backups, and the volume `data` on `n`.
+struct World(Store);
+
+impl World {
+    fn new(managers: &str, specs: impl IntoIterator<Item = ServiceSpec>) -> World {
+        let mut store = swarm();
+        let first = Node::clone(store.node(&"n".into()).unwrap());
+        let format = Feature::NamedVolumes.format();
+        let mut changes = vec![
+            Change::RaiseFormat { format },
+            Change::VolumeBackups(VolumeBackupChange::SetTarget(Box::default())),
+        ];
+        let node = |id: &str| Node {
+            id: id.into(),
+            ..first.clone()
+        };
+        changes.extend(["b", "c"].map(|id| Change::CreateNode(Box::new(node(id)))));
+        changes.extend(managers.split_whitespace().zip(1..).map(|(id, raft_id)| {
+            Change::SetNodeManager {
+                id: id.into(),
+                manager: Some(ManagerStatus {
+                    raft_id,
+                    addr: id.into(),
+                }),
+            }
+        }));
+        changes.extend(specs.into_iter().map(|spec| Change::CreateService {
+            id: spec.name.as_str().into(),
+            spec: spec.into(),
+        }));
+        apply(&mut store, changes);
+        World(store)
+    }
+
+    fn has(&mut self, node: &str, volume: &str, is_empty: bool) {
+        let (name, stack) = (volume.into(), String::new());
+        let list = [NamedVolume {
+            name,
+            stack,
+            is_empty,
+        }]
+        .into();
+        let copies = Copies {
+            named: Some(NamedVolumes { list }),
+            ..Copies::default()
+        };
+        apply(
+            &mut self.0,
+            vec![Change::SetNodeCopies {
+                id: node.into(),
+                copies,
+            }],
+        );
+    }
+
+    fn claim(&mut self, volume: &str, node: &str) {
+        let node = self.0.node(&node.into()).unwrap();
+        let claim = Claim::with_mark(volume.into(), "m".into(), "", node, ClaimState::Adopted);
+        apply(&mut self.0, vec![Change::CreateClaim(Box::new(claim))]);
+    }
+
+    fn standby(&mut self, node: &str, label: &str) {
+        let labels = [(STANDBY_LABEL.into(), label.into())].into();
+        let standbys = Box::new(Standbys {
+            policy: Policy::of_labels(&labels).unwrap().unwrap(),
+            members: vec![Member {
+                id: "s".into(),
+                node: node.into(),
+                host: node.into(),
+            }],
+            ..Standbys::default()
+        });
+        let (volume, mark) = ("data".into(), "t".into());
+        apply(
+            &mut self.0,
+            vec![Change::Standbys(StandbyChange::Set {
+                volume,
+                mark,
+                standbys,
+            })],
+        );
+    }
+
+    /// Each of `expected` is the start of a problem's severity and ID, and then a part of its text or remedy.
+    #[track_caller]
+    fn lists(&self, expected: &[(&str, &str)]) {
+        let found = of_swarm(&self.0);
+        let is_it = |(problem, (id, part)): (&Problem, &(&str, &str))| {
+            format!("{} {}", problem.severity.name(), problem.id()).starts_with(id)
+                && warning(problem.clone()).contains(part)
+        };
+        assert!(
+            found.len() == expected.len() && found.iter().zip(expected).all(is_it),
+            "expected {expected:?}, found {found:#?}"
+        );
+    }
+}
+
+#[test]
+fn a_label_that_cannot_act_is_a_problem() {
+    let global = ServiceSpec {
+        mode: Mode::Global,
+        ..service("web", 1, "files")
+    };
+    for (spec, expected) in [
+        (service("web", 2, "files"), None),
+        (service("web", 0, "files /etc/app:ro"), None),
+        (
+            placed(service("web", 2, "files{{.Task.Slot}}"), 1, ""),
+            None,
+        ),
+        (
+            placed(service("web", 2, "files"), 1, ""),
+            Some(("warning", "each with its own volume files")),
+        ),
+        (
+            global,
+            Some(("warning", "its own volume files on each host")),
+        ),
+        (
+            service("web", 1, ""),
+            Some(("warning", "writes to no named volume")),
+        ),
+        (
+            service("web", 1, "files:ro"),
+            Some(("warning", "writes to no named volume")),
+        ),
+        (
+            service("web", 1, "/srv"),
+            Some(("warning", "bind mount at /mnt/srv")),
+        ),
+        (
+            service("web", 1, "files /srv"),
+            Some(("note", "bind mount at /mnt/srv")),
+        ),
+        (
+            service("web", 2, "files:cache"),
+            Some(("warning", "volume files cannot be claimed")),
+        ),
+        (
+            service("web", 1, "files tmp:cache"),
+            Some(("note", "volume tmp cannot be claimed")),
+        ),
+        (
+            service("web", 1, "v{{.Node.ID}}"),
+            Some(("warning", "cannot be claimed")),
+        ),
+    ] {
+        for (key, value, kind) in [
+            (BACKUP_LABEL, "every=1h", "backup"),
+            (STANDBY_LABEL, AUTO, "standby"),
+        ] {
+            let world = World::new("n b c", [with(spec.clone(), key, value)]);
+            match expected {
+                Some((severity, part)) => {
+                    world.lists(&[(&format!("{severity} {kind}-label/web"), part)])
+                }
+                None => world.lists(&[]),
+            }
+        }
+    }
+    let invalid = with(service("db", 1, "data"), STANDBY_LABEL, "copies=9");
+    World::new("", [invalid]).lists(&[("warning standby-label/db", "from 1 to")]);
+}
+
+#[test]
+fn split_data_is_named_until_one_host_has_it() {
+    let plain = service("web", 2, "files");
+    World::new("", [service("web", 2, "files:cache")]).lists(&[]);
+    World::new("", [plain.clone()])
+        .lists(&[("note volume-split/files", "gets its own volume files")]);
+    for (spec, split, left) in [
+        (
+            with(plain.clone(), BACKUP_LABEL, "every=1h"),
+            "warning backup-label/web",
+            "warning volume-split/files",
+        ),
+        (
+            plain,
+            "warning volume-split/files",
+            "note volume-split/files",
+        ),
+        (
+            service("web", 1, "files"),
+            "warning volume-split/files",
+            "note volume-split/files",
+        ),
+    ] {
+        let mut world = World::new("", [spec]);
+        world.has("n", "files", true);
+        world.has("b", "files", false);
+        world.has("c", "files", false);
+        world.lists(&[(split, "split over b, c")]);
+        world.lists(&[(split, "'starling volume claim files NODE'")]);
+        world.claim("files", "b");
+        world.lists(&[(left, "under that name on c is neither used")]);
+        world.has("c", "other", false);
+        world.lists(&[]);
+    }
+}
+
+#[test]
+fn a_failover_that_one_lost_manager_rules_out_is_a_problem() {
+    for (managers, label, standby, expected) in [
+        (
+            "n",
+            AUTO,
+            "b",
+            "one manager, so volume data does not fail over if n is lost",
+        ),
+        (
+            "n b",
+            "copies=1",
+            "c",
+            "two managers, so volume data does not fail over",
+        ),
+        ("b", AUTO, "b", "freeze if b is lost"),
+        ("b c", AUTO, "", "freeze if b is lost"),
+        ("b", "copies=1", "b", ""),
+        ("b", AUTO, "c", ""),
+        ("b", AUTO, "", ""),
+        ("n b c", AUTO, "b", ""),
+    ] {
+        let mut world = World::new(
+            managers,
+            [with(service("db", 1, "data"), STANDBY_LABEL, label)],
+        );
+        if !standby.is_empty() {
+            world.standby(standby, label);
+        }
+        let problem = [("warning failover-at-risk/db", expected)];
+        world.lists(&problem[..usize::from(!expected.is_empty())]);
+    }
+    let new = with(service("db", 1, "new"), STANDBY_LABEL, AUTO);
+    World::new("b", [new.clone()])
+        .lists(&[("warning failover-at-risk/db", "if it is placed on b")]);
+    World::new("b", [placed(new, 0, "node.id!=b")]).lists(&[]);
+}
+
+#[test]
+fn a_reader_that_cannot_follow_a_failover_is_a_problem_of_both_deploys() {
+    let app = with(service("app", 1, "data"), STANDBY_LABEL, AUTO);
+    let reader = service("nginx", 1, "data:ro cache");
+    for (spec, expected) in [
+        (reader.clone(), "its volume cache stays behind"),
+        (
+            placed(service("nginx", 1, "data:ro"), 0, "node.id==n"),
+            "exclude the standby b",
+        ),
+        (with(reader, STANDBY_LABEL, AUTO), ""),
+        (service("nginx", 1, "data:ro cache:cache"), ""),
+        (service("nginx", 1, "data cache"), ""),
+    ] {
+        let mut world = World::new("n b c", [app.clone(), spec.clone()]);
+        world.standby("b", AUTO);
+        let problem = [("warning reader-left-behind/nginx", expected)];
+        let problem = &problem[..usize::from(!expected.is_empty())];
+        world.lists(problem);
+        for deployed in [&app, &spec] {
+            let write = Write::CreateService(deployed.clone().into());
+            let notes = |role| of_dry_run(&world.0, &Grant::of(role), &write).len();
+            assert_eq!(
+                [UserRole::Admin, UserRole::Deployer].map(notes),
+                [problem.len(), 0]
+            );
+        }
+    }
+}
+
+#[test]
+fn a_deployers_label_on_a_foreign_volume_is_a_problem_of_its_stack() {
+    let spec = with(service("shop_x", 0, "data"), BACKUP_LABEL, "keep-last=1");
+    let mut spec = with(spec, STACK_LABEL, "shop");
+    World::new("", [service("db", 1, "data"), spec.clone()]).lists(&[]);
+    Arc::make_mut(&mut spec.task).volumes_of = Some("shop".into());
+    let world = World::new("", [service("db", 1, "data"), spec]);
+    world.lists(&[("warning label-denied/shop_x", "do not apply to volume data")]);
+    assert_eq!(of_swarm(&world.0)[0].stack, "shop");
+}
