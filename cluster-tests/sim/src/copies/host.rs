@@ -1,5 +1,6 @@
 //! A host: its disk, and a daemon that treats the volume as the real one does.
 
+use super::standbys::StandbyCopy;
 use super::{VOLUME, World};
 use leader::recovery::{adopt, copies_of_tasks, stopped_tasks};
 use leader::{Input, SessionId};
@@ -8,20 +9,38 @@ use model::backup::RecoveryChange;
 use model::copies::{Copies, VolumeCopy};
 use model::moves::{News, Order, Pass, Progress, Report, retired_name};
 use model::{
-    Change, Claim, ClaimState, DesiredState, NodeDescription, NodeId, TaskId, TaskState, TaskStatus,
+    Change, Claim, ClaimState, DesiredState, MoveId, NodeDescription, NodeId, StandbyId, TaskId,
+    TaskState, TaskStatus, restore, standby,
 };
 use std::collections::BTreeMap;
 
 /// A directory in `volumes`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
+    /// Empty if it never had a claim.
     pub(super) mark: String,
     pub(super) follows: Vec<String>,
     pub(super) is_leaving: bool,
-    /// When its files were last written. The swarm knows neither this nor the next field.
+    /// When its files were last written. The swarm knows neither this nor the next fields.
     pub(super) written: u64,
     /// The operator has said that tasks may start without it.
     pub(super) is_given_up: bool,
+    /// The last write of each task that has written to it, by the time of that task's start.
+    pub(super) writes: BTreeMap<u64, u64>,
+    /// When an import last replaced its files.
+    pub(super) imported: u64,
+}
+
+impl Directory {
+    /// Its files, in a new directory with this mark.
+    pub(super) fn marked(self, mark: &str) -> Directory {
+        Directory {
+            mark: mark.into(),
+            follows: Vec::new(),
+            is_leaving: false,
+            ..self
+        }
+    }
 }
 
 pub(super) struct Host {
@@ -34,7 +53,16 @@ pub(super) struct Host {
     pub(super) has: Inventory,
     pub(super) disk: BTreeMap<String, Directory>,
     /// The copies of moves that are not installed, by mark.
-    sealed: BTreeMap<String, Directory>,
+    pub(super) sealed: BTreeMap<String, Directory>,
+    /// When its last task started.
+    started: u64,
+    pub(super) standbys: BTreeMap<StandbyId, StandbyCopy>,
+    pub(super) orders: standby::Orders,
+    /// The move whose rounds have failed.
+    pub(super) plain_move: Option<MoveId>,
+    pub(super) fails_snapshots: bool,
+    /// Whether a standalone container mounts its volume that never had a claim.
+    pub(super) holds_stray: bool,
 }
 
 impl Host {
@@ -52,6 +80,12 @@ impl Host {
             has: Inventory::default(),
             disk: BTreeMap::new(),
             sealed: BTreeMap::new(),
+            started: 0,
+            standbys: BTreeMap::new(),
+            orders: standby::Orders::default(),
+            plain_move: None,
+            fails_snapshots: false,
+            holds_stray: false,
         }
     }
 
@@ -82,9 +116,33 @@ impl Host {
         tasks.any(|(_, status)| status.state == TaskState::Running)
     }
 
+    pub(super) fn all_files(&self) -> impl Iterator<Item = &Directory> {
+        let standbys = self.standbys.values().map(|it| &it.files);
+        (self.disk.values().chain(self.sealed.values())).chain(standbys)
+    }
+
+    /// Whether a copy that is not installed needs the volume's name.
+    pub(super) fn is_arriving(&self) -> bool {
+        !self.sealed.is_empty() || self.standbys.values().any(|it| it.reserved_for.is_some())
+    }
+
+    /// Why its volume cannot be retired, if so.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        let own = self.disk.get(VOLUME)?;
+        if own.mark.is_empty() && self.holds_stray {
+            let number = self.description.hostname.trim_start_matches("host");
+            return Some(format!("remove the container own{number}"));
+        }
+        self.is_running()
+            .then(|| "a container uses the copy".into())
+    }
+
     fn install(&mut self, mark: &str, follows: &[String]) {
         if !self.disk.contains_key(VOLUME) {
-            let sealed = self.sealed.remove(mark);
+            let is_it = |it: &StandbyCopy| it.reserved_for == Some(mark.into());
+            let promoted = self.standbys.extract_if(.., |_, it| is_it(it)).next();
+            let promoted = promoted.map(|(_, it)| it.files.marked(mark));
+            let sealed = promoted.or_else(|| self.sealed.remove(mark));
             self.disk.extend(sealed.map(|it| (VOLUME.into(), it)));
         }
         let own = self.disk.get_mut(VOLUME).filter(|it| it.mark == mark);
@@ -94,15 +152,16 @@ impl Host {
     }
 
     /// Whether the claim's volume is here. It is created or marked as the claim's state allows.
-    fn check(&mut self, claim: &Claim) -> bool {
+    pub(super) fn check(&mut self, claim: &Claim) -> bool {
         let mark = claim.task.as_str();
         self.install(mark, &claim.follows);
-        if claim.state == ClaimState::New && self.sealed.is_empty() {
+        if claim.state == ClaimState::New && !self.is_arriving() {
             self.disk.entry(VOLUME.into()).or_default();
         }
         let Some(own) = self.disk.get_mut(VOLUME) else {
             return false;
         };
+        own.is_leaving &= claim.state != ClaimState::Adopted || !claim.follows.contains(&own.mark);
         if own.mark != mark && claim.state != ClaimState::Marked && !own.is_leaving {
             (own.mark, own.follows) = (mark.into(), claim.follows.clone());
         }
@@ -127,8 +186,10 @@ impl Host {
         };
         Copies {
             is_reported: true,
-            list: self.disk.iter().map(copy).collect(),
             named: None,
+            list: (self.disk.iter().map(copy))
+                .filter(|it| it.is_retired() || !it.mark.is_empty())
+                .collect(),
         }
     }
 }
@@ -157,6 +218,10 @@ impl World {
             for order in orders.remove(&node).unwrap_or_default() {
                 self.obey(host, order);
             }
+        }
+        if !self.labels.is_empty() && self.rng.chance(50) {
+            self.keep_standbys(host);
+            self.back_up(host);
         }
         if self.rng.chance(50) {
             self.hosts[host].is_heard = true;
@@ -216,10 +281,22 @@ impl World {
             }
             if state == TaskState::Running {
                 let now = self.tick();
-                (self.hosts[host].disk.entry(VOLUME.into())).and_modify(|it| it.written = now);
+                let own = &mut self.hosts[host];
+                own.disk.entry(VOLUME.into()).and_modify(|it| {
+                    it.written = now;
+                    it.writes.insert(own.started, now);
+                });
             }
             if state != status.state {
                 *status = TaskStatus::new(state, self.now, state.name());
+                status.error = match (state, task.claims.first()) {
+                    (TaskState::Rejected, Some(claim)) if claim.state == ClaimState::New => {
+                        restore::arriving(VOLUME, "incoming")
+                    }
+                    (TaskState::Rejected, Some(claim)) => restore::unusable(claim, "is missing"),
+                    (TaskState::Failed, Some(claim)) => restore::outdated(claim),
+                    _ => String::new(),
+                };
             }
         }
         let is_news = |id: &TaskId, status: &TaskStatus| {
@@ -234,8 +311,12 @@ impl World {
     /// Checks the rule for a task that starts.
     fn start(&mut self, host: usize) -> TaskState {
         let own = self.hosts[host].disk[VOLUME].clone();
-        self.note("started", (host, &own));
-        let is_newer = |copy: &Directory| copy.written > own.written && !copy.is_given_up;
+        self.note("started", (host, &own.mark, own.written));
+        self.hosts[host].started = self.tick();
+        // A retired standby copy has no mark, so a restored swarm cannot know that it is newer.
+        let is_newer = |copy: &Directory| {
+            copy.written > own.written && !copy.is_given_up && !copy.mark.is_empty()
+        };
         let known = self.hosts.iter().position(|other| {
             let is_known = other.is_heard && self.store.node(&other.node).is_some();
             is_known && other.disk.values().any(is_newer)
@@ -257,7 +338,10 @@ impl World {
                 let kept = own.disk.get_mut(VOLUME).filter(|it| it.mark == mark);
                 return kept.into_iter().for_each(|it| it.is_leaving = false);
             }
-            Order::Discard { id, .. } => return drop(own.sealed.remove(id.as_str())),
+            Order::Discard { id, .. } => {
+                let copy = own.sealed.remove(id.as_str());
+                return self.lose("discarded", copy);
+            }
             Order::Retire { mark, name, .. } => {
                 if own.retire(&mark, name) {
                     self.note("moved", (host, mark));
@@ -274,39 +358,55 @@ impl World {
                         .and_modify(|it| it.is_leaving |= is_last);
                     return;
                 }
-                (id, News::Failed("the volume is missing".into()))
+                (id, Some(News::Failed("the volume is missing".into())))
             }
             Order::Receive {
                 id, source, pass, ..
             } => {
-                let Some(news) = self.receive(host, id.as_str(), &source.node, pass) else {
-                    return;
-                };
+                let news = self.receive(host, id.as_str(), &source.node, pass);
                 (id, news)
             }
         };
+        self.tell(host, id, news);
+    }
+
+    pub(super) fn tell(&mut self, host: usize, id: MoveId, news: Option<News>) {
+        let Some(news) = news else { return };
         let (node, volume) = (&self.hosts[host].node, VOLUME.into());
         let change = leader::moves::report(&self.store, node, Report { id, volume, news });
         self.write(Vec::from_iter(change));
     }
 
-    fn receive(&mut self, host: usize, id: &str, source: &NodeId, pass: Pass) -> Option<News> {
+    /// Retires the host's volume, because the claimed one comes here.
+    pub(super) fn vacate(&mut self, host: usize) -> Result<(), String> {
+        if let Some(why) = self.hosts[host].obstacle() {
+            return Err(why);
+        }
         if let Some(mark) = self.hosts[host].disk.get(VOLUME).map(|it| it.mark.clone()) {
-            if self.hosts[host].is_running() {
-                return Some(News::Failed("a container uses the copy".into()));
-            }
-            self.hosts[host].retire(&mark, retired_name(VOLUME, &mark));
-            self.note("retired for a move", (host, mark));
+            let (kind, id) = match mark.is_empty() {
+                true => ("retired a stray", self.tick().to_string()),
+                false => ("retired for a move", mark.clone()),
+            };
+            self.hosts[host].retire(&mark, retired_name(VOLUME, &id));
+            self.note(kind, (host, mark));
+        }
+        Ok(())
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        host: usize,
+        id: &str,
+        source: &NodeId,
+        pass: Pass,
+    ) -> Option<News> {
+        if let Err(why) = self.vacate(host) {
+            return Some(News::Failed(why));
         }
         let source = &self.hosts[self.host_of(source)?];
         let sent = source.disk.get(VOLUME).filter(|_| source.is_up)?;
         if pass == Pass::Last {
-            let copy = Directory {
-                mark: id.into(),
-                follows: Vec::new(),
-                is_leaving: false,
-                ..sent.is_leaving.then(|| sent.clone())?
-            };
+            let copy = sent.is_leaving.then(|| sent.clone())?.marked(id);
             self.hosts[host].sealed.insert(id.into(), copy);
         }
         let progress = Progress::default();

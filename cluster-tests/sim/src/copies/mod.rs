@@ -3,19 +3,24 @@
 //!
 //! The store and the leader are real. The hosts keep the truth that the swarm never sees: when each copy was last written.
 //! The rule is that no task starts on a copy while a host that has reported has one with later writes, unless the
-//! operator has given that one up.
+//! operator has given that one up. [`protected`] adds standbys and backups, with further rules.
 
 mod host;
 mod operator;
+mod protected;
+mod remedies;
+mod standbys;
 
 use crate::rng::Rng;
-use host::Host;
+use host::{Directory, Host};
+use leader::standbys::Coordinator;
 use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
 use model::control::{Write, WriteRequest};
 use model::snapshot::Snapshot;
-use model::{Actor, Change, Cluster, ClusterSpec, Meta, NodeId, Proposal, Timestamp};
+use model::standby::StandbyChange;
+use model::{Actor, Change, Cluster, ClusterSpec, Labels, Meta, NodeId, Proposal, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -35,11 +40,21 @@ struct World {
     now: Timestamp,
     store: Store,
     leader: Leader,
+    coordinator: Coordinator,
+    took_office: Timestamp,
     queue: Vec<(ProposalToken, Proposal)>,
-    /// Whether the last request was carried out, once it is answered.
-    answer: Option<bool>,
+    /// The answer to the last request.
+    answer: Option<Result<(), String>>,
     hosts: Vec<Host>,
+    /// The labels of the service.
+    labels: Labels,
+    /// The last backup of the swarm, and that of the volume.
     backup: Snapshot,
+    stored: Option<Directory>,
+    /// Has the writes that the operator has deleted.
+    removed: Directory,
+    /// The volumes that faults have destroyed, each with the time.
+    lost: Vec<(Timestamp, Directory)>,
     /// Counts writes, sessions and requests, so it also orders the writes.
     clock: u64,
     /// How often each kind of event has happened.
@@ -80,21 +95,33 @@ impl World {
             now: Timestamp(1_700_000_000_000_000_000),
             store: Store::new(),
             leader: Leader::new(Limits::default()),
+            coordinator: Coordinator::default(),
+            took_office: Timestamp(0),
             queue: Vec::new(),
             answer: None,
             hosts: (0..HOSTS).map(Host::new).collect(),
+            labels: Labels::new(),
             backup: Snapshot::default(),
+            stored: None,
+            removed: Directory::default(),
+            lost: Vec::new(),
             clock: 0,
             counts: BTreeMap::new(),
             trace: vec![format!("seed {seed}")],
         };
-        let format = model::Feature::Copies.format();
+        let format = model::feature::Release::CURRENT.format();
         let first = Change::CreateCluster(Box::new(cluster()));
         world.write(vec![first, Change::RaiseFormat { format }]);
-        world.step(Input::BecameLeader);
+        world.take_office();
         (0..HOSTS).for_each(|host| world.join(host));
         world.backup = world.store.snapshot();
         world
+    }
+
+    fn take_office(&mut self) {
+        (self.coordinator, self.took_office) = (Coordinator::default(), self.now);
+        self.step(Input::BecameLeader);
+        self.commit();
     }
 
     fn tick(&mut self) -> u64 {
@@ -108,9 +135,13 @@ impl World {
     }
 
     fn fail(&self, what: &str) -> ! {
-        let disks = Vec::from_iter(self.hosts.iter().map(|host| &host.disk));
+        let disks = Vec::from_iter(
+            self.hosts
+                .iter()
+                .map(|it| (it.is_up, &it.disk, &it.standbys)),
+        );
         let (claim, trace) = (self.store.claim(VOLUME), self.trace.join("\n"));
-        panic!("{trace}\n{disks:#?}\n{claim:?}\n{}: {what}", self.trace[0]);
+        panic!("{trace}\n{disks:?}\n{claim:?}\n{}: {what}", self.trace[0]);
     }
 
     fn host_of(&self, node: &NodeId) -> Option<usize> {
@@ -122,7 +153,9 @@ impl World {
         for output in (self.leader).step(self.now, input, &self.store, &mut self.ids) {
             match output {
                 Output::Propose { token, proposal } => self.queue.push((token, proposal)),
-                Output::Reply { result, .. } => self.answer = Some(result.is_ok()),
+                Output::Reply { result, .. } => {
+                    self.answer = Some(result.map(drop).map_err(|it| it.to_string()));
+                }
                 Output::Assign {
                     session,
                     assignments,
@@ -165,7 +198,14 @@ impl World {
     fn apply(&mut self, tokens: Vec<ProposalToken>, proposals: &[Proposal]) {
         let index = self.store.index() + 1;
         let applied = self.store.apply(index, proposals);
-        for change in proposals.iter().flat_map(|it| &it.changes) {
+        let accepted = proposals
+            .iter()
+            .zip(&applied.outcomes)
+            .filter(|it| it.1.is_ok());
+        for change in accepted.flat_map(|it| &it.0.changes) {
+            if let Change::Standbys(StandbyChange::Promote { id, .. }) = change {
+                self.check_promotion(id.as_str());
+            }
             if let Change::CreateClaim(claim) = change {
                 let is_found = claim.state == model::ClaimState::Marked;
                 let kind = if is_found {
@@ -196,6 +236,11 @@ impl World {
 
     /// Returns whether the request was carried out.
     fn request(&mut self, write: Write) -> bool {
+        self.ask(write).is_ok()
+    }
+
+    /// Fails with the refusal of the request.
+    fn ask(&mut self, write: Write) -> Result<(), String> {
         let number = self.tick();
         let request = WriteRequest {
             id: RequestId(number.into()),
@@ -206,18 +251,23 @@ impl World {
         let token = RequestToken(number);
         self.step(Input::Request { token, request });
         self.commit();
-        self.answer.take() == Some(true)
+        self.answer.take().unwrap_or(Err("no answer".into()))
+    }
+
+    fn pass_time(&mut self) {
+        self.now = self.now + STEP;
+        (0..HOSTS).for_each(|host| self.work(host));
+        self.step(Input::Tick);
+        self.commit();
+        self.decide_standbys();
     }
 
     fn run(&mut self) {
         for _ in 0..STEPS {
-            self.now = self.now + STEP;
             if self.rng.chance(25) {
                 self.operate();
             }
-            (0..HOSTS).for_each(|host| self.work(host));
-            self.step(Input::Tick);
-            self.commit();
+            self.pass_time();
             *self.counts.entry("in doubt").or_default() +=
                 u64::from(self.store.is_in_doubt(VOLUME));
         }

@@ -6,6 +6,8 @@ use leader::Input;
 use model::backup::Recovery;
 use model::control::Write;
 use model::copies::{VolumeCopy, chain_after};
+use model::moves::retired_name;
+use model::restore::Import;
 use model::{
     Change, Claim, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec, TaskId, TaskState,
     TaskStatus,
@@ -43,8 +45,11 @@ impl World {
                     self.give_up_all("released", host);
                 }
             }
-            47..54 => self.import(host),
-            54..59 => self.choose(host),
+            47..54 => {
+                let files = self.stored.clone().unwrap_or_default();
+                drop(self.import(host, files, true));
+            }
+            54..59 => drop(self.choose(host)),
             59..63 => self.remove(host),
             63..70 => self.lose_power(host),
             70..88 => {
@@ -66,16 +71,16 @@ impl World {
             93..97 => self.restore(),
             _ => {
                 self.step(Input::LostLeadership);
-                self.step(Input::BecameLeader);
-                self.commit();
+                self.take_office();
             }
         }
     }
 
     /// Creates or updates the service, which replaces its task and ends a freeze.
-    fn deploy(&mut self, replicas: u64) {
+    pub(super) fn deploy(&mut self, replicas: u64) {
         let mut spec = ServiceSpec {
             name: "db".into(),
+            labels: self.labels.clone(),
             ..ServiceSpec::default()
         };
         crate::volumes::add_volumes(&mut spec);
@@ -96,74 +101,111 @@ impl World {
         self.request(write);
     }
 
-    fn give_up_all(&mut self, kind: &'static str, host: usize) {
+    pub(super) fn give_up_all(&mut self, kind: &'static str, host: usize) {
         self.note(kind, host);
-        let disks = self.hosts.iter_mut().flat_map(|it| it.disk.values_mut());
+        let disks = self.hosts.iter_mut().flat_map(|it| {
+            let standbys = it.standbys.values_mut().map(|it| &mut it.files);
+            it.disk.values_mut().chain(standbys)
+        });
         disks.for_each(|copy| copy.is_given_up = true);
     }
 
-    fn claim(&mut self, host: usize, mark: TaskId) -> bool {
-        self.request(Write::ClaimVolume {
+    fn claim(&mut self, host: usize, mark: TaskId) -> Result<(), String> {
+        let old = self.store.claim(VOLUME).cloned();
+        self.ask(Write::ClaimVolume {
             volume: VOLUME.into(),
             node: self.hosts[host].node.clone(),
-            mark,
+            mark: mark.clone(),
             replace: true,
-        })
+        })?;
+        if old.is_some_and(|it| it.task != mark && it.failing_over().is_some()) {
+            self.note("ended a failover", host);
+        }
+        Ok(())
     }
 
-    /// `volume import --force --node`, with the API's conditions.
-    fn import(&mut self, host: usize) {
+    /// `volume import --node` or `volume backup restore --node`, with the conditions of the API and the engine.
+    pub(super) fn import(
+        &mut self,
+        host: usize,
+        files: Directory,
+        force: bool,
+    ) -> Result<(), String> {
         let (own, claim) = (&self.hosts[host], self.store.claim(VOLUME).cloned());
-        let is_here = claim.as_ref().is_some_and(|it| it.node == own.node);
-        let is_in_doubt = self.store.is_in_doubt(VOLUME);
-        let may_take = |claim: &Arc<Claim>| {
+        let node = self.store.node(&own.node).filter(|_| own.session.is_some());
+        let node = node.ok_or("the node is not connected")?;
+        let replaces_claim = claim.as_ref().map_or(Ok(true), |claim| {
             let holder = self.store.node(&claim.node);
-            let is_lost = holder.is_none_or(|it| it.status.state == NodeState::Down);
-            let has_room = (is_lost || is_in_doubt) && !own.disk.contains_key(VOLUME);
-            claim.moving().is_none() && (is_here || has_room)
-        };
-        let is_leaving = own.disk.get(VOLUME).is_some_and(|it| it.is_leaving);
-        if own.session.is_none() || own.is_running() || is_leaving || !claim.iter().all(may_take) {
-            return;
+            let import = Import {
+                claim,
+                node,
+                force,
+                is_lost: holder.is_none_or(|it| it.status.state == NodeState::Down),
+                is_in_doubt: self.store.is_in_doubt(VOLUME),
+                awaits_nodes: (self.store.recovery()).is_some_and(|it| !it.awaited.is_empty()),
+            };
+            import.replaces_claim()
+        })?;
+        let arrives = claim.as_ref().is_some_and(|it| it.node != own.node);
+        for (id, files) in std::mem::take(&mut self.hosts[host].sealed) {
+            self.note("retired a sealed copy", host);
+            let name = retired_name(VOLUME, &id);
+            self.hosts[host].disk.insert(name, files.marked(""));
         }
-        let waits = (self.store.recovery()).is_some_and(|it| !it.awaited.is_empty());
-        let kept = claim.as_ref().filter(|_| is_here && !is_in_doubt && !waits);
+        if arrives {
+            self.vacate(host)?;
+        }
+        let own = &self.hosts[host];
+        if own.is_running() {
+            return Err("the volume is in use: stop its service first".into());
+        }
+        if own.is_arriving() || own.disk.get(VOLUME).is_some_and(|it| it.is_leaving) {
+            return Err("the volume is being moved".into());
+        }
+        let kept = claim.as_ref().filter(|_| !replaces_claim);
         let mark = kept.map_or_else(|| TaskId::generate(&mut self.ids), |it| it.task.clone());
         let claimed = claim.as_deref().map(VolumeCopy::of);
         let known = self.store.copies_of(VOLUME).into_iter().map(|(_, it)| it);
         let follows = chain_after(mark.as_str(), claimed.iter().chain(known));
-        let is_claimed = kept.is_some() || self.claim(host, mark.clone());
+        let now = self.tick();
         let imported = Directory {
-            mark: mark.to_string(),
             follows,
-            written: self.tick(),
-            is_given_up: !is_claimed,
-            ..Directory::default()
+            written: now,
+            imported: now,
+            is_given_up: true,
+            ..files.marked(mark.as_str())
         };
-        if is_claimed {
-            let is_taken = claim.is_some() && !is_here;
-            self.give_up_all(if is_taken { "taken over" } else { "imported" }, host);
+        let replaced = self.hosts[host].disk.insert(VOLUME.into(), imported);
+        match arrives {
+            true => self.lose("import", replaced),
+            false => self.remove_on_purpose(replaced),
         }
-        self.hosts[host].disk.insert(VOLUME.into(), imported);
+        if replaces_claim {
+            self.claim(host, mark)?;
+        }
+        self.give_up_all(if arrives { "taken over" } else { "imported" }, host);
+        (self.hosts[host].disk.entry(VOLUME.into())).and_modify(|it| it.is_given_up = false);
+        Ok(())
     }
 
     /// `volume claim`.
-    fn choose(&mut self, host: usize) {
+    pub(super) fn choose(&mut self, host: usize) -> Result<(), String> {
         let node = &self.hosts[host].node;
         let copies = self.store.copies_of(VOLUME);
-        let Some((_, copy)) = (copies.iter()).find(|(at, it)| at.id == *node && !it.is_retired())
-        else {
-            return;
-        };
+        let own = (copies.iter()).find(|(at, it)| at.id == *node && !it.is_retired());
+        let (_, copy) = own.ok_or("no copy is known there")?;
         let kept = self.store.claim(VOLUME);
         let kept = kept.filter(|it| it.node == *node && it.task.as_str() == copy.mark);
         let mark = kept.map_or_else(|| TaskId::generate(&mut self.ids), |it| it.task.clone());
         let is_behind =
             (copies.iter()).any(|(_, it)| it.follows.iter().any(|old| old == mark.as_str()));
-        let renewed = is_behind.then(|| TaskId::generate(&mut self.ids));
-        if renewed.is_some_and(|it| self.claim(host, it)) || self.claim(host, mark) {
-            self.give_up_all("chosen", host);
+        let is_asked = kept.is_some() && !self.store.is_in_doubt(VOLUME);
+        let renewed = (is_behind || is_asked).then(|| TaskId::generate(&mut self.ids));
+        if renewed.is_none_or(|it| self.claim(host, it).is_err()) {
+            self.claim(host, mark)?;
         }
+        self.give_up_all("chosen", host);
+        Ok(())
     }
 
     /// `volume rm --force` of one of the host's copies.
@@ -186,7 +228,9 @@ impl World {
             }
             self.give_up_all("removed", host);
         }
-        let written = self.hosts[host].disk.remove(&volume).map(|it| it.written);
+        let files = self.hosts[host].disk.remove(&volume);
+        let written = files.as_ref().map(|it| it.written);
+        self.remove_on_purpose(files);
         self.note("deleted", (host, &volume));
         // Whoever removes a copy by name gives up the writes in it.
         for copy in self.hosts.iter_mut().flat_map(|it| it.disk.values_mut()) {
@@ -194,7 +238,7 @@ impl World {
         }
     }
 
-    fn lose_power(&mut self, host: usize) {
+    pub(super) fn lose_power(&mut self, host: usize) {
         self.note("lost power", host);
         let own = &mut self.hosts[host];
         (own.is_up, own.session) = (false, None);
@@ -207,9 +251,12 @@ impl World {
     /// The host joins as a new node. It keeps its volumes, and loses its tasks.
     pub(super) fn join(&mut self, host: usize) {
         self.note("joined", host);
+        for id in Vec::from_iter(self.hosts[host].standbys.keys().cloned()) {
+            self.retire_standby(host, &id);
+        }
         let own = &mut self.hosts[host];
         own.node = NodeId::generate(&mut self.ids);
-        (own.session, own.is_heard, own.has) = Default::default();
+        (own.session, own.is_heard, own.has, own.orders) = Default::default();
         let node = Node {
             id: own.node.clone(),
             meta: Meta::default(),
@@ -258,7 +305,6 @@ impl World {
         if copies().any(|old| !old.is_given_up && is_behind(old)) {
             self.give_up_all("forked", 0);
         }
-        self.step(Input::BecameLeader);
-        self.commit();
+        self.take_office();
     }
 }

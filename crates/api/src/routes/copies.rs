@@ -116,10 +116,14 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
         mark,
         replace: true,
     };
-    // Only a new mark can succeed a newer copy. The leader refuses one while a task runs, and the choice then holds without it.
+    // Only a new mark can succeed a newer copy, or open one that was left in the middle of a move. Without a doubt to
+    // end, that is what the operator is asking for. The leader refuses a new mark while a task runs, and the choice then
+    // holds without it.
+    let is_in_doubt = all(&found.nodes).any(|(_, it)| it.volume == volume && !it.is_settled);
+    let is_kept = claim.is_some_and(|it| it.task == mark);
     let is_behind = all(&found.nodes)
         .any(|(_, it)| it.volume == volume && it.follows.iter().any(|old| old == mark.as_str()));
-    if is_behind {
+    if is_behind || (is_kept && copy.is_some() && !is_in_doubt) {
         let renewal = write(new_mark(&call.api));
         if call.api.write(renewal).await.is_ok() {
             return Ok(body::empty(StatusCode::NO_CONTENT));

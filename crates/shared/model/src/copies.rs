@@ -171,7 +171,8 @@ impl Doubt {
                 crate::restore::advice(volume)
             ),
             false => format!(
-                "compare the copies in 'starling volume ls', and choose one with 'starling volume claim {volume} NODE'"
+                "compare the copies in 'starling volume ls', and choose one with 'starling volume claim {volume} NODE'; if none is of use, {}",
+                crate::restore::advice(volume)
             ),
         };
         Some(Doubt { problem, remedy })

@@ -29,7 +29,14 @@ pub fn unusable(Claim { volume, host, .. }: &Claim, problem: &str) -> String {
 /// Why a task is rejected whose claimed volume is marked as leaving.
 pub fn outdated(Claim { volume, host, .. }: &Claim) -> String {
     format!(
-        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or delete the file volumes/{volume}/leaving in the data root to use this copy"
+        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or stop the service and use this copy with 'starling volume claim {volume} {host}'"
+    )
+}
+
+/// Why a volume cannot be created while the host has a move's complete copy of it at `path`.
+pub fn arriving(volume: &str, path: &str) -> String {
+    format!(
+        "the volume {volume} is being moved to this host: wait until the move has ended. If no move is under way, its copy in {path} becomes a retired volume when you stop its service and run 'starling volume backup restore --force {volume}' or 'starling volume import' on a manager"
     )
 }
 
@@ -64,7 +71,8 @@ impl Import<'_> {
         if claim.node == node.id {
             // Under the same mark, the import would give way to a standby's copy of the replaced files, or to a copy
             // that a node has yet to report after a restore.
-            let has_standby = claim.standbys.iter().any(|it| !it.members.is_empty());
+            let mut standbys = claim.standbys.iter();
+            let has_standby = standbys.any(|it| !it.members.is_empty() || !it.dropped.is_empty());
             return Ok(has_standby || self.is_in_doubt || self.awaits_nodes);
         }
         let why = if !self.is_lost && !self.is_in_doubt {

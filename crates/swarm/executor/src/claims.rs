@@ -66,7 +66,14 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
     installed.map_err(failed)?;
     let mark = claim.task.as_str();
     let record_chain = || engine.record_chain(volume, mark, &claim.follows);
-    let problem = match (engine.volume_mark(volume).map_err(failed)?, claim.state) {
+    let found = engine.volume_mark(volume).map_err(failed)?;
+    // An operator has chosen this copy, whatever has become of its move.
+    if let (VolumeMark::Marked(has), ClaimState::Adopted) = (&found, claim.state)
+        && claim.follows.contains(has)
+    {
+        engine.cancel_leaving(volume, has).map_err(failed)?;
+    }
+    let problem = match (found, claim.state) {
         (VolumeMark::Marked(has), _) if has == mark => return record_chain().map_err(failed),
         (VolumeMark::Missing, ClaimState::Adopted | ClaimState::Marked) => "is missing",
         (_, ClaimState::Marked) => "was replaced by another one of that name",

@@ -146,8 +146,12 @@ impl Engine {
         mut tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
         let (engine, volume, force) = (self.clone(), name.to_owned(), how.force);
-        let retires_existing = how.retires_existing;
+        let (retires_existing, is_claimed) = (how.retires_existing, how.mark.is_some());
         let staging = blocking(move || {
+            // A manager admits no import during a move, so a sealed copy is from one that the swarm has forgotten.
+            if is_claimed {
+                engine.0.volumes.retire_sealed(&volume)?;
+            }
             if retires_existing {
                 let vacated = engine.make_vacant(&volume);
                 vacated.map_err(|error| FilesError::Conflict(error.to_string()))?;

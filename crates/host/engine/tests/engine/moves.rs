@@ -165,6 +165,40 @@ async fn a_volume_that_never_had_a_claim_is_retired_with_its_files() {
 }
 
 #[tokio::test]
+async fn the_sealed_copy_of_a_forgotten_move_is_retired_by_a_managers_import() {
+    let (a, mut b) = (Host::new().await, Host::new().await);
+    let view = a.engine().create_volume(request()).await.unwrap();
+    let tar = std::process::Command::new("tar")
+        .args(["-cC", "/etc", "passwd"])
+        .output()
+        .unwrap()
+        .stdout;
+    std::fs::write(view.volume.mountpoint.join("rows"), "sealed").unwrap();
+    leave(&a).await;
+    begin(&a, &b, "move1", Arc::default())
+        .unwrap()
+        .finish()
+        .unwrap();
+    for mark in [None, Some("new".to_owned())] {
+        let is_managers = mark.is_some();
+        let how = engine::contents::VolumeImport {
+            mark,
+            ..Default::default()
+        };
+        let imported = b
+            .engine()
+            .import_volume("data", how, std::io::Cursor::new(tar.clone()));
+        assert_eq!(imported.await.is_ok(), is_managers);
+    }
+    restart(&mut b).await;
+    let copies = b.engine().volume_copies().unwrap();
+    let retired = copies.iter().find(|it| it.is_retired()).unwrap();
+    let files = b.engine().volume(&retired.name).unwrap().volume.mountpoint;
+    assert_eq!(std::fs::read(files.join("rows")).unwrap(), b"sealed");
+    assert_eq!((copies.len(), b.names_in("incoming").len()), (2, 0));
+}
+
+#[tokio::test]
 async fn a_copy_is_listed_if_it_is_anonymous_or_its_record_is_damaged() {
     let mut host = Host::new().await;
     let anonymous = VolumeRequest {

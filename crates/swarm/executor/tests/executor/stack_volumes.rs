@@ -111,6 +111,51 @@ async fn only_a_running_global_task_prevents_a_move() {
     }
 }
 
+fn claim() -> Claim {
+    Claim {
+        volume: "data".into(),
+        meta: model::Meta::default(),
+        node: "node1".into(),
+        host: "box".into(),
+        service: "web".into(),
+        task: "mark".into(),
+        follows: vec!["older".into()],
+        state: ClaimState::Marked,
+        moved: None,
+        retired: Vec::new(),
+        discarded: Vec::new(),
+        backups: None,
+        standbys: None,
+    }
+}
+
+#[tokio::test]
+async fn a_volume_that_was_leaving_is_opened_by_an_operators_choice_of_it() {
+    let host = Host::new().await;
+    let request = VolumeRequest {
+        name: "data".into(),
+        ..VolumeRequest::default()
+    };
+    host.engine().create_volume(request).await.unwrap();
+    host.engine().mark_volume("data", "old").unwrap();
+    host.engine().prepare_leaving("data", true).unwrap();
+    for (state, follows, is_opened) in [
+        (ClaimState::New, "old", false),
+        (ClaimState::Marked, "old", false),
+        (ClaimState::Adopted, "other", false),
+        (ClaimState::Adopted, "old", true),
+    ] {
+        let claim = Claim {
+            follows: vec![follows.into()],
+            state,
+            ..claim()
+        };
+        let checked = executor::check_claim(host.engine(), &claim);
+        let is_leaving = host.engine().is_leaving("data").unwrap();
+        assert_eq!((checked.is_ok(), !is_leaving), (is_opened, is_opened));
+    }
+}
+
 #[tokio::test]
 async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving() {
     let host = Host::new().await;
@@ -126,21 +171,7 @@ async fn only_a_claim_that_knows_of_a_failed_move_gets_a_volume_that_was_leaving
         .container
         .mounts
         .push(mount("data"));
-    task.claims.push(Arc::new(Claim {
-        volume: "data".into(),
-        meta: model::Meta::default(),
-        node: "node1".into(),
-        host: "box".into(),
-        service: "web".into(),
-        task: "mark".into(),
-        follows: vec!["older".into()],
-        state: ClaimState::Marked,
-        moved: None,
-        retired: Vec::new(),
-        discarded: Vec::new(),
-        backups: None,
-        standbys: None,
-    }));
+    task.claims.push(Arc::new(claim()));
     let none = SecretsAndConfigs::new();
     let error = prepare_with(host.tasks(), &task, &none).await.unwrap_err();
     assert!(error.message.contains("may be outdated"), "{error:?}");

@@ -123,12 +123,14 @@ impl Store {
             .reservations(name)
             .map_err(io_error(&standbys))?;
         let reserved = reserved.first().map(|(id, _)| standbys.join(id));
-        copy.map(|it| it.path()).or(reserved).map_or(Ok(()), |copy| {
-            Err(VolumeError::Invalid(format!(
-                "the volume {name} is being moved to this host: wait until the move has ended. If no move is under way, the copy is in {}: take what you need and delete it",
-                copy.display()
-            )))
-        })
+        copy.map(|it| it.path())
+            .or(reserved)
+            .map_or(Ok(()), |copy| {
+                Err(VolumeError::Invalid(model::restore::arriving(
+                    name,
+                    &copy.to_string_lossy(),
+                )))
+            })
     }
 
     /// The file that exists while a volume is leaving.
@@ -213,6 +215,31 @@ impl Store {
         self.emit(event(name, "destroy", None));
         self.emit(event(retired, "create", None));
         Ok(volume)
+    }
+
+    /// Makes retired volumes of the sealed copies with this name.
+    pub(crate) fn retire_sealed(&self, name: &str) -> io::Result<()> {
+        let (claimed, copies) = (self.directory(name)?, self.paths.incoming().join(name));
+        let mut index = lock(&self.index);
+        let entries = match fs::read_dir(&copies) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            entries => entries?,
+        };
+        for entry in entries {
+            let sealed = entry?.path();
+            let mut volume = read_file(&sealed.join(META), &claimed)?;
+            volume.name = model::moves::retired_name(name, &crate::create::new_id()?);
+            volume.labels.remove(ANONYMOUS_LABEL);
+            volume.labels.insert(RETIRED_LABEL.into(), name.into());
+            // With one record for each name, a crash leaves a valid copy.
+            rewrite_record(&sealed, &volume, COPY)?;
+            self.install(&mut index, &sealed, &volume.name)?;
+            let retired = self.directory(&volume.name)?;
+            remove_if_exists(&retired.join(MARK))?;
+            rewrite_record(&retired, &volume, META)?;
+        }
+        let _ = fs::remove_dir(copies);
+        Ok(())
     }
 
     fn install(&self, index: &mut Index, sealed: &Path, name: &str) -> io::Result<()> {
