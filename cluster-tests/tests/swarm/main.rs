@@ -54,3 +54,4 @@ mod users;
 mod volume_backups;
 mod volume_claims;
 mod volume_copies;
+mod volume_retention;

@@ -8,7 +8,7 @@ use crate::routes::moves;
 use crate::routes::notify;
 use crate::routes::stacks;
 use crate::routes::users;
-use crate::routes::volume_backups::{self, read, restore};
+use crate::routes::volume_backups::{self, maintain, read, restore};
 use crate::routes::{addresses, problems, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
@@ -152,11 +152,15 @@ pub(super) static ROUTES: &[Route] = routes! {
     DELETE "/volume-backups/{name}/run"     "volume.cancel_backup"        Write Volume Client
         |call, name| volume_backups::change(call, Cancel(name.into())).await;
     GET    "/volume-backups/{name}/list"    "volume.list_backups"         Read  Volume Client |call, name| read::list(call, name).await;
-    POST   "/volume-backups/{name}/check"   "volume.check_backups"        Read  Volume Client |call, name| read::check(call, name).await;
+    POST   "/volume-backups/{name}/check"   "volume.check_backups"        Read  Volume Client
+        |call, name| maintain::run(call, name, maintain::Action::Check).await;
+    POST   "/volume-backups/{name}/repair"  "volume.repair_backups"       Write Volume Client
+        |call, name| maintain::run(call, name, maintain::Action::Repair).await;
     POST   "/volume-backups/{name}/restore" "volume.restore"              Write Volume Client
         |call, name| restore::restore(call, name).await;
     POST "/repositories/{name}/list"    "repository.list"    Read  Volume Manager |call| read::list_for_manager(call).await;
-    POST "/repositories/{name}/check"   "repository.check"   Read  Volume Manager |call| read::check_for_manager(call).await;
+    POST "/repositories/{name}/check"   "repository.check"   Read  Volume Manager |call| maintain::for_manager(call, maintain::Action::Check).await;
+    POST "/repositories/{name}/repair"  "repository.repair"  Write Volume Manager |call| maintain::for_manager(call, maintain::Action::Repair).await;
     POST "/repositories/{name}/restore" "repository.restore" Write Volume Manager |call, name| restore::for_manager(call, name).await;
 
     GET    "/networks"                 "network.list"       Read  Network Client |call| networks::list(call).await;

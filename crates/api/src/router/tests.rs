@@ -77,6 +77,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "DELETE /volumes/{name}",
             "POST /repositories/{name}/list",
             "POST /repositories/{name}/check",
+            "POST /repositories/{name}/repair",
             "POST /repositories/{name}/restore",
             "GET /router/counters",
             "GET /router/logs",

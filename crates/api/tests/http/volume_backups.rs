@@ -2,14 +2,15 @@
 
 use crate::client::{Server, TestResponse};
 use crate::fake::{self, Fake, NOW};
-use api::backend::{Error, Local, LocalState, OnProgress, StoredBackup, VolumeBackups};
+use api::backend::{Error, Findings, Local, LocalState, OnProgress, StoredBackups, VolumeBackups};
 use async_trait::async_trait;
 use futures_util::stream;
 use http::StatusCode;
 use model::actor::UserRole;
 use model::control::Write;
 use model::volume_backup::{
-    Access, ClaimBackups, Failure, KeyBytes, Location, Progress, Target, VolumeBackupChange,
+    Access, ClaimBackups, Failure, KeyBytes, Location, Progress, StoredBackup, Target,
+    VolumeBackupChange,
 };
 use model::{Claim, ClaimState, Feature, NodeState, Timestamp};
 use serde_json::{Value, json};
@@ -24,6 +25,8 @@ pub(crate) struct FakeBackups {
     states: BTreeMap<String, ClaimBackups>,
     /// The repositories that this host has listed.
     opened: Vec<Access>,
+    /// The swarm that has made the backup.
+    maker: String,
 }
 
 #[async_trait]
@@ -47,15 +50,19 @@ impl VolumeBackups for Fake {
     async fn repositories(&self, _: Location) -> Result<Vec<String>, Error> {
         Ok(vec![".images".into(), "data".into()])
     }
-    async fn list(&self, access: Access) -> Result<Vec<StoredBackup>, Error> {
+    async fn list(&self, access: Access) -> Result<StoredBackups, Error> {
         self.state().backups.opened.push(access.clone());
         let backup = StoredBackup {
             id: "ab12".into(),
             at: Timestamp(NOW),
+            swarm: self.state().backups.maker.clone(),
             ..StoredBackup::default()
         };
         match access.name.as_str() {
-            "data" => Ok(vec![backup]),
+            "data" => Ok(StoredBackups {
+                backups: vec![backup],
+                damaged: vec!["cd34".into()],
+            }),
             _ => Err(Error::Status(StatusCode::NOT_FOUND, "no repository".into())),
         }
     }
@@ -65,16 +72,19 @@ impl VolumeBackups for Fake {
         access: Access,
         read_data: bool,
         progress: OnProgress,
-    ) -> Result<(), Error> {
+    ) -> Result<Findings, Error> {
         VolumeBackups::list(self, access).await?;
         progress(Progress::default());
-        match read_data {
-            true => Err(Error::Status(
-                StatusCode::INTERNAL_SERVER_ERROR,
-                "damaged".into(),
-            )),
-            false => Ok(()),
-        }
+        Ok(Findings {
+            damage: read_data.then(|| "damaged".into()),
+            deleted: Vec::new(),
+        })
+    }
+    async fn repair(&self, _: Access, _: bool, _: OnProgress) -> Result<Findings, Error> {
+        Ok(Findings::default())
+    }
+    fn local_lineage(&self, _: &str) -> Option<String> {
+        None
     }
     async fn read(&self, _: Access, _: String) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
         unreachable!("there is no engine to read it")
@@ -88,6 +98,9 @@ impl VolumeBackups for Fake {
             VolumeBackupChange::SetTarget(target) => backups.target = Some(*target),
             VolumeBackupChange::Request(volume) => {
                 backups.states.entry(volume).or_default().requested = Some(Timestamp(NOW));
+            }
+            VolumeBackupChange::Checked { volume, damage } => {
+                backups.states.entry(volume).or_default().damage = damage;
             }
             _ => backups.target = None,
         }
@@ -121,6 +134,7 @@ async fn swarm() -> (Server, Fake) {
     description.features = [Feature::VolumeBackups].into_iter().collect();
     let claim = Claim::with_mark("data".into(), "t1".into(), "db", beta, ClaimState::Marked);
     state.claims.push(Arc::new(claim));
+    state.backups.opened.clear();
     drop(state);
     (server, fake)
 }
@@ -209,7 +223,13 @@ async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
     };
     assert_eq!(last_line(check("data/check").await)["Done"], true);
     let damaged = last_line(check("data/check?readData=1").await);
-    assert_eq!(damaged, json!({"Bytes": 0, "Total": 0, "Error": "damaged"}));
+    assert_eq!(damaged["Error"], "damaged");
+    assert_eq!(last_line(check("data/check").await)["Done"], true);
+    assert_eq!(states().await["data"]["Damage"], "damaged");
+    assert_eq!(last_line(check("data/repair").await)["Done"], true);
+    assert_eq!(states().await["data"]["Damage"], Value::Null);
+    let listed = server.get("/volume-backups/data/list?damaged=1").await;
+    assert_eq!(listed.json()[0]["Damaged"], true);
     check("other/check").await.expect(404);
     check("data/restore?at=1h").await.expect(404);
 
@@ -231,7 +251,7 @@ async fn only_a_manager_sends_the_key_of_a_repository_to_a_node() {
     );
     let (uri, access) = fake.state().node_requests.remove(0);
     let access: Value = serde_json::from_slice(&access).expect("JSON");
-    for action in ["list", "check", "restore"] {
+    for action in ["list", "check", "repair", "restore"] {
         for node in ["", "/nodes/beta/engine", "/nodes/beta/engine/v1.41"] {
             let path = format!("{node}/repositories/data/{action}");
             server.post(&path, access.clone()).await.expect(403);
@@ -259,6 +279,56 @@ async fn only_a_manager_sends_the_key_of_a_repository_to_a_node() {
         .and_then(|it| it.volume_backups.target.clone());
     let expected = fake.access(&target.expect("a target"), "data");
     assert_eq!(node.state().backups.opened, [expected]);
+}
+
+#[tokio::test]
+async fn only_damage_that_a_node_reports_is_recorded() {
+    let (server, fake) = swarm().await;
+    for (answer, expected) in [
+        ("{\"Error\":\"timeout\"}\n", 0),
+        ("{\"Done\":true}\n", 0),
+        ("{\"Error\":\"cut\",\"Damaged\":true}\n", 1),
+    ] {
+        fake.state().node_answer = Some(answer.into());
+        let path = "/volume-backups/data/check?readData=1";
+        last_line(server.post(path, json!({})).await);
+        let checked = Write::VolumeBackups(VolumeBackupChange::Checked {
+            volume: "data".into(),
+            damage: "on beta: cut".into(),
+        });
+        let writes = fake.state().writes.clone();
+        assert_eq!(writes.iter().filter(|it| **it == checked).count(), expected);
+    }
+}
+
+#[tokio::test]
+async fn the_target_of_another_swarm_needs_force_and_a_clone_repairs_nothing() {
+    let (server, fake) = swarm().await;
+    fake.state().backups.maker = "other".into();
+    set_target(&server).await.expect(204);
+    let elsewhere = json!({"Destination": "/backups", "Passphrase": "hunter2"});
+    let refusal = server
+        .post("/volume-backups/target", elsewhere.clone())
+        .await;
+    assert!(refusal.expect(409).message().contains("the swarm other"));
+    let forced = server
+        .post("/volume-backups/target?force=1", elsewhere)
+        .await;
+    forced.expect(204);
+
+    let mut cluster = fake.state().cluster.clone().expect("a cluster");
+    let target = Arc::make_mut(&mut cluster).volume_backups.target.as_mut();
+    target.expect("a target").paused = true;
+    fake.state().cluster = Some(cluster);
+    assert!(
+        set_target(&server)
+            .await
+            .expect(409)
+            .message()
+            .contains("a clone of")
+    );
+    let repair = server.post("/volume-backups/data/repair", json!({})).await;
+    repair.expect(409);
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod commit;
 mod extract;
 mod holes;
 pub(crate) mod layer;
+mod open_directories;
 mod pack;
 #[cfg(test)]
 mod tests;

@@ -83,6 +83,10 @@ go_json! {
         backed_up_at: Option<Timestamp> = "BackedUpAt" omitempty,
         /// Whether that backup is of a copy that the swarm's backup does not know.
         other_lineage: bool = "OtherLineage" omitempty,
+        /// What to know about the choice of that backup.
+        warnings: Vec<String> = "Warnings" omitempty,
+        /// Why the operator has to choose a backup.
+        doubt: String = "Doubt" omitempty,
         /// Whether this host has a volume with that name, which a restore would replace.
         exists_here: bool = "ExistsHere" omitempty,
         /// Why its backups cannot be listed.

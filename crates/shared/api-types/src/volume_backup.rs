@@ -56,8 +56,11 @@ go_json! {
         requested: Option<Timestamp> = "Requested" omitempty,
         run: Option<Run> = "Run" omitempty,
         last_good: Option<Saved> = "LastGood" omitempty,
-        /// Present if the last run failed. If `LastGood` has the same run, only pruning failed.
+        /// Present if the last run failed. If `LastGood` has the same run, its backup is stored, but older ones are
+        /// damaged or were not pruned.
         failure: Option<Failure> = "Failure" omitempty,
+        /// Why a check has failed, until a repair or a check of all data succeeds.
+        damage: String = "Damage" omitempty,
         next_run: Option<Timestamp> = "NextRun" omitempty,
         /// Whether the schedule has been missed.
         overdue: bool = "Overdue" omitempty,
@@ -110,15 +113,23 @@ go_json! {
         size: u64 = "Size",
         /// The bytes by which the repository grew.
         added: u64 = "Added",
+        /// The ID of the swarm that made it; absent for a host without one, and for 0.4.0.
+        swarm: String = "Swarm" omitempty,
+        /// Its snapshot file cannot be read, so only its ID is known. Only with `damaged=1`.
+        damaged: bool = "Damaged" omitempty,
         /// The volume's labels; only in lists.
         labels: StringMap = "Labels" omitempty,
     }
 
-    /// A line of the response to a check or a restore. The last one has `Done` or `Error`; without it, the result is
+    /// A line of the response to a check, a repair or a restore. The last one has `Done` or `Error`; without it, the result is
     /// unknown.
     pub struct Progress {
         /// The backup that is restored.
         backup: Option<Backup> = "Backup" omitempty,
+        /// The repository that it comes from.
+        source: String = "Source" omitempty,
+        /// What to know about the choice of that backup.
+        warnings: Vec<String> = "Warnings" omitempty,
         /// The bytes that were read, of `Total` if that is known.
         bytes: u64 = "Bytes",
         total: u64 = "Total",
@@ -126,6 +137,10 @@ go_json! {
         done: bool = "Done" omitempty,
         /// Why the work has failed.
         error: String = "Error" omitempty,
+        /// A check or a repair has failed because the repository is damaged.
+        damaged: bool = "Damaged" omitempty,
+        /// The IDs of the backups that a repair has deleted.
+        deleted: Vec<String> = "Deleted" omitempty,
         /// The claim of a restored volume, with `Done`.
         imported: Option<VolumeImported> = "Imported" omitempty,
     }
@@ -138,5 +153,11 @@ go_json! {
         name: String = "Name",
         /// In base64.
         master_key: Hidden = "MasterKey",
+        /// For a repair: restic's key file, in base64.
+        key_file: Hidden = "KeyFile" omitempty,
+        /// For a restore: the ID of the swarm whose backups are preferred.
+        swarm: String = "Swarm" omitempty,
+        /// For a restore: the marks of the volume's own backups.
+        lineage: Vec<String> = "Lineage" omitempty,
     }
 }

@@ -42,6 +42,8 @@ pub struct Claim {
     pub task: TaskId,
     /// The marks of the copies that the volume succeeds; see [`crate::copies`]. Completed by the store with each mark.
     pub follows: Vec<String>,
+    /// Those of them that were released before the volume was created anew. Written by the store.
+    pub unrelated: Vec<String>,
     /// Written by the orchestrator.
     pub state: ClaimState,
     /// Its current or last move. Written by the steps of moves, like the two lists.
@@ -89,6 +91,7 @@ impl Claim {
             service: service.into(),
             task: mark,
             follows: Vec::new(),
+            unrelated: Vec::new(),
             state,
             moved: None,
             retired: Vec::new(),

@@ -110,6 +110,9 @@ impl Write {
                     VolumeBackupChange::RemoveTarget => ("remove_backup_target", ""),
                     VolumeBackupChange::Request(volume) => ("backup", volume.as_str()),
                     VolumeBackupChange::Cancel(volume) => ("cancel_backup", volume.as_str()),
+                    VolumeBackupChange::Checked { volume, .. } => {
+                        return WriteDescription { action: None, target: Name(volume), feature: Some(Feature::BackupChecks) };
+                    }
                     // No client may send the others.
                     _ => return WriteDescription { action: None, target: Name(""), feature: Some(VolumeBackups) },
                 };

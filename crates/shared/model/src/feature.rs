@@ -124,6 +124,7 @@ features! {
     ClampedTimes:     "the correction of stored times",       V0_5, Managers;
     FormerTargets:    "backups that name a former target",    V0_5, Managers;
     BucketHosts:      "{bucket} in an S3 endpoint",           V0_5, AllNodes;
+    BackupChecks:     "the results of checks of backups",     V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

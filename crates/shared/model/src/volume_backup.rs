@@ -3,12 +3,14 @@
 //! Each volume has its own restic repository, in the folder of its name. Only a [`Run`] writes to a repository. A run
 //! is part of the claim and names the claim's node, so there is one at a time. It ends when the claim leaves that node.
 
+mod choice;
 mod policy;
 mod state;
 
+pub use choice::{Chosen, Owner, StoredBackup, local_lineage};
 pub use policy::{MAX_PAUSE, is_backup_label};
 pub(crate) use policy::{duration, options};
-pub use state::MAX_ERROR_CHARS;
+pub use state::{MAX_ERROR_CHARS, damage_problem};
 
 use crate::backup::S3Access;
 use crate::{BackupRunId, Claim, NodeId, Timestamp};
@@ -140,6 +142,8 @@ pub struct ClaimBackups {
     pub last_good: Option<Saved>,
     /// Why the last run failed, or could not prune; absent if it succeeded.
     pub failure: Option<Failure>,
+    /// Why a check has failed; empty again after a repair, or a check of all data. Nothing is pruned meanwhile.
+    pub damage: String,
 }
 
 /// A backup in progress. Volumes that share a task have the same run, and so the same point in time.
@@ -217,7 +221,7 @@ pub struct Failure {
     pub error: String,
 }
 
-/// A change to the backups of volumes. Clients may send only the first four; each later step names its run, so a late
+/// A change to the backups of volumes. Clients may send only the first five; each later step names its run, so a late
 /// one is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeBackupChange {
@@ -229,6 +233,13 @@ pub enum VolumeBackupChange {
     Request(String),
     /// Withdraws that request, and fails the volume's run.
     Cancel(String),
+    /// Records the result of a check or a repair.
+    Checked {
+        /// The volume.
+        volume: String,
+        /// The new value of [`ClaimBackups::damage`].
+        damage: String,
+    },
     /// Records a claim's policy.
     SetPolicy {
         /// The volume.

@@ -127,11 +127,6 @@ pub fn join(path: &[u8], name: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The path of `name` in the last directory of the stack.
-fn below(stack: &[(Vec<u8>, OwnedFd)], name: &[u8]) -> Vec<u8> {
-    join(stack.last().map_or(&b""[..], |(path, _)| path), name)
-}
-
 /// Opens the directory `path` as in a chroot to `root`: absolute symlinks start there, and `..` stops there. Each step
 /// only descends into an existing directory, so the walk cannot escape.
 /// `absent` is called to create a missing component, with the parent directory, the name and the full path.
@@ -145,7 +140,8 @@ pub fn enter(
         left.extend(path.split(|byte| *byte == b'/').rev().map(<[u8]>::to_vec));
     };
     push(&mut left, path);
-    let mut stack: Vec<(Vec<u8>, OwnedFd)> = Vec::new();
+    // Each directory has the length of its path, which is the start of `real`.
+    let (mut stack, mut real): (Vec<(usize, OwnedFd)>, _) = (Vec::new(), Vec::new());
     let mut links = 0;
     while let Some(part) = left.pop() {
         match part.as_slice() {
@@ -156,20 +152,20 @@ pub fn enter(
             }
             _ => {}
         }
-        let current = stack.last().map_or(root, |(_, fd)| fd);
+        let (length, current) = stack.last().map_or((0, root), |(length, fd)| (*length, fd));
+        real.truncate(length);
+        real.extend((length > 0).then_some(b'/'));
+        real.extend_from_slice(&part);
         let open = || openat(current, part.as_slice(), DIRECTORY | STEP, Mode::empty());
         let opened = match open() {
             Err(Errno::NOENT) => {
-                absent(current, &part, &below(&stack, &part))?;
+                absent(current, &part, &real)?;
                 open()
             }
             opened => opened,
         };
         match opened {
-            Ok(fd) => {
-                let path = below(&stack, &part);
-                stack.push((path, fd));
-            }
+            Ok(fd) => stack.push((real.len(), fd)),
             Err(Errno::NOTDIR | Errno::LOOP) => {
                 let target = readlinkat(current, part.as_slice(), Vec::new());
                 // Not a symlink.
@@ -191,7 +187,10 @@ pub fn enter(
         }
     }
     Ok(match stack.pop() {
-        Some((path, fd)) => Directory { path, fd },
+        Some((length, fd)) => {
+            real.truncate(length);
+            Directory { path: real, fd }
+        }
         None => Directory {
             path: Vec::new(),
             fd: openat(root, c".", DIRECTORY | STEP, Mode::empty())?,

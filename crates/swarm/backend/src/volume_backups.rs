@@ -2,8 +2,9 @@
 
 use crate::Error;
 use async_trait::async_trait;
-use model::volume_backup::{Access, ClaimBackups, Location, Progress, Target, VolumeBackupChange};
-use model::{Labels, Timestamp};
+use model::volume_backup::{
+    Access, ClaimBackups, Location, Progress, StoredBackup, Target, VolumeBackupChange,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::io::AsyncRead;
@@ -11,23 +12,22 @@ use tokio::io::AsyncRead;
 /// Receives the progress of a long call. It must not block.
 pub type OnProgress = Arc<dyn Fn(Progress) + Send + Sync>;
 
-/// A backup in a repository.
+/// What a repository has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoredBackup {
-    /// The ID of restic's snapshot.
-    pub id: String,
-    /// Its point in time.
-    pub at: Timestamp,
-    /// The name of the host that made it.
-    pub host: String,
-    /// The bytes of its files.
-    pub bytes: u64,
-    /// The bytes by which the repository grew.
-    pub added: u64,
-    /// The volume's labels.
-    pub labels: Labels,
-    /// Tells the volume from others that had its name.
-    pub lineage: String,
+pub struct StoredBackups {
+    /// In the order in which they were made.
+    pub backups: Vec<StoredBackup>,
+    /// The IDs of the snapshot files that are damaged.
+    pub damaged: Vec<String>,
+}
+
+/// The result of a check or a repair.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    /// What is wrong with the repository, and the remedy.
+    pub damage: Option<String>,
+    /// The IDs of the backups that a repair has deleted.
+    pub deleted: Vec<String>,
 }
 
 /// The repositories as this host reaches them, and the backups of a host without a swarm.
@@ -42,15 +42,22 @@ pub trait VolumeBackups: Send + Sync + 'static {
     fn access(&self, target: &Target, name: &str) -> Access;
     /// The names of the repositories.
     async fn repositories(&self, location: Location) -> Result<Vec<String>, Error>;
-    /// A repository's backups, oldest first.
-    async fn list(&self, access: Access) -> Result<Vec<StoredBackup>, Error>;
+    /// A repository's backups.
+    async fn list(&self, access: Access) -> Result<StoredBackups, Error>;
     /// Checks a repository's structure, and with `read_data` all its data.
     async fn check(
         &self,
         access: Access,
         read_data: bool,
         progress: OnProgress,
-    ) -> Result<(), Error>;
+    ) -> Result<Findings, Error>;
+    /// Removes what is damaged from a repository, and with `force` the backups that are incomplete.
+    async fn repair(
+        &self,
+        access: Access,
+        force: bool,
+        progress: OnProgress,
+    ) -> Result<Findings, Error>;
     /// A backup as an archive for an import. Any failure is a read error, never an early end.
     async fn read(
         &self,
@@ -59,7 +66,9 @@ pub trait VolumeBackups: Send + Sync + 'static {
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
     /// The target that was set while this host was not in a swarm. Fails if its file cannot be read.
     fn local_target(&self) -> Result<Option<Target>, Error>;
-    /// Applies `SetTarget`, `RemoveTarget`, `Request` or `Cancel`. In a swarm it fails with 409.
+    /// The lineage that the backups of this host's volume get without a swarm, if it exists.
+    fn local_lineage(&self, volume: &str) -> Option<String>;
+    /// Applies a change that a client may send. In a swarm it fails with 409.
     /// A request is in [`Self::local_states`] when this returns.
     async fn change_local(&self, change: VolumeBackupChange) -> Result<(), Error>;
     /// The backups of this host's volumes that have a policy, a request or a result, by name. Claimed ones are left out.

@@ -20,4 +20,4 @@ pub use encryption::{Key, KeyError, Lock, needs_passphrase, recipients_in};
 pub use repository_key::{RepositoryKey, file_id, repository_access};
 pub use retention::file_name;
 pub use s3::S3Settings;
-pub use target::{open_target, repositories};
+pub use target::{check_shared, open_target, repositories};

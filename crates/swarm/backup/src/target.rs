@@ -4,9 +4,10 @@ use crate::destination::blocking;
 use crate::repository_key::{SALT_BYTES, parse_key_file, random, stretch};
 use crate::{Destination, DestinationError, RepositoryKey, file_id};
 use futures_util::future::BoxFuture;
-use model::volume_backup::{Location, Target};
+use model::volume_backup::{Access, Location, Target};
 
-/// The file with the salt. With it, hosts that set a target before it has a repository still derive the same keys.
+/// The file with the salt. With it, hosts that set a target before it has a repository still derive the same keys. It also
+/// shows that a host sees the directory for which the target was set.
 const SALT_FILE: &str = ".salt";
 /// The bytes of the largest key file that is read. Ours have 400.
 const MAX_KEY_FILE_BYTES: usize = 16 << 10;
@@ -44,6 +45,9 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
                 location.destination
             )));
         }
+        if !has_salt(&destination, &salt).await? {
+            destination.write(SALT_FILE, salt.clone()).await?;
+        }
         Ok(Target {
             location,
             salt,
@@ -51,6 +55,26 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
             paused: false,
         })
     })
+}
+
+/// Checks that a directory is the one for which the target was set. Otherwise backups would stay on the volume's own host.
+///
+/// # Errors
+/// If it is another one, or cannot be read.
+pub async fn check_shared(destination: &Destination, access: &Access) -> Result<()> {
+    let salt = parse_key_file(&access.key_file).unwrap_or_default().0;
+    if access.location.s3.is_some() || has_salt(destination, &salt).await? {
+        return Ok(());
+    }
+    Err(DestinationError(format!(
+        "{} on this host is not the directory for which the target was set, because it lacks that one's file {SALT_FILE}: mount the same share on every host, or run 'starling volume backup target set' again if the directory was emptied",
+        access.location.destination
+    )))
+}
+
+async fn has_salt(destination: &Destination, salt: &[u8]) -> Result<bool> {
+    let stored = destination.read(SALT_FILE, MAX_KEY_FILE_BYTES).await?;
+    Ok(stored.is_some_and(|it| it == salt))
 }
 
 /// The names of the repositories at a location, in order.
@@ -140,7 +164,10 @@ mod tests {
         }
 
         destination.remove(SALT_FILE).await.unwrap();
+        let access = repository_access(&first, "data");
+        check_shared(&destination, &access).await.unwrap_err();
         assert_eq!(open("right").await.unwrap(), first);
+        check_shared(&destination, &access).await.unwrap();
         let error = open("other").await.unwrap_err().0;
         assert!(
             error.contains("does not open the repository data"),

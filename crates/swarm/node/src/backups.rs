@@ -14,10 +14,12 @@ pub use local::LocalBackups;
 
 use crate::Swarm;
 use async_impl::async_impl;
-use backend::{Error, OnProgress, StoredBackup};
+use backend::{Error, Findings, OnProgress, StoredBackups};
 use engine::Engine;
 use http::StatusCode;
-use model::volume_backup::{Access, ClaimBackups, Location, Target, VolumeBackupChange};
+use model::volume_backup::{
+    Access, ClaimBackups, Location, StoredBackup, Target, VolumeBackupChange, local_lineage,
+};
 use repository::ErrorKind;
 use std::collections::BTreeMap;
 use tokio::io::AsyncRead;
@@ -54,7 +56,16 @@ fn refused(error: repository::Error) -> Error {
     Error::Status(status, error.text)
 }
 
-fn shown(backup: repository::Backup) -> StoredBackup {
+/// `result` has the backups that were deleted.
+fn findings(result: Result<Vec<String>, repository::Error>) -> Result<Findings, Error> {
+    let (damage, deleted) = match result {
+        Err(error) if error.kind == ErrorKind::Damaged => (Some(error.text), Vec::new()),
+        result => (None, result.map_err(refused)?),
+    };
+    Ok(Findings { damage, deleted })
+}
+
+pub(crate) fn shown(backup: repository::Backup) -> StoredBackup {
     StoredBackup {
         id: backup.id,
         at: backup.description.at,
@@ -63,6 +74,8 @@ fn shown(backup: repository::Backup) -> StoredBackup {
         added: backup.added,
         labels: backup.description.labels,
         lineage: backup.description.lineage,
+        follows: backup.description.follows,
+        swarm: backup.description.swarm,
     }
 }
 
@@ -82,9 +95,12 @@ impl backend::VolumeBackups for Backups {
         names.map_err(|error| Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
     }
 
-    async fn list(&self, access: Access) -> Result<Vec<StoredBackup>, Error> {
-        let all = repository::list(access).await.map_err(refused)?;
-        Ok(all.into_iter().map(shown).collect())
+    async fn list(&self, access: Access) -> Result<StoredBackups, Error> {
+        let all = repository::inventory(access).await.map_err(refused)?;
+        Ok(StoredBackups {
+            backups: all.backups.into_iter().map(shown).collect(),
+            damaged: all.damaged,
+        })
     }
 
     async fn check(
@@ -92,9 +108,18 @@ impl backend::VolumeBackups for Backups {
         access: Access,
         read_data: bool,
         progress: OnProgress,
-    ) -> Result<(), Error> {
+    ) -> Result<Findings, Error> {
         let checked = repository::check(access, read_data, progress).await;
-        checked.map_err(refused)
+        findings(checked.map(|()| Vec::new()))
+    }
+
+    async fn repair(
+        &self,
+        access: Access,
+        force: bool,
+        progress: OnProgress,
+    ) -> Result<Findings, Error> {
+        findings(repository::repair(access, force, progress).await)
     }
 
     async fn read(
@@ -107,6 +132,12 @@ impl backend::VolumeBackups for Backups {
 
     fn local_target(&self) -> Result<Option<Target>, Error> {
         self.local.target()
+    }
+
+    fn local_lineage(&self, volume: &str) -> Option<String> {
+        Some(local_lineage(
+            self.engine.volume(volume).ok()?.volume.created_at,
+        ))
     }
 
     async fn change_local(&self, change: VolumeBackupChange) -> Result<(), Error> {

@@ -87,6 +87,7 @@ kinds! {
     BackupLabel "backup-label" "volumes" "the label takes effect";
     VolumeBackupTarget "volume-backup-target" "volumes" "the clone has its own target";
     VolumeBackupFailed "volume-backup-failed" "volumes" "a backup succeeds";
+    VolumeBackupDamaged "volume-backup-damaged" "volumes" "a repair, or a check of all data, succeeds";
     VolumeBackupOverdue "volume-backup-overdue" "volumes" "a backup is stored";
     ImageBackup "image-backup" "volumes" "the target has all pinned images";
     StandbyLabel "standby-label" "volumes" "the label takes effect";

@@ -121,7 +121,9 @@ pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
             }
             // These name only what the stack's services mount.
             Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => continue,
-            Some(Kind::VolumeBackupFailed | Kind::VolumeBackupOverdue) => "backups",
+            Some(
+                Kind::VolumeBackupFailed | Kind::VolumeBackupDamaged | Kind::VolumeBackupOverdue,
+            ) => "backups",
             Some(Kind::StandbyFailing | Kind::StandbyShortage | Kind::FailoverBlocked) => {
                 "standbys"
             }

@@ -182,6 +182,10 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let Some(backups) = &claim.backups else {
         return all;
     };
+    if !backups.damage.is_empty() {
+        let (text, remedy) = model::volume_backup::damage_problem(volume, &backups.damage);
+        all.push(Kind::VolumeBackupDamaged.warning(volume, text, remedy));
+    }
     let mut add = |kind: Kind, text: String| {
         let remedy = match &backups.run {
             Some(_) => "wait for the backup that is running".to_owned(),
@@ -195,7 +199,9 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
         && error != Failure::CANCELED
     {
         let text = match backups.last_good.iter().any(|good| good.run == *run) {
-            true => format!("old backups of volume {volume} could not be deleted ({error})"),
+            true => format!(
+                "older backups of volume {volume} are damaged or could not be deleted ({error})"
+            ),
             false => format!("the last backup of volume {volume} has failed ({error})"),
         };
         add(Kind::VolumeBackupFailed, text);

@@ -1,7 +1,7 @@
 //! The daemon's side: starts a child for each call, and follows it.
 
 use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
-use crate::{Backup, Description, Error, OnProgress, Result, Source};
+use crate::{Backup, Description, Error, Inventory, OnProgress, Result, Source};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -41,22 +41,33 @@ pub fn back_up(
     };
     Box::pin(async move {
         let mut made = run(access, Work::BackUp(input, description), data, progress).await?;
-        made.pop().ok_or_else(|| Error::other("no backup was made"))
+        made.backups
+            .pop()
+            .ok_or_else(|| Error::other("no backup was made"))
     })
 }
 
-/// The backups that Starling made, oldest first.
+/// The backups that Starling made, oldest first, without those whose snapshot file is damaged.
 ///
 /// # Errors
-/// If the repository or one of its snapshot files cannot be read.
+/// If the repository cannot be read.
 pub fn list(access: Access) -> BoxFuture<'static, Result<Vec<Backup>>> {
+    Box::pin(async move { Ok(inventory(access).await?.backups) })
+}
+
+/// As [`list`], with the damaged snapshot files.
+///
+/// # Errors
+/// If the repository cannot be read.
+pub fn inventory(access: Access) -> BoxFuture<'static, Result<Inventory>> {
     Box::pin(run(access, Work::List, None, Arc::new(drop)))
 }
 
 /// Deletes these backups, and then the data that no backup needs.
 ///
 /// # Errors
-/// If the repository is in use, or cannot be changed. The other backups stay intact.
+/// If the repository is in use, or cannot be changed. The other backups stay intact. If they lack data, or a check has
+/// failed, none is deleted.
 pub fn forget(
     access: Access,
     ids: Vec<String>,
@@ -70,6 +81,7 @@ pub fn forget(
 }
 
 /// Verifies the snapshots, the indexes, the directories and the sizes of the packs; with `read_data`, every byte.
+/// Damage is recorded in the repository, until a check with `read_data` passes or [`repair`] succeeds.
 ///
 /// # Errors
 /// If the repository is damaged, or cannot be read.
@@ -80,6 +92,19 @@ pub fn check(
 ) -> BoxFuture<'static, Result<()>> {
     let work = Work::Check { read_data };
     Box::pin(async move { run(access, work, None, progress).await.map(drop) })
+}
+
+/// Reads all data, and removes what is damaged. Returns the IDs of the incomplete backups, which only `force` deletes.
+///
+/// # Errors
+/// If incomplete backups remain, or the repository is in use or cannot be changed.
+pub fn repair(
+    access: Access,
+    force: bool,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<Vec<String>>> {
+    let work = Work::Repair { force };
+    Box::pin(async move { Ok(run(access, work, None, progress).await?.damaged) })
 }
 
 /// Reads the backup with this full ID: a directory as a tar for `volume import`, and a stream as it was.
@@ -112,7 +137,7 @@ async fn run(
     work: Work,
     data: Option<Reader>,
     progress: OnProgress,
-) -> Result<Vec<Backup>> {
+) -> Result<Inventory> {
     let (mut process, mut input) = Process::start(access, work, progress).await?;
     tokio::select! {
         error = feed(data, &mut input) => Err(error),
@@ -151,7 +176,7 @@ struct Process {
 
 enum Next {
     Data(Bytes),
-    End(Vec<Backup>),
+    End(Inventory),
 }
 
 impl Process {

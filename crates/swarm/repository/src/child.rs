@@ -3,17 +3,21 @@
 mod archive;
 mod blobs;
 mod both_kinds;
+mod damage;
 mod files;
 mod lock;
 mod maintain;
 mod open;
+mod packs;
+mod repair;
 mod save;
 mod session;
 mod snapshots;
+mod sparse;
 mod walk;
 
 use crate::protocol::{self, MESSAGE, Message, Request, Work};
-use crate::{Backup, Error, Result};
+use crate::{Error, Inventory, Result};
 use session::Session;
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
@@ -54,20 +58,22 @@ pub fn main() -> ExitCode {
     }
 }
 
-fn run(session: &'static Session, work: Work) -> Result<Vec<Backup>> {
+fn run(session: &'static Session, work: Work) -> Result<Inventory> {
+    let mut found = Inventory::default();
     match work {
         Work::BackUp(input, description) => {
-            return Ok(vec![save::back_up(session, input, &description)?]);
+            (found.backups).push(save::back_up(session, input, &description)?);
         }
         Work::List => {
             open::check_key(session)?;
-            return snapshots::all(session)?.into_iter().collect();
+            found = snapshots::all(session)?.0;
         }
         Work::Forget(ids) => maintain::forget(session, &ids)?,
         Work::Check { read_data } => maintain::check(session, read_data)?,
+        Work::Repair { force } => found.damaged = repair::repair(session, force)?,
         Work::Read(id) => archive::send(session, &id)?,
     }
-    Ok(Vec::new())
+    Ok(found)
 }
 
 /// The content of the daemon's next frame.

@@ -5,6 +5,7 @@
 //!
 //! - A backup exists once its snapshot file does. That is written last, and only if every file was read.
 //! - Writers hold restic's locks. One whose lock may have expired neither commits nor deletes.
+//! - A backup stores again what is known to be lost, and nothing is pruned until the damage is repaired.
 //! - An error is never taken for an absent repository, and a folder with data is never initialised again.
 #![forbid(unsafe_code)]
 
@@ -15,7 +16,7 @@ mod retention;
 #[cfg(test)]
 mod tests;
 
-pub use call::{back_up, check, forget, list, read};
+pub use call::{back_up, check, forget, inventory, list, read, repair};
 pub use child::main;
 pub use retention::expired;
 
@@ -103,6 +104,10 @@ pub struct Description {
     pub host: String,
     /// The mark of the volume's claim, or an image's ID.
     pub lineage: String,
+    /// The marks of the copies whose data the volume continues.
+    pub follows: Vec<String>,
+    /// The ID of the swarm that made it. Empty for a host without one, and in the backups of 0.4.0.
+    pub swarm: String,
     /// The run that made it.
     pub run: String,
     /// The volume's labels.
@@ -120,4 +125,15 @@ pub struct Backup {
     pub bytes: u64,
     /// The bytes by which the repository grew.
     pub added: u64,
+    /// Only in the result of [`back_up`]: what it has found wrong with the repository. This backup is complete.
+    pub damage: Option<String>,
+}
+
+/// What a repository has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// The backups that Starling made, in the order in which they were made, whatever the clocks showed.
+    pub backups: Vec<Backup>,
+    /// The IDs of the snapshot files that are damaged.
+    pub damaged: Vec<String>,
 }

@@ -3,7 +3,7 @@
 //! Both run the same executable, so this needs no versions. A frame is a kind, a length and that many bytes. The daemon
 //! sends a request, and for a stream its data and an empty frame. The child sends progress or data, and one outcome.
 
-use crate::{Backup, Description, Result};
+use crate::{Description, Inventory, Result};
 use model::Timestamp;
 use model::backup::S3Access;
 use model::volume_backup::{Access, KeyBytes, Location, Progress};
@@ -42,6 +42,7 @@ pub(crate) enum Work {
     List,
     Forget(Vec<String>),
     Check { read_data: bool },
+    Repair { force: bool },
     Read(String),
 }
 
@@ -58,8 +59,8 @@ pub(crate) enum Input {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     Progress(#[serde(with = "Counters")] Progress),
-    /// The backups that were made or listed.
-    Outcome(Result<Vec<Backup>>),
+    /// The backups that were made or listed, or the damaged ones that were deleted.
+    Outcome(Result<Inventory>),
 }
 
 #[derive(Serialize, Deserialize)]

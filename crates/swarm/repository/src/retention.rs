@@ -2,7 +2,7 @@
 
 use crate::Backup;
 use model::volume_backup::Retention;
-use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 /// In nanoseconds.
 const SECOND: i64 = 1_000_000_000;
@@ -12,10 +12,11 @@ const DAY: i64 = 24 * HOUR;
 /// The days from a Monday to the first of January 1970.
 const THURSDAY: i64 = 3;
 
-/// The IDs of the backups of `lineage` that `restic forget` would remove, in UTC. The newest is never among them, nor
-/// is the one just made, `new`, which is not the newest after the clock was set back.
+/// The IDs of the backups of `swarm` and `lineage` that `restic forget` would remove, in UTC. `backups` is oldest first.
+/// The newest is never among them, nor is the one just made, `new`.
 pub fn expired(
     backups: &[Backup],
+    swarm: &str,
     lineage: &[String],
     retention: Retention,
     new: &str,
@@ -23,9 +24,21 @@ pub fn expired(
     if retention.keeps_all() {
         return Vec::new();
     }
-    let ours = backups.iter().rev();
-    let mut ours = Vec::from_iter(ours.filter(|it| lineage.contains(&it.description.lineage)));
-    ours.sort_by_key(|backup| Reverse(backup.description.at));
+    // A clone continues the original's lineage, whose backups of 0.4.0 name no swarm.
+    let described = backups.iter().map(|it| &it.description);
+    let foreign = described.filter(|it| !it.swarm.is_empty() && it.swarm != swarm);
+    let foreign = BTreeSet::from_iter(foreign.map(|it| &it.lineage));
+    let ours = backups.iter().rev().filter(
+        |Backup {
+             description: it, ..
+         }| {
+            let is_own = match it.swarm.as_str() {
+                "" => !foreign.contains(&it.lineage),
+                named => named == swarm,
+            };
+            is_own && lineage.contains(&it.lineage)
+        },
+    );
     let Retention {
         last,
         hourly,
@@ -96,22 +109,54 @@ mod tests {
                 monthly,
                 yearly,
             };
-            let expired = expired(&backups, &["new".into(), "old".into()], retention, "f");
+            let expired = expired(&backups, "", &["new".into(), "old".into()], retention, "f");
             assert_eq!(expired.concat(), expected, "{retention:?}");
         }
     }
 
+    const LAST_TWO: Retention = Retention {
+        last: 2,
+        hourly: 0,
+        daily: 0,
+        weekly: 0,
+        monthly: 0,
+        yearly: 0,
+    };
+
     #[test]
-    fn the_new_backup_stays_after_the_clock_was_set_back() {
-        let backups = [("a", 2), ("b", 3), ("new", 1)].map(|(id, at)| {
+    fn a_backup_that_is_dated_in_the_future_expires_in_its_turn() {
+        let backups = [("a", 999), ("b", 3), ("c", 1)].map(|(id, at)| {
             let mut backup = Backup::default();
-            (backup.id, backup.description.at.0) = (id.into(), at);
+            (backup.id, backup.description.at.0) = (id.into(), at * DAY * SECOND);
             backup
         });
-        let retention = Retention {
-            last: 1,
-            ..Retention::default()
-        };
-        assert_eq!(expired(&backups, &[String::new()], retention, "new"), ["a"]);
+        assert_eq!(
+            expired(&backups, "", &[String::new()], LAST_TWO, "c"),
+            ["a"]
+        );
+    }
+
+    #[test]
+    fn a_clone_and_its_original_prune_only_their_own_backups() {
+        let backups = [
+            ("a", "", "old"),
+            ("b", "original", "old"),
+            ("c", "original", "old"),
+            ("d", "clone", "new"),
+            ("e", "clone", "new"),
+            ("f", "clone", "new"),
+        ]
+        .map(|(id, swarm, lineage)| {
+            let mut backup = Backup::default();
+            (backup.id, backup.description.swarm) = (id.into(), swarm.into());
+            backup.description.lineage = lineage.into();
+            backup
+        });
+        let marks = ["new".into(), "old".into()];
+        assert_eq!(expired(&backups, "clone", &marks, LAST_TWO, "f"), ["d"]);
+        assert_eq!(
+            expired(&backups, "original", &marks[1..], LAST_TWO, "c"),
+            ["a"]
+        );
     }
 }

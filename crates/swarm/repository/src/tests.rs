@@ -1,6 +1,8 @@
 //! The calls, with this test program as their child.
 
 mod bucket;
+mod damage;
+mod extremes;
 mod faults;
 mod restic;
 
@@ -42,6 +44,7 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let volume = dir.path().join("volume");
         fs::create_dir(&volume).unwrap();
+        fs::write(dir.path().join(".salt"), [1; 64]).unwrap();
         let target = Target {
             location: location(dir.path()),
             salt: vec![1; 64],
@@ -156,6 +159,8 @@ fn description(later: Duration) -> Description {
         at: Timestamp::default() + now + later,
         host: "host".into(),
         lineage: "mark".into(),
+        follows: vec!["earlier".into(), "first".into()],
+        swarm: "swarm".into(),
         run: "run".into(),
         labels: [("a".into(), "b,c".into())].into(),
     }

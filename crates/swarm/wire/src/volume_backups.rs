@@ -22,7 +22,7 @@ messages! {
     VolumeBackups = objects::VolumeBackups { target, images, images_failure }
     Target = objects::BackupTarget { location: LOCATION, salt, key, paused }
     Location = objects::BackupLocation { destination, s3 }
-    ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure }
+    ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure, damage }
     Policy = objects::VolumeBackupPolicy { every, retention: OrDefault, snapshot: SNAPSHOT }
     Retention = objects::Retention { last, hourly, daily, weekly, monthly, yearly }
     SnapshotOptions = objects::SnapshotOptions { stop, max_pause, before, before_service }
@@ -43,6 +43,7 @@ wrappers! {
 oneof! {
     VolumeBackupChange = log::volume_backup_change::Change;
     messages {
+        Checked = Checked(log::BackupsChecked) { volume, damage }
         SetPolicy = SetPolicy(log::SetBackupPolicy) { volume, policy: POLICY }
         Begin = Begin(log::BeginBackup) { id, volumes, phase }
         Advance = Advance(log::AdvanceBackup) { id, volume, phase, progress: OrDefault }

@@ -3,6 +3,8 @@
 //! A manager works on the swarm's state, and a host without a swarm on its own. Every other host returns the swarm's
 //! refusal, which tells a worker's client to use a manager.
 
+pub(crate) mod maintain;
+mod owner;
 mod progress;
 pub(crate) mod read;
 pub(crate) mod restore;
@@ -55,6 +57,7 @@ async fn apply(api: &Api, change: VolumeBackupChange) -> Result<(), ApiError> {
 }
 
 /// Route `volume.set_backup_target`: Checks a location, and makes it the target of backups. In a clone, this ends the pause.
+/// - Query `force` (`bool`): Accepts a location that has the backups of another swarm.
 /// - Body (`volume_backup::Target`)
 /// - Response 204
 pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
@@ -75,6 +78,9 @@ pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
     let backend = backend(api)?;
     let mut target = backend.open_target(location, &asked.passphrase.0).await?;
     target.paused = false;
+    if !call.query.flag("force") {
+        owner::refuse_foreign(api, &target).await?;
+    }
     apply(api, VolumeBackupChange::SetTarget(Box::new(target))).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
@@ -234,6 +240,7 @@ pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
             error: failure.error.clone(),
         }),
         next_run: it.next_run(now).map(time),
+        damage: it.damage.clone(),
         overdue: it.is_overdue(now),
     }
 }

@@ -71,12 +71,18 @@ fn line(message: &Progress) -> io::Result<Bytes> {
     Ok(text.into())
 }
 
-/// Reports the lines that the node `host` sends. Succeeds only if the last one says so.
-pub(super) async fn relay(body: Body, host: &str, reporter: &Reporter) -> Result<(), ApiError> {
+/// Reports the lines that the node `host` sends. Succeeds only if the last one says so. `effect` says what follows
+/// from a missing one.
+pub(super) async fn relay(
+    body: Body,
+    host: &str,
+    effect: &str,
+    reporter: &Reporter,
+) -> Result<(), ApiError> {
     let failed = |text: String| ApiError::new(StatusCode::BAD_GATEWAY, text);
     let cut = |why: &dyn std::fmt::Display| {
         failed(format!(
-            "node {host} sent no result, so the volume has either its old files or all restored ones: {why}; run the command again"
+            "node {host} sent no result{effect}: {why}; run the command again"
         ))
     };
     let bytes = StreamReader::new(body.into_data_stream());
@@ -85,10 +91,10 @@ pub(super) async fn relay(body: Body, host: &str, reporter: &Reporter) -> Result
         let line = line.map_err(|why| cut(&why))?;
         let sent: Progress = api_types::from_json(line.as_bytes()).map_err(|why| cut(&why))?;
         reporter.send_replace(Progress {
-            backup: sent.backup,
-            bytes: sent.bytes,
-            total: sent.total,
-            ..Progress::default()
+            done: false,
+            error: String::new(),
+            imported: None,
+            ..sent.clone()
         });
         if !sent.error.is_empty() {
             return Err(failed(format!("on {host}: {}", sent.error)));

@@ -1,8 +1,8 @@
 //! Reads of a repository. They run on this host, or a manager sends them to `/repositories` of a node, together with
 //! what opens that one repository.
 
-use super::{backend, has_no_swarm, progress, settings, time};
-use crate::backend::StoredBackup;
+use super::{backend, has_no_swarm, settings, time};
+use crate::backend::StoredBackups;
 use crate::body::{self, Body, json, read_json};
 use crate::router::Call;
 use crate::routes::backup::{s3_access, s3_shown};
@@ -16,10 +16,11 @@ use http_body_util::BodyExt;
 use model::actor::UserRole;
 use model::control::Query;
 use model::validate::is_volume_name;
-use model::volume_backup::{Access, KeyBytes, Location, Progress};
+use model::volume_backup::{
+    Access, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup, Target,
+};
 use model::{Feature, Node, NodeState};
 use std::sync::Arc;
-use tokio::sync::watch;
 
 /// Refuses a name that could lead out of the target, or out of a node's route.
 pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
@@ -35,29 +36,64 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
 /// What opens the repository of a volume. A clone may read, so the target may be paused.
 pub(super) async fn access(api: &Api, volume: &str) -> Result<Access, ApiError> {
     check_name(volume)?;
+    Ok(access_and_target(api, volume).await?.0)
+}
+
+/// As [`access`], also for the repository of images.
+pub(super) async fn access_and_target(api: &Api, name: &str) -> Result<(Access, Target), ApiError> {
+    check_repository(name)?;
     let target = settings(api).await?.target.ok_or_else(|| {
         let text = "no target for backups is set: run 'starling volume backup target set'";
         ApiError::new(StatusCode::CONFLICT, text)
     })?;
-    Ok(backend(api)?.access(&target, volume))
+    Ok((backend(api)?.access(&target, name), target))
 }
 
-/// The access that a manager has sent.
-pub(super) async fn received(call: &mut Call) -> Result<Access, ApiError> {
+fn check_repository(name: &str) -> Result<(), ApiError> {
+    match name {
+        IMAGES_REPOSITORY => Ok(()),
+        _ => check_name(name),
+    }
+}
+
+/// The access that a manager has sent, and whose backups it wants.
+pub(super) async fn received(call: &mut Call) -> Result<(Access, Owner), ApiError> {
     let sent: types::Access = read_json(&call.headers, call.body.detach()).await?;
-    check_name(&sent.name)?;
-    let key = STANDARD.decode(&sent.master_key.0);
-    let key = key.map_err(|_| ApiError::bad_request("MasterKey is not base64"))?;
-    Ok(Access {
+    check_repository(&sent.name)?;
+    let decode = |key: &str| {
+        let key = STANDARD.decode(key);
+        key.map_err(|_| ApiError::bad_request("MasterKey or KeyFile is not base64"))
+    };
+    let access = Access {
+        master_key: KeyBytes(decode(&sent.master_key.0)?),
+        key_file: decode(&sent.key_file.0)?,
         location: Location {
             destination: sent.destination,
             s3: sent.s3.map(s3_access),
         },
         name: sent.name,
-        master_key: KeyBytes(key),
-        // Only a run creates a repository.
-        key_file: Vec::new(),
-    })
+    };
+    let (swarm, lineage) = (sent.swarm, sent.lineage);
+    Ok((access, Owner { swarm, lineage }))
+}
+
+/// What a node gets. Only a repair writes a key file.
+pub(super) fn to_send(access: &Access, with_key_file: bool) -> types::Access {
+    let key_file = access.key_file.as_slice();
+    types::Access {
+        destination: access.location.destination.clone(),
+        s3: access.location.s3.as_ref().map(|s3| api_types::backup::S3 {
+            access_key: s3.access_key.clone(),
+            secret_key: s3.secret_key.as_str().into(),
+            ..s3_shown(s3)
+        }),
+        name: access.name.clone(),
+        master_key: STANDARD.encode(&access.master_key.0).into(),
+        key_file: STANDARD
+            .encode(if with_key_file { key_file } else { &[] })
+            .into(),
+        ..types::Access::default()
+    }
 }
 
 /// Sends the request to `/repositories/VOLUME/ACTION` of a node. The caller has checked the volume's name.
@@ -66,7 +102,7 @@ pub(super) async fn send(
     node: &Node,
     volume: &str,
     action: &str,
-    access: Access,
+    sent: &types::Access,
 ) -> Result<Response<Body>, ApiError> {
     let host = node.hostname();
     if !node.has(Feature::VolumeBackups) {
@@ -75,19 +111,9 @@ pub(super) async fn send(
             format!("node {host} runs a version of starling without {lacked}: upgrade it first");
         return Err(ApiError::new(StatusCode::CONFLICT, text));
     }
-    let sent = types::Access {
-        destination: access.location.destination,
-        s3: access.location.s3.map(|s3| api_types::backup::S3 {
-            access_key: s3.access_key.clone(),
-            secret_key: s3.secret_key.as_str().into(),
-            ..s3_shown(&s3)
-        }),
-        name: access.name,
-        master_key: STANDARD.encode(access.master_key.0).into(),
-    };
     let query = call.uri.query().unwrap_or_default();
     let uri = format!("/repositories/{volume}/{action}?{query}").parse();
-    let mut request = Request::new(body::json_bytes(&sent));
+    let mut request = Request::new(body::json_bytes(sent));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = uri.map_err(|_| ApiError::bad_request("the query is too long"))?;
     *request.headers_mut() = call.headers.clone();
@@ -103,8 +129,8 @@ pub(super) async fn send(
     Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()))
 }
 
-/// The node that lists or checks a repository, unless that is this host. A directory is on the host of the claim.
-async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>>, ApiError> {
+/// The node that lists, checks or repairs a repository, unless that is this host. A directory is on the host of the claim.
+pub(super) async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>>, ApiError> {
     let api = &call.api;
     let node = match call.query.get("node") {
         "" if has_no_swarm(api) => None,
@@ -121,7 +147,7 @@ async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>>, ApiError
 }
 
 /// A repository's backups, oldest first.
-pub(super) async fn stored(api: &Api, access: Access) -> Result<Vec<StoredBackup>, ApiError> {
+pub(super) async fn stored(api: &Api, access: Access) -> Result<StoredBackups, ApiError> {
     let is_per_host = access.location.s3.is_none() && !has_no_swarm(api);
     backend(api)?.list(access).await.map_err(|error| {
         let mut error = ApiError::from(error);
@@ -140,12 +166,14 @@ pub(super) fn shown(backup: &StoredBackup) -> types::Backup {
         host: backup.host.clone(),
         size: backup.bytes,
         added: backup.added,
-        labels: Default::default(),
+        swarm: backup.swarm.clone(),
+        ..types::Backup::default()
     }
 }
 
 /// Route `volume.list_backups`: Lists the backups in a volume's repository, oldest first. The volume need not exist.
 /// - Query `node` (`String`): The node that reads. The default is the node of the claim if it is ready, or else this host.
+/// - Query `damaged` (`bool`): Also lists the snapshot files that cannot be read.
 /// - Response 200 (`Vec<volume_backup::Backup>`)
 pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     if !call.query.get("node").is_empty() && call.api.actor.grant.role != UserRole::Admin {
@@ -154,58 +182,34 @@ pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, Api
     }
     let access = access(&call.api, volume).await?;
     match reader(&call, volume).await? {
-        Some(node) => send(&call, &node, volume, "list", access).await,
-        None => list_here(&call.api, access).await,
+        Some(node) => send(&call, &node, volume, "list", &to_send(&access, false)).await,
+        None => list_here(&call, access).await,
     }
 }
 
 /// Route `repository.list`: Lists a repository for a manager. Clients are refused.
+/// - Query `damaged` (`bool`): Also lists the snapshot files that cannot be read.
 /// - Body (`volume_backup::Access`)
 /// - Response 200 (`Vec<volume_backup::Backup>`)
 pub(crate) async fn list_for_manager(mut call: Call) -> Result<Response<Body>, ApiError> {
-    let access = received(&mut call).await?;
-    list_here(&call.api, access).await
+    let (access, _) = received(&mut call).await?;
+    list_here(&call, access).await
 }
 
-async fn list_here(api: &Api, access: Access) -> Result<Response<Body>, ApiError> {
-    let with_labels = |backup: &StoredBackup| types::Backup {
+async fn list_here(call: &Call, access: Access) -> Result<Response<Body>, ApiError> {
+    let found = stored(&call.api, access).await?;
+    let damaged = found
+        .damaged
+        .into_iter()
+        .filter(|_| call.query.flag("damaged"));
+    let damaged = damaged.map(|id| types::Backup {
+        id,
+        damaged: true,
+        ..types::Backup::default()
+    });
+    let intact = found.backups.iter().map(|backup| types::Backup {
         labels: backup.labels.clone(),
         ..shown(backup)
-    };
-    let backups = stored(api, access).await?;
-    Ok(json(&Vec::from_iter(backups.iter().map(with_labels))))
-}
-
-/// Route `volume.check_backups`: Checks a volume's repository.
-/// - Query `node` (`String`): The node that reads. The default is the node of the claim if it is ready, or else this host.
-/// - Query `readData` (`bool`): Also downloads and verifies all data.
-/// - Response 200 (`volume_backup::Progress`): One on each line.
-pub(crate) async fn check(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let access = access(&call.api, volume).await?;
-    match reader(&call, volume).await? {
-        Some(node) => send(&call, &node, volume, "check", access).await,
-        None => check_here(&call, access).await,
-    }
-}
-
-/// Route `repository.check`: Checks a repository for a manager. Clients are refused.
-/// - Query `readData` (`bool`): Also downloads and verifies all data.
-/// - Body (`volume_backup::Access`)
-/// - Response 200 (`volume_backup::Progress`): One on each line.
-pub(crate) async fn check_for_manager(mut call: Call) -> Result<Response<Body>, ApiError> {
-    let access = received(&mut call).await?;
-    check_here(&call, access).await
-}
-
-async fn check_here(call: &Call, access: Access) -> Result<Response<Body>, ApiError> {
-    let (backend, read_data) = (backend(&call.api)?, call.query.flag("readData"));
-    let (reporter, reported) = watch::channel(types::Progress::default());
-    let report = move |now: Progress| {
-        reporter.send_modify(|it| (it.bytes, it.total) = (now.bytes, now.total));
-    };
-    let work = async move {
-        backend.check(access, read_data, Arc::new(report)).await?;
-        Ok(None)
-    };
-    progress::respond(Box::pin(work), reported).await
+    });
+    Ok(json(&Vec::from_iter(damaged.chain(intact))))
 }

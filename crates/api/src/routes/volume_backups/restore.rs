@@ -2,8 +2,8 @@
 //! backup, so no data passes through a manager.
 
 use super::progress::{self, Reporter};
-use super::{backend, has_no_swarm, read};
-use crate::backend::StoredBackup;
+use super::{backend, has_no_swarm, owner, read};
+use crate::backend::StoredBackups;
 use crate::body::Body;
 use crate::router::Call;
 use crate::routes::copies;
@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Response, StatusCode};
 use model::Timestamp;
 use model::control::Query;
-use model::volume_backup::Access;
+use model::volume_backup::{Access, Owner, StoredBackup};
 use std::io;
 use tokio::sync::watch;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
@@ -48,35 +48,50 @@ impl Choice {
         }
     }
 
-    /// `backups` are those of `volume`, oldest first.
+    /// One of the backups of `volume`, and warnings about it.
     fn among<'a>(
         &self,
-        backups: &'a [StoredBackup],
+        found: &'a StoredBackups,
+        owner: &Owner,
         volume: &str,
-    ) -> Result<&'a StoredBackup, ApiError> {
+    ) -> Result<(&'a StoredBackup, Vec<String>), ApiError> {
         let see = format!("see 'starling volume backup ls {volume}'");
-        let mut fitting = backups.iter().rev().filter(|backup| match self {
-            Choice::Newest => true,
-            Choice::At(at) => backup.at <= *at,
-            Choice::Id(id) => backup.id.starts_with(id),
-        });
-        let missing = match (fitting.next(), self) {
-            (Some(_), Choice::Id(id)) if fitting.next().is_some() => {
-                let text = format!("the IDs of several backups begin with {id}: {see}");
-                return Err(ApiError::bad_request(text));
-            }
-            (Some(backup), _) => return Ok(backup),
-            (None, Choice::Newest) => "backup".into(),
-            (None, Choice::At(_)) => format!("backup that is so old: {see}"),
-            (None, Choice::Id(_)) => format!("backup with this ID: {see}"),
+        let missing = |what: String| match found.damaged.len() {
+            0 => ApiError::not_found(format!("volume {volume} has no {what}")),
+            count => ApiError::internal(format!(
+                "volume {volume} has {count} backups that cannot be read, and no other {what}"
+            )),
         };
-        let text = format!("volume {volume} has no {missing}");
-        Err(ApiError::not_found(text))
+        let (until, what) = match self {
+            Choice::Newest => (None, "backup".into()),
+            Choice::At(at) => (Some(*at), format!("backup that is so old: {see}")),
+            Choice::Id(id) => {
+                let mut fitting = found.backups.iter().filter(|it| it.id.starts_with(id));
+                return match (fitting.next(), fitting.next()) {
+                    (None, _) => Err(missing(format!("backup with this ID: {see}"))),
+                    (Some(backup), None) => Ok((backup, Vec::new())),
+                    _ => Err(ApiError::bad_request(format!(
+                        "the IDs of several backups begin with {id}: {see}"
+                    ))),
+                };
+            }
+        };
+        let chosen = owner.choose(&found.backups, until);
+        let mut chosen = chosen.ok_or_else(|| missing(what))?;
+        if let Some(doubt) = chosen.doubt {
+            let text = format!("{doubt}: choose one with --id, and {see}");
+            return Err(ApiError::new(StatusCode::CONFLICT, text));
+        }
+        if let count @ 1.. = found.damaged.len() {
+            let text = format!("{count} of the backups cannot be read, and may be newer: {see}");
+            chosen.warnings.push(text);
+        }
+        Ok((chosen.backup, chosen.warnings))
     }
 }
 
 /// Route `volume.restore`: Fills a volume from a backup, as an import does from an archive. A new volume gets the labels
-/// in the backup.
+/// in the backup. Without `id`, the volume's own backups come first, and a doubt about the choice is a 409.
 /// - Query `from` (`String`): The volume that was backed up, if its name differs.
 /// - Query `at` (`String`): Takes the newest backup at or before this time, instead of the newest of all.
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
@@ -94,11 +109,14 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
     if call.query.get("node").is_empty() && !has_no_swarm(&call.api) {
         refuse_lost_node(&call.api, name).await?;
     }
+    let owner = owner::of(&call.api, source).await?;
     let import = Import::prepare(&mut call, name).await?;
     let (reporter, reported) = watch::channel(Progress::default());
     let mut remote = None;
     if let Some(node) = import.remote_node() {
-        let response = read::send(&call, node, name, "restore", access.clone()).await?;
+        let mut sent = read::to_send(&access, false);
+        (sent.swarm, sent.lineage) = (owner.swarm.clone(), owner.lineage.clone());
+        let response = read::send(&call, node, name, "restore", &sent).await?;
         if !response.status().is_success() {
             return Ok(response);
         }
@@ -107,8 +125,11 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
     let name = name.to_owned();
     let work = async move {
         match remote {
-            Some((lines, host)) => progress::relay(lines, &host, &reporter).await?,
-            None => restore_here(call, &name, access, choice, reporter).await?,
+            Some((lines, host)) => {
+                let effect = ", so the volume has either its old files or all restored ones";
+                progress::relay(lines, &host, effect, &reporter).await?;
+            }
+            None => restore_here(call, &name, access, (choice, owner), reporter).await?,
         }
         import.finish().await.map(Some)
     };
@@ -136,10 +157,10 @@ async fn refuse_lost_node(api: &Api, name: &str) -> Result<(), ApiError> {
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn for_manager(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let (choice, name) = (Choice::of(&call)?, name.to_owned());
-    let access = read::received(&mut call).await?;
+    let (access, owner) = read::received(&mut call).await?;
     let (reporter, reported) = watch::channel(Progress::default());
     let work = async move {
-        restore_here(call, &name, access, choice, reporter).await?;
+        restore_here(call, &name, access, (choice, owner), reporter).await?;
         Ok(None)
     };
     progress::respond(Box::pin(work), reported).await
@@ -149,18 +170,23 @@ async fn restore_here(
     call: Call,
     name: &str,
     access: Access,
-    choice: Choice,
+    (choice, owner): (Choice, Owner),
     reporter: Reporter,
 ) -> Result<(), ApiError> {
     let backups = read::stored(&call.api, access.clone()).await?;
-    let backup = choice.among(&backups, &access.name)?;
+    let (backup, warnings) = choice.among(&backups, &owner, &access.name)?;
+    let parent = access.location.destination.trim_end_matches('/');
+    let source = format!("{parent}/{}", access.name);
     let mut how = import_options(&call);
     how.labels = backup.labels.clone();
     let (backend, shown, counter) = (backend(&call.api)?, read::shown(backup), reporter.clone());
     // This runs at the engine's first read, which follows its refusals.
     let open = async move {
         let id = shown.id.clone();
-        reporter.send_modify(|it| (it.total, it.backup) = (shown.size, Some(shown)));
+        reporter.send_modify(|it| {
+            (it.source, it.warnings) = (source, warnings);
+            (it.total, it.backup) = (shown.size, Some(shown));
+        });
         match backend.read(access, id).await {
             Ok(tar) => Ok(ReaderStream::with_capacity(tar, CHUNK_BYTES)),
             Err(error) => Err(io::Error::other(ApiError::from(error))),
@@ -192,9 +218,14 @@ mod tests {
             at: Timestamp(at),
             ..StoredBackup::default()
         });
+        let (backups, owner) = (backups.into(), Owner::default());
+        let mut found = StoredBackups {
+            backups,
+            damaged: Vec::new(),
+        };
         let chosen = |choice: Choice| {
-            let backup = choice.among(&backups, "data");
-            (backup.map(|it| it.id.as_str())).map_err(|it| it.status.as_u16())
+            let backup = choice.among(&found, &owner, "data");
+            (backup.map(|it| it.0.id.as_str())).map_err(|it| it.status.as_u16())
         };
         assert_eq!(chosen(Choice::Newest), Ok("c3"));
         assert_eq!(chosen(Choice::At(Timestamp(20))), Ok("ab2"));
@@ -203,6 +234,11 @@ mod tests {
         assert_eq!(chosen(Choice::Id("ab".into())), Ok("ab2"));
         assert_eq!(chosen(Choice::Id("a".into())), Err(400));
         assert_eq!(chosen(Choice::Id("b".into())), Err(404));
-        assert!(Choice::Newest.among(&[], "data").is_err());
+        found.damaged.push("d4".into());
+        let (backup, warnings) = Choice::Newest.among(&found, &owner, "data").unwrap();
+        assert!(backup.id == "c3" && warnings[0].contains("may be newer"));
+        found.backups.clear();
+        let unread = Choice::Newest.among(&found, &owner, "data").unwrap_err();
+        assert_eq!(unread.status, 500, "damage is not absence");
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn of(method: &Method, uri: &Uri, body: &[u8]) -> (Kind, bool) {
         | ["users", "create"]
         | ["users", _, "renew"]
         | ["receivers", _, "test"]
-        | ["volume-backups", _, "check"]
+        | ["volume-backups", _, "check" | "repair"]
         | ["swarm", "backup" | "tokens"] => Kind::Once,
         ["services" | "stacks" | "secrets" | "configs" | "nodes", ..]
         | ["users" | "routes" | "addresses" | "receivers", ..]

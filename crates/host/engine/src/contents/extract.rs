@@ -3,6 +3,7 @@
 
 use super::FilesError;
 use super::attributes::{self, ACLS};
+use super::open_directories::{OpenDirectories, PathList};
 use super::volume::VOLUME_ATTRIBUTES;
 use super::walk::{MAX_DEPTH, Node, is_kernel_fs, too_deep};
 use crate::volumes::KEPT_ATTRIBUTES;
@@ -47,7 +48,8 @@ impl Extraction<'_> {
     }
 
     fn members(&self, tar: &mut TarReader<impl Read>) -> Result<(), FilesError> {
-        let (mut buffer, mut directories) = (vec![0; BUFFER], Vec::new());
+        let (mut buffer, mut directories) = (vec![0; BUFFER], PathList::new());
+        let mut open = OpenDirectories::new(self.root);
         // Tars are grouped by directory.
         let mut last: Option<(Vec<u8>, Directory)> = None;
         while let Some(entry) = tar.next_entry().map_err(damaged)? {
@@ -56,30 +58,34 @@ impl Extraction<'_> {
             let Some((above, name)) = rooted::split(&path) else {
                 if self.is_volume && entry.kind == EntryKind::Directory {
                     self.set_attributes(&Node::new(self.into.fd.try_clone()?)?, &entry)?;
-                    directories.push((self.into.path.clone(), times(&entry)));
+                    directories.push(self.into.path.clone(), times(&entry));
                 }
                 continue;
             };
             let about = |error: FilesError| error.about(&entry.display_name());
             let parent = match last.take() {
                 Some((path, parent)) if path == above => parent,
-                _ => self.parent(above).map_err(about)?,
+                _ => self.parent(above, &mut open).map_err(about)?,
             };
             let mut fill = |file: &File| fill(file, &entry, &mut *tar, &mut buffer);
             self.apply(&parent.fd, name, &entry, &mut fill)
                 .map_err(about)?;
             if entry.kind == EntryKind::Directory {
-                directories.push((parent.join(name), times(&entry)));
+                directories.push(parent.join(name), times(&entry));
             }
             last = Some((above.to_vec(), parent));
         }
-        for (path, times) in directories {
+        let mut open = OpenDirectories::new(self.root);
+        directories.try_for_each(|path, times| {
             // Skip a directory that has since been removed.
-            if let Ok(directory) = rooted::open_real(self.root, &path, OFlags::DIRECTORY) {
+            let directory = open
+                .open(path)
+                .map(|it| rooted::open_real(it, b"", OFlags::DIRECTORY));
+            if let Some(Ok(directory)) = directory {
                 rustix::fs::futimens(directory, &times)?;
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     fn check_writable(&self, target_dir: &OwnedFd) -> Result<(), FilesError> {
@@ -100,9 +106,18 @@ impl Extraction<'_> {
     }
 
     /// Opens the directory at `path` below the target, creating it if it is missing.
-    fn parent(&self, path: &[u8]) -> Result<Directory, FilesError> {
+    fn parent(&self, path: &[u8], open: &mut OpenDirectories<'_>) -> Result<Directory, FilesError> {
+        let path = match path {
+            b"" => self.into.path.clone(),
+            path => self.into.join(path),
+        };
+        if let Some(fd) = open.open(&path) {
+            self.check_writable(fd)?;
+            let fd = fd.try_clone()?;
+            return Ok(Directory { path, fd });
+        }
         let mut refusal = Ok(());
-        let entered = rooted::enter(self.root, &self.into.join(path), |here, name, _| {
+        let entered = rooted::enter(self.root, &path, |here, name, _| {
             refusal = self.check_writable(here);
             match refusal {
                 Ok(()) => make_directory(here, name, 0o755),
@@ -161,7 +176,12 @@ impl Extraction<'_> {
     fn link(&self, parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<(), FilesError> {
         let target = self.into.join(&below(&entry.link)?);
         let (above, target) = rooted::split(&target).ok_or(Errno::ISDIR)?;
-        let above = rooted::open(self.root, above, rooted::DIRECTORY, rooted::Links::InRoot)?;
+        let above = match rooted::open(self.root, above, rooted::DIRECTORY, rooted::Links::InRoot) {
+            Err(Errno::NAMETOOLONG) => {
+                rooted::enter(self.root, above, |_, _, _| Err(Errno::NOENT))?.fd
+            }
+            opened => opened?,
+        };
         Ok(rustix::fs::linkat(
             above,
             target,

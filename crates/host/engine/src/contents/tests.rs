@@ -95,6 +95,41 @@ fn a_tar_stays_valid_when_a_file_changes_size() {
 }
 
 #[test]
+fn a_deep_tree_keeps_its_times_and_its_links() {
+    use images::tarball::write;
+    let member = |kind, name: &str, link: &str| {
+        let mut header = write::blank(kind);
+        header.set_mode(0o700);
+        header.set_mtime(1234);
+        write::headers(header, name.as_bytes(), link.as_bytes(), Vec::new())
+    };
+    let (mut tar, mut path) = (Vec::new(), String::new());
+    for _ in 0..2500 {
+        path += "dd/";
+        tar.extend(member(tar::EntryType::Directory, &path, ""));
+    }
+    let file = format!("{path}file");
+    tar.extend(member(tar::EntryType::Regular, &file, ""));
+    tar.extend(member(tar::EntryType::Regular, "d/other", ""));
+    tar.extend(member(tar::EntryType::Link, "link", &file));
+    let to = tempfile::tempdir().unwrap();
+    let root = to.path().join("root");
+    fs::create_dir(&root).unwrap();
+    unpack(&root, &tar[..]).unwrap();
+    assert!(root.join("d/other").exists());
+    let top = Node::of_host(&root).unwrap().fd;
+    let deepest = rooted::enter(&top, path.as_bytes(), |_, _, _| unreachable!()).unwrap();
+    assert_eq!(rustix::fs::fstat(&deepest.fd).unwrap().st_mtime, 1234);
+    let inode = |dir, name| {
+        rustix::fs::statat(dir, name, rustix::fs::AtFlags::empty())
+            .unwrap()
+            .st_ino
+    };
+    assert_eq!(inode(&deepest.fd, "file"), inode(&top, "link"));
+    rooted::remove_tree(&root).unwrap();
+}
+
+#[test]
 fn a_truncated_tar_leaves_no_partial_file() {
     let [from, to] = two_directories();
     fs::write(from.path().join("f"), [1; 2000]).unwrap();

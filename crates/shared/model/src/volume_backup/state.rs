@@ -49,9 +49,28 @@ impl VolumeBackupChange {
     pub fn is_for_clients(&self) -> bool {
         matches!(
             self,
-            Self::SetTarget(_) | Self::RemoveTarget | Self::Request(_) | Self::Cancel(_)
+            Self::SetTarget(_)
+                | Self::RemoveTarget
+                | Self::Request(_)
+                | Self::Cancel(_)
+                | Self::Checked { .. }
         )
     }
+}
+
+/// The problem of a volume with [`ClaimBackups::damage`], and its remedy.
+pub fn damage_problem(volume: &str, damage: &str) -> (String, String) {
+    (
+        format!(
+            "a check of the backups of volume {volume} has failed, so none is deleted ({damage})"
+        ),
+        format!("run 'starling volume backup repair {volume}'"),
+    )
+}
+
+fn stored_error(text: &str) -> String {
+    let printable = |it: char| if it.is_control() { ' ' } else { it };
+    text.chars().take(MAX_ERROR_CHARS).map(printable).collect()
 }
 
 impl Failure {
@@ -65,12 +84,11 @@ impl Failure {
         at: Timestamp,
         error: &str,
     ) -> Option<Failure> {
-        let printable = |it: char| if it.is_control() { ' ' } else { it };
         (!error.is_empty()).then(|| Failure {
             run,
             at,
             count: last.map_or(0, |it| it.count).saturating_add(1),
-            error: error.chars().take(MAX_ERROR_CHARS).map(printable).collect(),
+            error: stored_error(error),
         })
     }
 
@@ -121,6 +139,20 @@ impl ClaimBackups {
         Some((last.map(|it| it.at + every).max(since)?, every))
     }
 
+    /// Records what a check has found.
+    pub fn set_damage(&mut self, damage: &str) {
+        self.damage = stored_error(damage);
+    }
+
+    /// Which backups stay: all, after a failed check. The repository records that too, but a check may lack the right
+    /// to write, and nodes of 0.4.0 ignore that record.
+    pub fn retention(&self) -> super::Retention {
+        match self.damage.is_empty() {
+            true => self.policy.retention,
+            false => super::Retention::default(),
+        }
+    }
+
     /// Ends the run, if there is one. With both a backup and an error, pruning has failed.
     pub fn end_run(&mut self, saved: Option<Saved>, error: &str, now: Timestamp) {
         let Some(run) = self.run.take() else {
@@ -135,6 +167,16 @@ impl ClaimBackups {
 }
 
 impl Claim {
+    /// Its mark, and then those of the copies whose data it continues. The backups with these are the volume's own.
+    pub fn lineage(&self) -> Vec<String> {
+        let earlier = self
+            .follows
+            .iter()
+            .filter(|it| !self.unrelated.contains(it));
+        let own = std::iter::once(self.task.to_string());
+        own.chain(earlier.cloned()).collect()
+    }
+
     /// Its backup in progress.
     pub fn backup_run(&self) -> Option<&Run> {
         self.backups.as_ref()?.run.as_ref()

@@ -124,6 +124,7 @@ fn claim() -> Claim {
         moved: None,
         retired: Vec::new(),
         discarded: Vec::new(),
+        unrelated: Vec::new(),
         backups: None,
         standbys: None,
     }

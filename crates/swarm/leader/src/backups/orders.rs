@@ -39,7 +39,10 @@ pub fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             standbys: None,
             ..claim.clone()
         };
-        let volumes = (group.iter()).map(|(it, _)| (Arc::new(plain(it)), policy(it).retention));
+        let retention = |claim: &Claim| claim.backups.as_ref().map(|it| it.retention());
+        let volumes = group.iter();
+        let volumes =
+            volumes.map(|(it, _)| (Arc::new(plain(it)), retention(it).unwrap_or_default()));
         let order = Order::Volumes {
             id: id.clone(),
             volumes: volumes.collect(),

@@ -79,6 +79,7 @@ pub(super) fn create(
         }
         changes.extend(remove(view, old, old.node == node.id)?);
         new.service.clone_from(&old.service);
+        new.unrelated.clone_from(&old.unrelated);
         if view.has(Feature::Copies) {
             new.follows = chain(new.task.as_str(), VolumeCopy::of(old).marks());
         }

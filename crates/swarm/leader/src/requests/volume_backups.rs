@@ -67,6 +67,7 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
             }
         }
         VolumeBackupChange::SetTarget(it) => check_endpoint(context, it.location.s3.as_ref())?,
+        VolumeBackupChange::Checked { .. } => ensure_managers_have(view, Feature::BackupChecks)?,
         _ if change.is_for_clients() => {}
         _ => return invalid("only the leader records the policies and the steps of backups"),
     }

@@ -137,6 +137,27 @@ impl Harness {
 }
 
 #[test]
+fn a_failed_check_withdraws_the_retention_until_it_is_repaired() {
+    let mut h = harness();
+    h.start(writer("db", &["data"], &[HOURLY]));
+    let checked = |damage: &str| VolumeBackupChange::Checked {
+        volume: "data".into(),
+        damage: damage.into(),
+    };
+    assert!(h.ask_backups(checked("cut")).contains("upgrade"));
+    let format = Feature::BackupChecks.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    for (damage, last) in [("cut", 0), ("", 3)] {
+        assert_eq!(h.ask_backups(checked(damage)), "");
+        let ordered = Vec::from_iter(orders(&h.store).into_values().flatten());
+        let [Order::Volumes { volumes, .. }] = &ordered[..] else {
+            panic!("{ordered:?}");
+        };
+        assert_eq!(volumes[0].1.last, last);
+    }
+}
+
+#[test]
 fn labels_are_validated_and_need_current_managers() {
     let create = |h: &mut Harness, label| {
         let write = Write::CreateService(Arc::new(labeled(db(1), &[label])));

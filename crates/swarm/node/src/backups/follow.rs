@@ -143,6 +143,7 @@ impl Backups {
                 });
                 let run = Run {
                     id,
+                    swarm: owner.cluster.to_string(),
                     volumes: volumes.collect::<Option<_>>()?,
                     snapshot,
                     terms,
@@ -206,6 +207,7 @@ mod tests {
             moved: None,
             retired: Vec::new(),
             discarded: Vec::new(),
+            unrelated: Vec::new(),
             backups: None,
             standbys: None,
         };

@@ -55,8 +55,9 @@ pub(super) async fn save(
             at: Timestamp(crate::host::unix_nanos()),
             host: host.clone(),
             lineage,
-            run: String::new(),
+            swarm: swarm.into(),
             labels,
+            ..Description::default()
         };
         let name = name.to_owned();
         let source = Source::Stream { name, data };
@@ -102,7 +103,7 @@ pub(super) async fn save(
         }
         saved.insert(id.clone());
     }
-    let old = expired(&backups, Timestamp(crate::host::unix_nanos()));
+    let old = expired(&backups, swarm, Timestamp(crate::host::unix_nanos()));
     if errors.is_empty() && !images.is_empty() && !old.is_empty() {
         may_prune.await;
         if let Err(error) = repository::forget(access.clone(), old, progress.clone()).await {
@@ -123,9 +124,9 @@ fn summary(mut errors: Vec<String>) -> String {
     errors.join("; ")
 }
 
-/// The IDs of the lists that were replaced more than [`KEEP_UNPINNED`] ago, and of the images that only they name. A
+/// The IDs of the lists that `swarm` replaced more than [`KEEP_UNPINNED`] ago, and of the images that only they name. A
 /// swarm's last list never expires, and neither does an image that no list names. `backups` is oldest first.
-fn expired(backups: &[Backup], now: Timestamp) -> Vec<String> {
+fn expired(backups: &[Backup], swarm: &str, now: Timestamp) -> Vec<String> {
     let mut replaced_at = BTreeMap::new();
     let (mut ids, mut once, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     for list in backups.iter().rev() {
@@ -143,7 +144,7 @@ fn expired(backups: &[Backup], now: Timestamp) -> Vec<String> {
             return Vec::new();
         }
         match replaced_at.insert(lineage, *at) {
-            Some(at) if at + KEEP_UNPINNED < now => {
+            Some(at) if at + KEEP_UNPINNED < now && lineage[LIST.len()..] == *swarm => {
                 ids.push(list.id.clone());
                 once.extend(labels.keys());
             }
@@ -219,11 +220,10 @@ mod tests {
                 at: day(at),
                 host: String::new(),
                 lineage: lineage.into(),
-                run: String::new(),
                 labels: labels.collect(),
+                ..Description::default()
             },
-            bytes: 0,
-            added: 0,
+            ..Backup::default()
         }
     }
 
@@ -239,12 +239,16 @@ mod tests {
             backup(500, "pins-ours", &["kept", "new"]),
             backup(500, "new", &[]),
         ];
-        assert_eq!(expired(&backups, day(590)), [""; 0]);
+        assert_eq!(expired(&backups, "ours", day(590)), [""; 0]);
+        assert_eq!(expired(&backups, "other", day(591)), [""; 0]);
         for now in [591, 50_000] {
-            assert_eq!(expired(&backups, day(now)), ["pins-ours@0", "old@0"]);
+            assert_eq!(
+                expired(&backups, "ours", day(now)),
+                ["pins-ours@0", "old@0"]
+            );
         }
         let mut backups = backups;
         backups[0].description.labels.clear();
-        assert_eq!(expired(&backups, day(591)), [""; 0]);
+        assert_eq!(expired(&backups, "ours", day(591)), [""; 0]);
     }
 }

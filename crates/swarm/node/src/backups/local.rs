@@ -230,6 +230,7 @@ impl Backups {
             let (known, terms) = watch::channel(terms(&state));
             let run = Run {
                 id,
+                swarm: String::new(),
                 volumes: volumes.collect(),
                 snapshot,
                 terms,

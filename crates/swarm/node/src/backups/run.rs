@@ -5,7 +5,7 @@ use super::job::{Job, Owner, Part};
 use super::turns::Turn;
 use engine::{Engine, Snapshot, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
-use model::volume_backup::{Access, News, Phase, Retention, Saved, SnapshotOptions};
+use model::volume_backup::{Access, News, Phase, Retention, Saved, SnapshotOptions, local_lineage};
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
 use repository::{Description, OnProgress, Source};
@@ -24,11 +24,11 @@ pub(super) enum Identity {
 }
 
 impl Identity {
-    /// The lineage of its new backups, and then those of the copies that it succeeds.
+    /// The lineage of its new backups, and then those of the copies whose data it continues.
     fn lineage(&self) -> Vec<String> {
         match self {
-            Identity::Claimed(claim) => [&[claim.task.to_string()], &claim.follows[..]].concat(),
-            Identity::Local(created_at) => vec![format!("local-{created_at}")],
+            Identity::Claimed(claim) => claim.lineage(),
+            Identity::Local(created_at) => vec![local_lineage(*created_at)],
         }
     }
 
@@ -72,6 +72,8 @@ pub(super) struct Terms {
 /// What a run is to do.
 pub(super) struct Run {
     pub(super) id: BackupRunId,
+    /// The ID of the swarm that has ordered it; empty for this host's own schedule.
+    pub(super) swarm: String,
     /// The name of each repository is its volume's.
     pub(super) volumes: Vec<(Identity, Access)>,
     pub(super) snapshot: SnapshotOptions,
@@ -159,7 +161,8 @@ impl Run {
         for member in members {
             let store = self.store(&member, &snapshot);
             match member.part.while_wanted(store).await {
-                Some(Ok(saved)) => stored.push((member, saved)),
+                Some(Ok((saved, None))) => stored.push((member, saved)),
+                Some(Ok((saved, Some(damage)))) => member.end(Some(saved), damage),
                 Some(Err(error)) => member.end(None, error),
                 None => {}
             }
@@ -170,10 +173,7 @@ impl Run {
             let prune = self.prune(&member, saved.id.clone());
             match member.part.while_wanted(prune).await {
                 Some(Ok(())) => member.end(Some(saved), String::new()),
-                Some(Err(repository::Error { text, .. })) => member.end(
-                    Some(saved),
-                    format!("the backup is stored, but older ones were not removed: {text}"),
-                ),
+                Some(Err(error)) => member.end(Some(saved), error.text),
                 None => {}
             }
         }
@@ -199,16 +199,24 @@ impl Run {
         prepared.take().await.map_err(|error| with_causes(&error))
     }
 
-    async fn store(&self, member: &Member, snapshot: &Snapshot) -> Result<Saved, String> {
+    /// Also returns the damage that it has found in the repository.
+    async fn store(
+        &self,
+        member: &Member,
+        snapshot: &Snapshot,
+    ) -> Result<(Saved, Option<String>), String> {
         let (name, at) = (&member.part.name, snapshot.taken_at());
         let source = Source::Directory {
             snapshot: snapshot.directory(name),
             live: Some(snapshot.live_directory(name)),
         };
+        let mut follows = member.identity.lineage();
         let description = Description {
             at,
             host: engine::host::hostname(),
-            lineage: member.identity.lineage().swap_remove(0),
+            lineage: follows.remove(0),
+            follows,
+            swarm: self.swarm.clone(),
             run: self.id.to_string(),
             labels: member.labels.clone(),
         };
@@ -224,14 +232,15 @@ impl Run {
             let (id, why) = (backup.id, with_causes(&why));
             return Err(format!("the backup {id} may lack files: {why}"));
         }
-        Ok(Saved {
+        let saved = Saved {
             run: self.id.clone(),
             id: backup.id,
             at,
             bytes: backup.bytes,
             added: backup.added,
             pause: snapshot.pause(),
-        })
+        };
+        Ok((saved, backup.damage))
     }
 
     async fn prune(&self, member: &Member, new: String) -> Result<(), repository::Error> {
@@ -244,7 +253,7 @@ impl Run {
         }
         let all = repository::list(member.access.clone()).await?;
         let lineage = member.identity.lineage();
-        let expired = || repository::expired(&all, &lineage, retention(), &new);
+        let expired = || repository::expired(&all, &self.swarm, &lineage, retention(), &new);
         if expired().is_empty() {
             return Ok(());
         }

@@ -4,8 +4,9 @@ use super::blobs::{Blob, Blobs};
 use super::lock::Purpose;
 use super::open::{damage, open};
 use super::session::Session;
-use super::snapshots;
+use super::sparse::HOLE_BYTES;
 use super::walk::SPECIAL_BITS;
+use super::{packs, snapshots};
 use crate::protocol::DATA;
 use crate::{Error, Result};
 use images::tarball::Chunk;
@@ -34,7 +35,7 @@ pub(super) fn send(session: &'static Session, id: &str) -> Result<()> {
     };
     session.send(DATA, &[]).map_err(Error::other)?;
     if root.is_dir() {
-        Tar::new(&mut blobs)?.write(root)?;
+        Tar::new(&mut blobs).write(root)?;
     } else {
         for blob in content(&blobs, &root)? {
             blobs.push_blob(blob)?;
@@ -50,35 +51,59 @@ fn content(blobs: &Blobs, node: &Node) -> Result<Vec<Blob>> {
 
 struct Tar<'a> {
     blobs: &'a mut Blobs,
-    /// The chunk that a run of zeros is cut into.
-    zeros: Id,
+    /// The chunks that a run of zeros is cut into.
+    zeros: [Id; 2],
+    /// The directories so far. Their full names would need memory in the square of their depth.
+    directories: Vec<Name>,
     /// The first name of each file that has several, by its device and inode.
-    first_names: BTreeMap<(u64, u64), Vec<u8>>,
+    first_names: BTreeMap<(u64, u64), Name>,
 }
 
+/// The last component of a name, after the position of its directory. The root has none.
+type Name = (Option<usize>, Vec<u8>);
+
 impl Tar<'_> {
-    fn new(blobs: &mut Blobs) -> Result<Tar<'_>> {
-        let zeros = vec![0; blobs.repository.config().chunk_min_size()];
-        Ok(Tar {
+    fn new(blobs: &mut Blobs) -> Tar<'_> {
+        let sizes = [blobs.repository.config().chunk_min_size(), HOLE_BYTES];
+        Tar {
             blobs,
-            zeros: backup::file_id(&zeros).parse().map_err(Error::other)?,
+            zeros: sizes.map(|size| packs::id_of(&vec![0; size])),
+            directories: Vec::new(),
             first_names: BTreeMap::new(),
-        })
+        }
     }
 
     fn write(mut self, root: Node) -> Result<()> {
-        let mut pending = vec![(b".".to_vec(), root)];
-        while let Some((name, node)) = pending.pop() {
+        // Each node has the position of its directory, and the length of that one's full name.
+        let (mut pending, mut name) = (vec![(None, 0, root)], b".".to_vec());
+        while let Some((directory, length, node)) = pending.pop() {
+            let mut own = (directory, b".".to_vec());
+            if directory.is_some() {
+                own.1 = node.name().as_bytes().to_vec();
+                name.truncate(length);
+                name.push(b'/');
+                name.extend(&own.1);
+            }
             if node.is_dir() {
                 let children = self.blobs.tree(node.subtree)?.nodes.into_iter().rev();
-                pending.extend(children.map(|it| (rooted::join(&name, it.name().as_bytes()), it)));
+                let position = Some(self.directories.len());
+                pending.extend(children.map(|it| (position, name.len(), it)));
+                self.directories.push(own.clone());
             }
-            self.member(name, &node)?;
+            self.member(name.clone(), own, &node)?;
         }
         self.blobs.push_bytes(vec![0; END_BYTES])
     }
 
-    fn member(&mut self, mut name: Vec<u8>, node: &Node) -> Result<()> {
+    fn full_name(&self, name: &Name) -> Vec<u8> {
+        let parent = |name: &&Name| self.directories.get(name.0?);
+        let names = std::iter::successors(Some(name), parent);
+        let mut parts = Vec::from_iter(names.map(|it| &it.1[..]));
+        parts.reverse();
+        parts.join(&b'/')
+    }
+
+    fn member(&mut self, mut name: Vec<u8>, own: Name, node: &Node) -> Result<()> {
         let (kind, device) = match node.node_type {
             NodeType::File => (EntryType::Regular, 0),
             NodeType::Dir => (EntryType::Directory, 0),
@@ -100,14 +125,13 @@ impl Tar<'_> {
         header.set_device_minor(minor).map_err(Error::other)?;
         let mut records = Vec::from_iter(write::exact_time(modified.as_nanosecond()));
         if meta.links > 1 && !node.is_dir() {
-            let first = self.first_names.entry((meta.device_id, meta.inode));
-            let first = first.or_insert_with(|| name.clone());
-            if *first != name {
+            let file = (meta.device_id, meta.inode);
+            if let Some(first) = self.first_names.get(&file) {
                 header.set_entry_type(EntryType::Link);
-                return self
-                    .blobs
-                    .push_bytes(write::headers(header, &name, first, records));
+                let headers = write::headers(header, &name, &self.full_name(first), records);
+                return self.blobs.push_bytes(headers);
             }
+            self.first_names.insert(file, own);
         }
         records.extend(meta.extended_attributes.iter().map(|it| {
             let key = [b"SCHILY.xattr.", &write::escape(it.name.as_bytes())[..]].concat();
@@ -121,6 +145,10 @@ impl Tar<'_> {
         }
         let mut blobs = content(self.blobs, node)?;
         let (runs, size) = self.remove_holes(&mut blobs);
+        if node.is_file() && size != meta.size {
+            let what = "the content of a file does not have its size";
+            return Err(self.blobs.session.damaged(what));
+        }
         let (stored, mut map) = (runs.iter().map(|run| run.length).sum::<u64>(), Vec::new());
         if stored < size {
             records.extend(write::sparse_records(&name, size));
@@ -145,7 +173,7 @@ impl Tar<'_> {
         blobs.retain(|blob| {
             let (offset, length) = (size, u64::from(blob.size));
             size += length;
-            if blob.id == self.zeros && runs.len() < MAX_RUNS {
+            if self.zeros.contains(&blob.id) && runs.len() < MAX_RUNS {
                 return false;
             }
             match runs.last_mut() {

@@ -3,12 +3,12 @@
 
 use super::files::Files;
 use super::session::Session;
-use super::spawn_thread;
+use super::{damage, packs, spawn_thread};
 use crate::protocol::{DATA, DATA_BYTES};
 use crate::{Error, Result};
-use rustic_core::repofile::Tree;
+use rustic_core::repofile::{BlobType, Tree};
 use rustic_core::{DataId, Id, IndexedFullStatus, Repository, TreeId};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -18,6 +18,13 @@ const PARALLEL_READS: usize = 16;
 const BATCH_BYTES: u32 = 2 << 20;
 /// The unneeded bytes between two blobs that cost less than another request.
 const MAX_GAP: u32 = 256 << 10;
+
+/// As which kind a blob must be stored. restic needs the right one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kinds {
+    Exact,
+    Either,
+}
 
 /// Where a blob is.
 #[derive(Clone, Copy)]
@@ -50,7 +57,7 @@ struct Batch {
 }
 
 pub(super) struct Blobs {
-    session: &'static Session,
+    pub(super) session: &'static Session,
     pub(super) repository: Repository<IndexedFullStatus>,
     files: Arc<Files>,
     batch: Batch,
@@ -71,17 +78,10 @@ impl Span {
 
 impl Blob {
     fn decode(&self, session: &Session, stored: &[u8]) -> Result<Vec<u8>> {
-        let data = session.key.decrypt(stored);
-        let data = data.and_then(|data| match self.is_compressed {
-            true => zstd::bulk::decompress(&data, self.size as usize).ok(),
-            false => Some(data),
-        });
-        let is_intact = |data: &Vec<u8>| {
-            data.len() == self.size as usize && backup::file_id(data) == *self.id.to_hex()
-        };
-        let changed = || format!("the pack {} was changed", self.span.pack.to_hex().as_str());
-        data.filter(is_intact)
-            .ok_or_else(|| session.damaged(&changed()))
+        let size = self.is_compressed.then_some(self.size);
+        let data = packs::decode(session, self.id, size, stored);
+        data.filter(|data| data.len() == self.size as usize)
+            .ok_or_else(|| damage::changed(session, &self.span.pack))
     }
 }
 
@@ -119,12 +119,54 @@ impl Blobs {
         }
     }
 
+    pub(super) fn has(&self, id: Id, kind: BlobType) -> bool {
+        match kind {
+            BlobType::Data => self.repository.get_index_entry(&DataId::from(id)).is_ok(),
+            BlobType::Tree => self.repository.get_index_entry(&TreeId::from(id)).is_ok(),
+        }
+    }
+
+    /// Fails unless the directories below `root` are intact, and the indexes have the data of their files. `complete`
+    /// has the directories for which that is known.
+    pub(super) fn verify(
+        &self,
+        root: TreeId,
+        kinds: Kinds,
+        complete: &mut BTreeSet<TreeId>,
+    ) -> Result<()> {
+        let need = |id: Id, kind| match kinds == Kinds::Either || self.has(id, kind) {
+            true => self.find(id).map(drop),
+            false => Err(self.lacks(id)),
+        };
+        let (mut pending, mut seen) = (vec![root], BTreeSet::new());
+        while let Some(id) = pending.pop() {
+            if complete.contains(&id) || !seen.insert(id) {
+                continue;
+            }
+            need(*id, BlobType::Tree)?;
+            for node in self.tree(Some(id))?.nodes {
+                pending.extend(node.subtree);
+                for id in node.content.iter().flatten() {
+                    need(**id, BlobType::Data)?;
+                }
+            }
+            self.session.step();
+        }
+        complete.extend(seen);
+        Ok(())
+    }
+
+    fn lacks(&self, id: Id) -> Error {
+        let cause = isolation::lock(&self.session.noted).clone();
+        let cause = cause.filter(|it| it.kind == crate::ErrorKind::Damaged);
+        cause.unwrap_or_else(|| self.session.damaged(&format!("no index has the blob {id}")))
+    }
+
     /// Either kind will do: of a file and a directory with the same bytes, a prune by rustic may keep only one.
     pub(super) fn find(&self, id: Id) -> Result<Blob> {
         let entry = self.repository.get_index_entry(&DataId::from(id));
         let entry = entry.or_else(|_| self.repository.get_index_entry(&TreeId::from(id)));
-        let entry =
-            entry.map_err(|_| self.session.damaged(&format!("no index has the blob {id}")))?;
+        let entry = entry.map_err(|_| self.lacks(id))?;
         let place = entry.location;
         Ok(Blob {
             id,

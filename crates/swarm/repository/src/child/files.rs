@@ -1,17 +1,18 @@
 //! The repository's files as rustic_core's backend, and the progress that it reports. A failure ends the process.
 
+use super::damage::Survey;
 use super::lock;
-use super::session::{Session, base_name, is_id};
+use super::session::{Session, base_name, parse_id};
 use crate::{Error, Result};
 use bytes::Bytes;
 use rustic_core::{
     BytesList, FileType, Id, Progress, ProgressBars, ProgressType, ReadBackend, RusticProgress,
     RusticResult, WriteBackend,
 };
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, RwLock};
 
 /// The bytes of the largest file that is read at once. restic's packs have up to 128 MiB, and indexes less.
 pub(super) const MAX_FILE_BYTES: usize = 256 << 20;
@@ -22,10 +23,12 @@ pub(super) struct Files {
     session: &'static Session,
     /// The packs with directories, oldest first.
     cache: Mutex<VecDeque<(Id, Bytes)>>,
-    /// The packs that were read past the cache.
-    read_packs: Mutex<BTreeSet<Id>>,
-    /// The snapshot file that waits for [`Files::commit`].
-    snapshot: Mutex<Option<(String, Vec<u8>)>>,
+    /// Whether the indexes are read without the blobs that are lost.
+    hides_damage: bool,
+    /// Taken whenever the indexes are listed, if damage is hidden.
+    survey: RwLock<Option<Survey>>,
+    /// The snapshot files that a prune deletes before its first index, when it has copied all that it keeps.
+    pub(super) expired: Mutex<Vec<String>>,
 }
 
 /// The name of a file in restic's layout.
@@ -38,26 +41,39 @@ pub(super) fn name(kind: FileType, id: &Id) -> String {
     }
 }
 
+/// The files of a kind, with their sizes.
+pub(super) fn list(session: &Session, kind: FileType) -> Result<Vec<(Id, u32)>> {
+    let entry = |(file, size): (String, u64)| {
+        let id = match kind {
+            FileType::Config => Id::default(),
+            _ => parse_id(base_name(&file))?,
+        };
+        (name(kind, &id) == file).then_some((id, u32::try_from(size).unwrap_or(u32::MAX)))
+    };
+    let files = session.list(kind.dirname())?;
+    Ok(files.into_iter().filter_map(entry).collect())
+}
+
 impl Files {
-    pub(super) fn new(session: &'static Session) -> Files {
+    pub(super) fn new(session: &'static Session, hides_damage: bool) -> Files {
         Files {
             session,
             cache: Mutex::default(),
-            read_packs: Mutex::default(),
-            snapshot: Mutex::default(),
+            hides_damage,
+            survey: RwLock::default(),
+            expired: Mutex::default(),
         }
     }
 
-    /// Writes the last snapshot that rustic_core made, and so completes a backup.
-    pub(super) fn commit(&self) -> Result<()> {
-        let snapshot = isolation::lock(&self.snapshot).take();
-        let (file, bytes) = snapshot.ok_or_else(|| Error::other("no snapshot was made"))?;
-        lock::confirm(self.session)?;
-        lock::change(self.session, || self.session.write(&file, bytes))
-    }
-
-    pub(super) fn was_read(&self, pack: &Id) -> bool {
-        isolation::lock(&self.read_packs).contains(pack)
+    /// Deletes the snapshot files in [`Files::expired`].
+    pub(super) fn remove_expired(&self) -> Result<()> {
+        // Held throughout, so that no other thread deletes an index meanwhile.
+        let mut expired = isolation::lock(&self.expired);
+        for id in expired.iter() {
+            lock::remove(self.session, &format!("snapshots/{id}"))?;
+        }
+        expired.clear();
+        Ok(())
     }
 
     /// A part of a pack, which is not verified yet.
@@ -88,7 +104,6 @@ impl Files {
             cache.push_back((*pack, whole.clone()));
             whole.slice(whole.len().min(offset as usize)..)
         } else {
-            isolation::lock(&self.read_packs).insert(*pack);
             read(offset, length)?
         };
         match bytes.len() >= length {
@@ -108,22 +123,21 @@ impl ReadBackend for Files {
     }
 
     fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
-        let files = self.session.or_fail(self.session.list(kind.dirname()));
-        let entry = |(file, size): (String, u64)| {
-            let id = match kind {
-                FileType::Config => Id::default(),
-                _ => Some(base_name(&file))
-                    .filter(|it| is_id(it))?
-                    .parse()
-                    .ok()?,
-            };
-            (name(kind, &id) == file).then_some((id, u32::try_from(size).unwrap_or(u32::MAX)))
-        };
-        Ok(files.into_iter().filter_map(entry).collect())
+        let session = self.session;
+        let files = session.or_fail(list(session, kind));
+        if kind == FileType::Index && self.hides_damage {
+            *isolation::write_lock(&self.survey) = Some(session.or_fail(Survey::take(session)));
+        }
+        Ok(files)
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
         let (session, file) = (self.session, name(kind, id));
+        if kind == FileType::Index
+            && let Some(survey) = &*isolation::read_lock(&self.survey)
+        {
+            return Ok(session.or_fail(survey.usable_index(session, id)).into());
+        }
         let bytes = session
             .runtime
             .block_on(session.fetch(&file, MAX_FILE_BYTES));
@@ -152,7 +166,8 @@ impl WriteBackend for Files {
     fn write_bytes(&self, kind: FileType, id: &Id, _: bool, parts: BytesList) -> RusticResult<()> {
         let (session, file, bytes) = (self.session, name(kind, id), parts.into_vec().concat());
         match kind {
-            FileType::Snapshot => *isolation::lock(&self.snapshot) = Some((file, bytes)),
+            // `snapshots::commit` writes it, once the backup is complete.
+            FileType::Snapshot => {}
             // Before this, there is nothing to lock.
             FileType::Config => session.or_fail(session.write(&file, bytes)),
             _ => session.or_fail(lock::change(session, || session.write(&file, bytes))),
@@ -162,8 +177,10 @@ impl WriteBackend for Files {
 
     fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {
         let session = self.session;
-        session.or_fail(lock::confirm(session));
-        session.or_fail(lock::change(session, || session.remove(&name(kind, id))));
+        if kind == FileType::Index {
+            session.or_fail(self.remove_expired());
+        }
+        session.or_fail(lock::remove(session, &name(kind, id)));
         Ok(())
     }
 }

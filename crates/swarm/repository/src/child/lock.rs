@@ -104,8 +104,7 @@ fn write(session: &Session, purpose: Purpose) -> Result<()> {
         pid_scope: pid_scope().unwrap_or_default(),
     };
     let json = serde_json::to_vec(&lock).map_err(Error::other)?;
-    let bytes = session.key.encrypt(&json);
-    let bytes = bytes.ok_or_else(|| Error::other("cannot encrypt a lock"))?;
+    let bytes = session.encrypt(&json)?;
     let file = format!("locks/{}", backup::file_id(&bytes));
     let _changing = isolation::read_lock(&session.changing);
     let mut held = isolation::lock(&session.held);
@@ -132,6 +131,12 @@ pub(super) fn change(session: &Session, change: impl FnOnce() -> Result<()>) -> 
     let _changing = isolation::read_lock(&session.changing);
     valid(session, &isolation::lock(&session.held))?;
     change()
+}
+
+/// Deletes a file, unless the lock may be gone.
+pub(super) fn remove(session: &Session, file: &str) -> Result<()> {
+    confirm(session)?;
+    change(session, || session.remove(file))
 }
 
 /// Fails unless the lock is valid, and nobody has removed it.

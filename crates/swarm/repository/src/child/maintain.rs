@@ -1,43 +1,64 @@
 //! Prunes and checks a repository.
 
-use super::both_kinds;
 use super::files::{self, MAX_FILE_BYTES};
 use super::lock::{self, Purpose};
-use super::open::{damage, failure, open};
-use super::session::{Session, is_id};
+use super::open::{damage as unreadable, failure, open};
+use super::packs::{self, Index};
+use super::session::{Session, is_id, parse_id};
+use super::{both_kinds, damage};
 use crate::{Error, ErrorKind, Result};
 use backup::Destination;
-use rustic_core::{CheckOptions, CheckResults, FileType, PruneOptions, ReadBackend};
+use rustic_core::{CheckOptions, CheckResults, FileType, Id, PruneOptions};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+use std::sync::atomic::Ordering::Relaxed;
 
-/// A kill at any step leaves a valid repository: snapshots go first, new packs and indexes are written before the old
-/// indexes go, and the packs that those name go last. The next prune deletes what is left over.
+/// The packs that a check has in memory at once.
+const PARALLEL_PACKS: usize = 4;
+
+/// The plan comes first, which fails if a backup that stays lacks a blob or a pack. A kill at any step leaves a valid
+/// repository: new packs and indexes are written, then the snapshots go, then the old indexes, and last the packs that
+/// those name. The next prune deletes what is left over.
 pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
     if let Some(id) = ids.iter().find(|id| !is_id(id)) {
         let text = format!("{id} is not the full ID of a backup");
         return Err(Error::new(ErrorKind::NoBackup, text));
     }
-    let (repository, _) = open(session, Purpose::Prune)?;
-    let remove = |file: &str| lock::change(session, || session.remove(file));
-    for id in ids {
-        remove(&format!("snapshots/{id}"))?;
+    let (repository, files) = open(session, Purpose::Prune)?;
+    if !damage::records(session)?.is_empty() {
+        return Err(damage::recorded(session));
     }
     for folder in ["snapshots", "index", "data"] {
         let files = session.list(folder)?;
         let files = files.iter().map(|(file, _)| file);
         for unfinished in files.filter(|file| file.contains(Destination::UNFINISHED)) {
-            remove(unfinished)?;
+            lock::remove(session, unfinished)?;
         }
     }
     let (repository, blobs) = both_kinds::find(session, repository)?;
     // Without locks, rustic_core only marks packs and deletes them a day later. restic does not know such marks.
-    let options = PruneOptions::default().instant_delete(true);
-    let plan = repository.prune_plan(&options).map_err(damage(session))?;
+    let mut options = PruneOptions::default().instant_delete(true);
+    let expired = ids.iter().filter_map(|id| parse_id(id));
+    options.ignore_snaps = expired.map(Into::into).collect();
+    let plan = repository.prune_plan(&options);
+    let plan = plan.map_err(unreadable(session))?;
     both_kinds::store(session, &blobs)?;
-    repository.prune(&options, plan).map_err(failure)
+    *isolation::lock(&files.expired) = ids.to_vec();
+    repository.prune(&options, plan).map_err(failure)?;
+    files.remove_expired()
 }
 
 pub(super) fn check(session: &'static Session, read_data: bool) -> Result<()> {
-    let (repository, files) = open(session, Purpose::Check)?;
+    session.is_checking.store(true, Relaxed);
+    let (repository, _) = open(session, Purpose::Check)?;
+    let records = damage::records(session)?;
+    let mut packs = files::list(session, FileType::Pack)?;
+    if !read_data {
+        let changed = Vec::from_iter(records.iter().filter_map(|it| damage::pack_of(it)));
+        packs.retain(|(id, _)| changed.contains(id));
+    }
+    // This comes first, so that every changed pack is recorded whatever else is damaged.
+    verify_packs(session, packs)?;
     let verify = |file: &str| {
         session
             .runtime
@@ -52,20 +73,52 @@ pub(super) fn check(session: &'static Session, read_data: bool) -> Result<()> {
     for id in keys {
         verify(&format!("keys/{id}"))?;
     }
-    let results = repository.check(CheckOptions::default().read_data(read_data));
-    judge(session, &results.map_err(damage(session))?)?;
-    if read_data {
-        // rustic_core leaves out the packs that no directory refers to.
-        let packs = files.list(FileType::Pack).map_err(failure)?;
-        for pack in packs.iter().filter(|pack| !files.was_read(pack)) {
-            verify(&files::name(FileType::Pack, pack))?;
-        }
+    let results = repository.check(CheckOptions::default());
+    judge(session, &results.map_err(unreadable(session))?)?;
+    for record in records.iter().filter(|_| read_data) {
+        session.remove(record)?;
     }
     Ok(())
 }
 
+/// Reads these packs, and verifies each and the blobs that the indexes expect in it.
+fn verify_packs(session: &Session, packs: Vec<(Id, u32)>) -> Result<()> {
+    if packs.is_empty() {
+        return Ok(());
+    }
+    let mut listed = BTreeMap::new();
+    for (id, _) in files::list(session, FileType::Index)? {
+        let index = Index::read(session, &id)?.unwrap_or_default().0;
+        listed.extend(index.packs.into_iter().map(|it| (it.id, it.blobs)));
+    }
+    session.expect(packs.iter().map(|(_, size)| u64::from(*size)).sum());
+    let pending = Mutex::new(packs);
+    let next = || isolation::lock(&pending).pop();
+    let verify = || {
+        while let Some((id, size)) = next() {
+            if let Some(bytes) = session.or_fail(packs::read(session, &id)) {
+                let mut blobs = listed.get(&id).into_iter().flatten();
+                if packs::id_of(&bytes) != id
+                    || blobs.any(|it| it.intact(session, &bytes).is_none())
+                {
+                    session.note(damage::changed(session, &id));
+                }
+            }
+            session.advance(size.into());
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 1..PARALLEL_PACKS {
+            // Fewer threads do the same work.
+            let _ = std::thread::Builder::new().spawn_scoped(scope, verify);
+        }
+        verify();
+    });
+    isolation::lock(&session.noted).take().map_or(Ok(()), Err)
+}
+
 /// Warnings do not count: they are about packs that an interrupted backup left.
-pub(super) fn judge(session: &Session, results: &CheckResults) -> Result<()> {
+fn judge(session: &Session, results: &CheckResults) -> Result<()> {
     // The type of the level is private, and only this tells its values apart.
     let errors = results
         .0

@@ -30,6 +30,10 @@ pub(super) fn open(
     session: &'static Session,
     purpose: Purpose,
 ) -> Result<(Repository<OpenStatus>, Arc<Files>)> {
+    if purpose == Purpose::BackUp {
+        let shared = backup::check_shared(&session.destination, &session.access);
+        session.runtime.block_on(shared)?;
+    }
     match check_key(session) {
         Err(error) if error.kind == ErrorKind::NoRepository && purpose == Purpose::BackUp => {
             create(session)?;
@@ -40,7 +44,8 @@ pub(super) fn open(
     if purpose == Purpose::BackUp && session.ids("keys")?.is_empty() {
         write_key_file(session)?;
     }
-    let files = Arc::new(Files::new(session));
+    let hides_damage = matches!(purpose, Purpose::BackUp | Purpose::Restore);
+    let files = Arc::new(Files::new(session, hides_damage));
     let opened = unopened(session, files.clone())?.open(&credentials(session));
     Ok((opened.map_err(damage(session))?, files))
 }
@@ -95,7 +100,10 @@ fn key_id(session: &Session) -> String {
     backup::file_id(&session.access.key_file)
 }
 
-fn write_key_file(session: &Session) -> Result<()> {
+pub(super) fn write_key_file(session: &Session) -> Result<()> {
+    if session.access.key_file.is_empty() {
+        return Err(Error::other("the key file of the repository is missing"));
+    }
     let file = format!("keys/{}", key_id(session));
     session.write(&file, session.access.key_file.clone())
 }
@@ -103,9 +111,6 @@ fn write_key_file(session: &Session) -> Result<()> {
 /// Creators with the same key may overwrite each other's `config`, which only changes where later files are cut into
 /// chunks. Of creators with different keys, at least one sees the other's key file, and gives way.
 fn create(session: &'static Session) -> Result<()> {
-    if session.access.key_file.is_empty() {
-        return Err(Error::other("the key file of the repository is missing"));
-    }
     let own = key_id(session);
     let is_contested = || Ok::<_, Error>(session.ids("keys")?.iter().any(|id| *id != own));
     if is_contested()? {
@@ -121,6 +126,24 @@ fn create(session: &'static Session) -> Result<()> {
         session.remove(&format!("keys/{own}"))?;
         return Err(wrong_key(session));
     }
+    write_config(session)
+}
+
+/// Replaces a `config` that is missing or damaged. It has nothing that stored data needs.
+pub(super) fn restore_config(session: &'static Session) -> Result<()> {
+    match check_key(session) {
+        Err(error) if error.kind == ErrorKind::Damaged => {}
+        checked => return checked,
+    }
+    // With another key, all data would look damaged.
+    if !session.ids("keys")?.contains(&key_id(session)) {
+        return Err(wrong_key(session));
+    }
+    session.remove("config")?;
+    write_config(session)
+}
+
+fn write_config(session: &'static Session) -> Result<()> {
     let mut options = ConfigOptions::default();
     options.set_chunk_size = CHUNK.parse().ok();
     options.set_chunk_min_size = CHUNK.parse().ok();
@@ -128,7 +151,7 @@ fn create(session: &'static Session) -> Result<()> {
     options.set_datapack_size = PACK.0.parse().ok();
     options.set_datapack_size_limit = PACK.1.parse().ok();
     options.set_treepack_size_limit = MAX_TREE_PACK.parse().ok();
-    let repository = unopened(session, Arc::new(Files::new(session)))?;
+    let repository = unopened(session, Arc::new(Files::new(session, false)))?;
     let created = repository.init(&credentials(session), &KeyOptions::default(), &options);
     // rustic_core refuses if another creator was faster.
     match (created, check_key(session)) {

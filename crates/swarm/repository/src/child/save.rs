@@ -1,17 +1,17 @@
 //! Makes a backup.
 
+use super::blobs::{Blobs, Kinds};
 use super::lock::Purpose;
-use super::open::{damage, failure, open};
+use super::open::{damage as unreadable, failure, open};
 use super::session::Session;
 use super::walk::{self, Entry, Walk};
-use super::{maintain, receive, snapshots};
+use super::{damage, receive, snapshots, sparse};
 use crate::protocol::Input;
-use crate::{Backup, Description, Error, Result};
+use crate::{Backup, Description, Error, ErrorKind, Result};
 use model::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType};
-use rustic_core::{
-    BackupOptions, CheckOptions, IndexedIdsStatus, ReadSource, Repository, RusticResult, TreeId,
-};
+use rustic_core::{BackupOptions, OpenStatus, ReadSource, Repository, RusticResult};
+use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
@@ -33,8 +33,12 @@ pub(super) fn back_up(
     let mut options = BackupOptions::default();
     // rustic_core 0.13 has this the wrong way round: it compares inodes only if it is set.
     options.parent_opts.ignore_inode = true;
+    let (mut stored, last) = snapshots::all(session)?;
+    let newest = stored.backups.pop();
+    if let Some(newest) = &newest {
+        damage::read_back(session, newest.description.at, description.at)?;
+    }
     if matches!(input, Input::Directory { live: Some(_), .. }) {
-        let newest = snapshots::all(session)?.into_iter().flatten().next_back();
         options.parent_opts.parents.extend(newest.map(|it| it.id));
     }
     options.parent_opts.force = options.parent_opts.parents.is_empty();
@@ -43,34 +47,42 @@ pub(super) fn back_up(
         input,
         at: description.at,
     };
-    let repository = repository.to_indexed_ids().map_err(damage(session))?;
-    let archive = |repository: &Repository<IndexedIdsStatus>, options: &BackupOptions| {
-        let snapshot = snapshots::describe(description)?;
+    let archive = |repository: Repository<OpenStatus>, options: &BackupOptions| {
+        let repository = repository.to_indexed_ids().map_err(unreadable(session))?;
+        let snapshot = snapshots::describe(description, last)?;
         let archived = repository.archive(options, &source, snapshot, &[source.path()]);
-        archived.map_err(failure)
+        Ok::<_, Error>((archived.map_err(failure)?, repository.drop_index()))
     };
-    let check = |repository: &Repository<IndexedIdsStatus>, tree: TreeId| {
-        let results = repository.check_with_trees(CheckOptions::default(), vec![tree]);
-        maintain::judge(session, &results.map_err(damage(session))?)
+    let index = |repository: Repository<OpenStatus>| {
+        let repository = repository.to_indexed().map_err(unreadable(session))?;
+        Ok::<_, Error>(Blobs::new(session, repository, files.clone()))
     };
-    let mut snapshot = archive(&repository, &options)?;
-    // Of a new file and a new directory with the same bytes, rustic_core may store only the first.
-    let may_lack_blob =
-        matches!(source.input, Input::Directory { .. }) && session.has_read_tree.load(SeqCst);
-    // The snapshot may also refer to the parent's unreadable directories.
-    if warnings.lacks_parent.load(SeqCst)
-        || (may_lack_blob && check(&repository, snapshot.tree).is_err())
+    let (mut snapshot, repository) = archive(repository, &options)?;
+    // Of a new file and a new directory with the same bytes, rustic_core may store only the first. The snapshot may also
+    // refer to the parent's unreadable directories.
+    let may_lack_blob = session.has_read_tree.load(SeqCst) || warnings.lacks_parent.load(SeqCst);
+    if let Input::Directory { snapshot: root, .. } = &source.input
+        && (may_lack_blob || session.has_skipped_file.load(SeqCst))
     {
-        // With the new indexes, only the blobs that are still missing are stored.
-        let repository = repository.drop_index().to_indexed_ids();
-        let repository = repository.map_err(damage(session))?;
-        options.parent_opts.force = true;
-        snapshot = archive(&repository, &options)?;
-        check(&repository, snapshot.tree)?;
+        let verify = |blobs: &Blobs, tree| blobs.verify(tree, Kinds::Exact, &mut BTreeSet::new());
+        let mut blobs = index(repository)?;
+        match verify(&blobs, snapshot.tree) {
+            Err(error) if error.kind == ErrorKind::Damaged => {
+                // With the new indexes, only the blobs that are still missing are stored.
+                options.parent_opts.force = true;
+                let (again, repository) = archive(blobs.repository.drop_index(), &options)?;
+                (snapshot, blobs) = (again, index(repository)?);
+                verify(&blobs, snapshot.tree)?;
+            }
+            verified => verified?,
+        }
+        if session.has_skipped_file.load(SeqCst) {
+            sparse::complete(session, &blobs, root, &mut snapshot)?;
+        }
     }
-    let backup = snapshots::backup_of(&snapshot.id.to_hex(), &snapshot);
-    let backup = backup.ok_or_else(|| Error::other("the snapshot lacks its description"))?;
-    files.commit().map(|()| backup)
+    let mut backup = snapshots::commit(session, snapshot)?;
+    backup.damage = isolation::lock(&session.noted).take().map(|it| it.text);
+    Ok(backup)
 }
 
 /// Receives the failures that rustic_core only logs.

@@ -4,14 +4,16 @@
 //! meets a failure ends the process, through [`Session::end`].
 
 use super::lock::{self, Held};
-use super::spawn_thread;
+use super::{damage, spawn_thread};
 use crate::protocol::{self, GRACE, MESSAGE, Message};
-use crate::{Backup, Error, ErrorKind, Result};
+use crate::{Error, ErrorKind, Inventory, Result};
 use backup::{Destination, RepositoryKey, file_id};
 use model::volume_backup::{Access, Progress};
+use rustic_core::Id;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
-use std::io::{self, Write};
+use std::collections::BTreeSet;
+use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, RwLock};
@@ -44,6 +46,14 @@ pub(super) struct Session {
     pub(super) steps: AtomicU64,
     /// Whether a file was read that may have the bytes of a directory's blob.
     pub(super) has_read_tree: AtomicBool,
+    /// Whether a sparse file still needs its content.
+    pub(super) has_skipped_file: AtomicBool,
+    /// Whether the work is a check, whose failure is recorded.
+    pub(super) is_checking: AtomicBool,
+    /// The packs that this process has found changed.
+    pub(super) changed_packs: Mutex<BTreeSet<Id>>,
+    /// The first fault that has not ended the work.
+    pub(super) noted: Mutex<Option<Error>>,
     /// Shared by each change to the repository, so that none arrives after the lock was removed.
     pub(super) changing: RwLock<()>,
     pub(super) held: Mutex<Option<Held>>,
@@ -78,6 +88,10 @@ impl Session {
             total: AtomicU64::new(0),
             steps: AtomicU64::new(0),
             has_read_tree: AtomicBool::new(false),
+            has_skipped_file: AtomicBool::new(false),
+            is_checking: AtomicBool::new(false),
+            changed_packs: Mutex::default(),
+            noted: Mutex::new(None),
             changing: RwLock::new(()),
             held: Mutex::new(None),
             sending: Mutex::new(()),
@@ -106,9 +120,13 @@ impl Session {
     }
 
     /// Reports the outcome, lets changes in progress finish, removes the lock and exits. Only the first caller counts.
-    pub(super) fn end(&self, mut outcome: Result<Vec<Backup>>) -> ! {
+    pub(super) fn end(&self, mut outcome: Result<Inventory>) -> ! {
         let _first = isolation::lock(&self.ending);
         if let Err(error) = &mut outcome {
+            if error.kind == ErrorKind::Damaged && self.is_checking.load(Relaxed) {
+                // A check needs no right to write. Its caller records the failure too.
+                let _ = self.write(damage::FAILED_CHECK, Vec::new());
+            }
             let text = String::from_iter(error.text.chars().take(MAX_ERROR_CHARS));
             error.text = notation::text::printable(&text);
         }
@@ -145,6 +163,18 @@ impl Session {
         self.steps.fetch_add(1, Relaxed);
     }
 
+    pub(super) fn expect(&self, bytes: u64) {
+        self.total.store(bytes, Relaxed);
+    }
+
+    pub(super) fn advance(&self, bytes: u64) {
+        self.bytes.fetch_add(bytes, Relaxed);
+    }
+
+    pub(super) fn note(&self, fault: Error) {
+        isolation::lock(&self.noted).get_or_insert(fault);
+    }
+
     /// If the daemon has gone, another thread notices that.
     fn tell(&self, message: &Message) {
         let _ = self.send(MESSAGE, &serde_json::to_vec(message).unwrap_or_default());
@@ -168,8 +198,9 @@ impl Session {
 
     pub(super) fn damaged(&self, what: &str) -> Error {
         let text = format!(
-            "the repository {} is damaged: {what}; repair it with restic, or move it away to begin a new one",
-            self.place()
+            "the repository {} is damaged: {what}; run 'starling volume backup repair {}'",
+            self.place(),
+            self.access.name
         );
         Error::new(ErrorKind::Damaged, text)
     }
@@ -192,6 +223,14 @@ impl Session {
         Ok(names.filter(|name| is_id(name)).map(Into::into).collect())
     }
 
+    /// Reads a file without verifying it.
+    pub(super) fn read(&self, file: &str, limit: usize) -> Result<Option<Vec<u8>>> {
+        let path = self.path(file);
+        let bytes = self.runtime.block_on(self.destination.read(&path, limit))?;
+        self.step();
+        Ok(bytes)
+    }
+
     /// Reads a file, and verifies it if its name is a hash.
     pub(super) async fn fetch(&self, file: &str, limit: usize) -> Result<Option<Vec<u8>>> {
         let bytes = self.destination.read(&self.path(file), limit).await?;
@@ -209,12 +248,25 @@ impl Session {
         let Some(bytes) = self.fetch(file, MAX_JSON_BYTES).await? else {
             return Ok(None);
         };
-        let json = self.key.decrypt(&bytes).and_then(|it| match it.first() {
-            Some(&COMPRESSED) => zstd::bulk::decompress(&it[1..], MAX_JSON_BYTES).ok(),
-            _ => Some(it),
-        });
+        let json = self.decrypt_json(&bytes, MAX_JSON_BYTES);
         let unreadable = || self.damaged(&format!("{file} cannot be decrypted"));
         json.ok_or_else(unreadable).map(Some)
+    }
+
+    /// The first `limit` bytes of the JSON in a file.
+    pub(super) fn decrypt_json(&self, file: &[u8], limit: usize) -> Option<Vec<u8>> {
+        let plain = self.key.decrypt(file)?;
+        let Some((&COMPRESSED, compressed)) = plain.split_first() else {
+            return Some(plain);
+        };
+        let (decoder, mut json) = (zstd::Decoder::with_buffer(compressed).ok()?, Vec::new());
+        decoder.take(limit as u64).read_to_end(&mut json).ok()?;
+        Some(json)
+    }
+
+    pub(super) fn encrypt(&self, plain: &[u8]) -> Result<Vec<u8>> {
+        let encrypted = self.key.encrypt(plain);
+        encrypted.ok_or_else(|| Error::other("cannot encrypt: the kernel gives no random bytes"))
     }
 
     /// The caller shares [`Session::changing`], unless the change needs no lock.
@@ -237,6 +289,10 @@ impl Session {
 
 pub(super) fn base_name(file: &str) -> &str {
     file.rsplit_once('/').map_or(file, |(_, name)| name)
+}
+
+pub(super) fn parse_id(name: &str) -> Option<Id> {
+    Some(name).filter(|it| is_id(it))?.parse().ok()
 }
 
 /// Whether this is a SHA-256 in hexadecimal.

@@ -1,20 +1,29 @@
-//! A backup's description in restic's snapshot: tags for its lineage and its run, and the labels as JSON.
+//! A backup's description in restic's snapshot: tags for where it comes from, and the labels as JSON.
 
+use super::lock;
 use super::session::{Session, is_id};
-use crate::{Backup, Description, Error, ErrorKind, Result};
+use crate::{Backup, Description, Error, ErrorKind, Inventory, Result};
 use futures_util::{StreamExt, stream};
 use model::Timestamp;
 use rustic_core::jiff::{self, tz::TimeZone};
-use rustic_core::repofile::SnapshotFile;
+use rustic_core::repofile::{SnapshotFile, SnapshotId};
+use std::collections::BTreeMap;
 
 /// The start of the tag with the lineage. A snapshot without it was not made by Starling.
 const LINEAGE: &str = "lineage=";
 /// The start of the tag with the run.
 const RUN: &str = "run=";
+/// The start of the tag with the swarm.
+const SWARM: &str = "swarm=";
+/// The start of the tag for each earlier lineage.
+const FOLLOWS: &str = "follows=";
+/// The start of the tag with the nanoseconds by which the snapshot is sorted, if an earlier one has a later time.
+const ORDER: &str = "order=";
 /// The snapshot files that are requested at once.
 const PARALLEL_READS: usize = 16;
 
-pub(super) fn describe(description: &Description) -> Result<SnapshotFile> {
+/// `last` is the position of the newest backup, as [`all`] returns it.
+pub(super) fn describe(description: &Description, last: Timestamp) -> Result<SnapshotFile> {
     let time = jiff::Timestamp::from_nanosecond(description.at.0.into()).map_err(Error::other)?;
     let mut snapshot = SnapshotFile {
         time: time.to_zoned(TimeZone::UTC),
@@ -27,11 +36,37 @@ pub(super) fn describe(description: &Description) -> Result<SnapshotFile> {
         .tags
         .add(format!("{LINEAGE}{}", description.lineage));
     snapshot.tags.add(format!("{RUN}{}", description.run));
+    if !description.swarm.is_empty() {
+        snapshot.tags.add(format!("{SWARM}{}", description.swarm));
+    }
+    for lineage in &description.follows {
+        snapshot.tags.add(format!("{FOLLOWS}{lineage}"));
+    }
+    if description.at <= last {
+        let order = last.0.saturating_add(1);
+        snapshot.tags.add(format!("{ORDER}{order}"));
+    }
     Ok(snapshot)
 }
 
+/// Writes the snapshot file, and so completes a backup.
+pub(super) fn commit(session: &Session, mut snapshot: SnapshotFile) -> Result<Backup> {
+    snapshot.id = SnapshotId::default();
+    let bytes = session.encrypt(&serde_json::to_vec(&snapshot).map_err(Error::other)?)?;
+    let id = backup::file_id(&bytes);
+    let backup = backup_of(&id, &snapshot);
+    let backup = backup.ok_or_else(|| Error::other("the snapshot lacks its description"))?;
+    lock::confirm(session)?;
+    lock::change(session, || session.write(&format!("snapshots/{id}"), bytes))?;
+    Ok(backup)
+}
+
+fn tags<'a>(snapshot: &'a SnapshotFile, start: &'a str) -> impl Iterator<Item = &'a str> {
+    (snapshot.tags.iter()).filter_map(move |it| it.strip_prefix(start))
+}
+
 pub(super) fn backup_of(id: &str, snapshot: &SnapshotFile) -> Option<Backup> {
-    let tag = |start| snapshot.tags.iter().find_map(|it| it.strip_prefix(start));
+    let tag = |start| tags(snapshot, start).next();
     // `restic tag` drops the labels and the summary.
     let labels = snapshot.description.as_deref();
     let labels = labels.and_then(|json| serde_json::from_str(json).ok());
@@ -42,11 +77,14 @@ pub(super) fn backup_of(id: &str, snapshot: &SnapshotFile) -> Option<Backup> {
             at: Timestamp(snapshot.time.timestamp().as_nanosecond().try_into().ok()?),
             host: snapshot.hostname.clone(),
             lineage: tag(LINEAGE)?.into(),
+            follows: tags(snapshot, FOLLOWS).map(Into::into).collect(),
+            swarm: tag(SWARM).unwrap_or_default().into(),
             run: tag(RUN).unwrap_or_default().into(),
             labels: labels.unwrap_or_default(),
         },
         bytes: summary.map_or(0, |it| it.total_bytes_processed),
         added: summary.map_or(0, |it| it.data_added_packed),
+        damage: None,
     })
 }
 
@@ -68,24 +106,40 @@ pub(super) fn get(session: &Session, id: &str) -> Result<SnapshotFile> {
     })
 }
 
-/// Starling's backups, oldest first, after the errors of unreadable files. This needs no lock.
-pub(super) fn all(session: &Session) -> Result<Vec<Result<Backup>>> {
-    let reads = stream::iter(session.ids("snapshots")?).map(|id| async move {
-        let snapshot = fetch(session, &id).await?;
-        Ok(snapshot.and_then(|snapshot| backup_of(&id, &snapshot)))
-    });
+/// All snapshot files, and the position of the newest backup. This needs no lock.
+pub(super) fn all(session: &Session) -> Result<(Inventory, Timestamp)> {
+    let reads = stream::iter(session.ids("snapshots")?);
+    let reads = reads.map(|id| async move { (fetch(session, &id).await, id) });
     let mut reads = reads.buffer_unordered(PARALLEL_READS);
-    let mut backups = Vec::new();
-    while let Some(read) = session.runtime.block_on(reads.next()) {
-        match Result::transpose(read) {
-            Some(Err(error)) if error.kind != ErrorKind::Damaged => return Err(error),
-            backup => backups.extend(backup),
+    let (mut read, mut orders, mut damaged) = (Vec::new(), BTreeMap::new(), Vec::new());
+    while let Some((snapshot, id)) = session.runtime.block_on(reads.next()) {
+        match snapshot {
+            Ok(None) => {}
+            Ok(Some(snapshot)) => {
+                let Some(backup) = backup_of(&id, &snapshot) else {
+                    continue;
+                };
+                let order = tags(&snapshot, ORDER).find_map(|it| it.parse().ok());
+                let order = order.unwrap_or(backup.description.at.0);
+                orders.insert(id, order);
+                read.push((order, snapshot.parent, backup));
+            }
+            Err(error) if error.kind == ErrorKind::Damaged => {
+                session.note(error);
+                damaged.push(id);
+            }
+            Err(error) => return Err(error),
         }
     }
-    backups.sort_by_cached_key(|it| {
-        it.as_ref()
-            .ok()
-            .map(|it| (it.description.at, it.id.clone()))
-    });
-    Ok(backups)
+    // 0.4.0 wrote no order, but it made the snapshot with the latest time the parent of each new one.
+    for (order, parent, _) in &mut read {
+        if let Some(earlier) = parent.and_then(|id| orders.get(id.to_hex().as_str())) {
+            *order = earlier.saturating_add(1).max(*order);
+        }
+    }
+    read.sort_by_cached_key(|(order, _, it)| (*order, it.description.at, it.id.clone()));
+    damaged.sort();
+    let last = Timestamp(read.last().map_or(i64::MIN, |it| it.0));
+    let backups = read.into_iter().map(|it| it.2).collect();
+    Ok((Inventory { backups, damaged }, last))
 }

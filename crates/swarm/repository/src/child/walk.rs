@@ -1,11 +1,12 @@
 //! The files of a snapshot as restic's nodes, in the order of their names. No symlink is followed.
+//! A volume that a restore could not unpack is refused.
 //!
 //! rustic_core skips a file whose size, times and inode are those of the previous backup. A snapshot's files are
 //! copies, so the change time and the inode come from the volume itself, if they prove that it has the same file.
 
 use super::both_kinds::TREE_START;
-use super::now;
 use super::session::Session;
+use super::{now, sparse};
 use crate::Error;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::Timestamp;
@@ -35,6 +36,17 @@ const TIMES: (i64, i64) = (-62_135_596_800, 253_370_764_799);
 const BUFFER_BYTES: u64 = 256 << 10;
 /// The kernel's limit in bytes on an extended attribute's value, and on the list of their names.
 const MAX_ATTRIBUTE: usize = 64 << 10;
+/// The deepest level of directories. Each takes open files, here and in a restore.
+const MAX_DEPTH: usize = 4096;
+/// The bytes of a file's names and extended attributes. A restore reads them from a tar header of at most 1 MiB, which
+/// also has a symlink's target and the time.
+const MAX_HEADER_BYTES: usize = (1 << 20) - (8 << 10);
+/// The bytes that an extended attribute takes in that header besides its name and its value.
+const ATTRIBUTE_OVERHEAD: usize = 32;
+/// The TiB of holes in a volume. Each takes 9 MB in the list of its file's blobs, which is in memory.
+const MAX_HOLES_TIB: u64 = 8;
+/// The bytes of a directory's path from which errors abbreviate it.
+const MAX_SHOWN_BYTES: usize = 300;
 /// setuid, setgid and sticky: their bits in a mode, and in Go's, which restic stores.
 pub(super) const SPECIAL_BITS: [(u32, u32); 3] =
     [(0o4000, 1 << 23), (0o2000, 1 << 22), (0o1000, 1 << 20)];
@@ -51,17 +63,28 @@ pub(super) struct Walk {
     session: &'static Session,
     root: Option<Entry>,
     stack: Vec<Directory>,
+    /// What rustic_core gets as the path of the last directory. It keeps the path of every level, but needs it only to
+    /// tell a directory from the one before, and stores the names of the nodes. So each component is `0` or `1`.
+    alias: PathBuf,
+    /// The bytes of holes so far.
+    holes: u64,
     /// Change times from this one on prove nothing.
     unsettled: jiff::Timestamp,
     /// The change time of a file without proof. It equals none in an earlier or a later backup.
     unique: jiff::Timestamp,
-    /// By the inode of the copy: the inode and the device under which a file with several names is stored.
-    links: BTreeMap<(u64, u64), (u64, u64)>,
+    /// By the inode of the copy: the inode and the device under which a file with several names is stored, and the
+    /// length of its first path.
+    links: BTreeMap<(u64, u64), (u64, u64, usize)>,
     scratch: Vec<u8>,
 }
 
 struct Directory {
+    /// For errors, and abbreviated if it is long.
     path: PathBuf,
+    /// The bytes of its full path.
+    length: usize,
+    /// The subdirectories so far.
+    entered: usize,
     copy: Arc<File>,
     /// The same directory in the volume, if it is certainly the same.
     live: Option<File>,
@@ -94,6 +117,8 @@ impl Walk {
             session,
             root: None,
             stack: Vec::new(),
+            alias: ROOT.into(),
+            holes: 0,
             unsettled: time(0, (at - SETTLED).0),
             unique: time(0, now().0),
             links: BTreeMap::new(),
@@ -104,19 +129,27 @@ impl Walk {
         let root = File::open(snapshot).and_then(|copy| {
             let (copy, path) = (Arc::new(copy), PathBuf::from(ROOT));
             let root = walk.entry(&copy, OsStr::new("."), None, path.clone())?;
-            walk.enter(path, copy, live).map(|()| root)
+            walk.enter(path, 1, copy, live).map(|()| root)
         });
         walk.root = root.unwrap_or_else(|error| unreadable(session, snapshot, &error));
         walk
     }
 
-    fn enter(&mut self, path: PathBuf, copy: Arc<File>, live: Option<File>) -> io::Result<()> {
+    fn enter(
+        &mut self,
+        path: PathBuf,
+        length: usize,
+        copy: Arc<File>,
+        live: Option<File>,
+    ) -> io::Result<()> {
         let entries = fs::read_dir(rooted::proc_path(&copy, b""))?;
         let names = entries.map(|entry| Ok(entry?.file_name()));
         let mut names = names.collect::<io::Result<Vec<_>>>()?;
         names.sort_unstable_by(|a, b| b.cmp(a));
         self.stack.push(Directory {
             path,
+            length,
+            entered: 0,
             copy,
             live,
             names,
@@ -143,12 +176,34 @@ impl Walk {
         path: &Path,
     ) -> io::Result<Option<Entry>> {
         let (live, original) = self.original(name).unzip();
-        let entry = self.entry(parent, name, original.as_ref(), path.into())?;
-        if entry.as_ref().is_some_and(|entry| entry.node.is_dir()) {
-            let copy = rooted::open_real(parent, name.as_bytes(), rooted::DIRECTORY)?;
-            self.enter(path.into(), Arc::new(copy.into()), live)?;
+        let Some(mut entry) = self.entry(parent, name, original.as_ref(), path.into())? else {
+            return Ok(None);
+        };
+        let (depth, length) = (self.stack.len(), self.length_of(name));
+        let Some(above) = self.stack.last_mut().filter(|_| entry.node.is_dir()) else {
+            entry.path = self.alias.join("file");
+            return Ok(Some(entry));
+        };
+        if depth > MAX_DEPTH {
+            return Err(io::Error::other(format!(
+                "directories are nested more than {MAX_DEPTH} deep: remove the deepest"
+            )));
         }
-        Ok(entry)
+        above.entered += 1;
+        self.alias.push(["0", "1"][above.entered % 2]);
+        entry.path.clone_from(&self.alias);
+        let shown = match above.path.as_os_str().len() < MAX_SHOWN_BYTES {
+            true => path.into(),
+            false => above.path.with_file_name("..."),
+        };
+        let copy = rooted::open_real(parent, name.as_bytes(), rooted::DIRECTORY)?;
+        self.enter(shown, length, Arc::new(copy.into()), live)?;
+        Ok(Some(entry))
+    }
+
+    /// The bytes of the full path of a name in the last directory.
+    fn length_of(&self, name: &OsStr) -> usize {
+        self.stack.last().map_or(0, |it| it.length + 1) + name.len()
     }
 
     /// Returns `None` for a socket, which is useless without its process.
@@ -175,6 +230,8 @@ impl Walk {
             mode |= if copy.mode() & bit == 0 { 0 } else { go };
         }
         let modified = Some(time(copy.mtime(), copy.mtime_nsec()));
+        let (attributes, attribute_bytes) = self.attributes(&handle)?;
+        let (length, mut linked) = (self.length_of(name), 0);
         let mut meta = Metadata {
             mode: Some(mode | (copy.mode() & 0o777)),
             mtime: modified,
@@ -182,7 +239,7 @@ impl Walk {
             ctime: modified,
             uid: Some(copy.uid()),
             gid: Some(copy.gid()),
-            extended_attributes: serde_json::from_value(self.attributes(&handle)?.into())?,
+            extended_attributes: serde_json::from_value(attributes.into())?,
             ..Metadata::default()
         };
         let mut open = None;
@@ -197,30 +254,49 @@ impl Walk {
                 left: copy.len(),
                 file: None,
             };
-            open = Some(content(self.session, path.clone(), Box::new(file)));
+            let holes = sparse::holes(&copy);
+            self.holes = self.holes.saturating_add(holes.unwrap_or(0));
+            if self.holes > MAX_HOLES_TIB << 40 {
+                return Err(io::Error::other(format!(
+                    "the volume's sparse files have more than {MAX_HOLES_TIB} TiB of holes: shorten them"
+                )));
+            }
+            let data: Box<dyn Read + Send> = match holes {
+                Some(_) => Box::new(Skipped(self.session)),
+                None => Box::new(file),
+            };
+            open = Some(content(self.session, path.clone(), data));
         }
         if !copy.is_dir() {
             meta.links = copy.nlink();
         }
+        let known = self.links.len();
         if meta.links > 1 {
             // restic links the names that have the same inode and device, so each such file gets a device of its own.
-            let own = (meta.inode.max(1), self.links.len() as u64 + 1);
-            (meta.inode, meta.device_id) =
+            let own = (meta.inode.max(1), self.links.len() as u64 + 1, length);
+            (meta.inode, meta.device_id, linked) =
                 *self.links.entry((copy.dev(), copy.ino())).or_insert(own);
+        }
+        // A later name of a file has the first one in its header, and no attributes.
+        let is_first = meta.links <= 1 || self.links.len() > known;
+        if length + if is_first { attribute_bytes } else { linked } > MAX_HEADER_BYTES {
+            return Err(io::Error::other(
+                "its paths and extended attributes have more than 1 MB, so it could not be restored: move or remove it",
+            ));
         }
         let node = Node::new_node(path.file_name().unwrap_or_default(), kind, meta);
         Ok(Some(Entry { path, node, open }))
     }
 
-    /// The extended attributes as restic's JSON, since rustic_core does not export their type.
-    fn attributes(&mut self, handle: &Path) -> io::Result<Vec<serde_json::Value>> {
+    /// The extended attributes as restic's JSON, since rustic_core does not export their type, and their bytes in a tar.
+    fn attributes(&mut self, handle: &Path) -> io::Result<(Vec<serde_json::Value>, usize)> {
         let names = match rustix::fs::llistxattr(handle, &mut self.scratch[..]) {
             Err(Errno::OPNOTSUPP) => Vec::new(),
             length => self.scratch[..length?].to_vec(),
         };
         let mut names = Vec::from_iter(names.split(|it| *it == 0).filter(|it| !it.is_empty()));
         names.sort_unstable();
-        let mut attributes = Vec::new();
+        let (mut attributes, mut bytes) = (Vec::new(), 0);
         for name in names {
             let name = str::from_utf8(name).map_err(|_| {
                 io::Error::other(
@@ -228,10 +304,12 @@ impl Walk {
                 )
             })?;
             let length = rustix::fs::lgetxattr(handle, name, &mut self.scratch[..])?;
+            bytes +=
+                images::tarball::write::escape(name.as_bytes()).len() + length + ATTRIBUTE_OVERHEAD;
             let value = BASE64_STANDARD.encode(&self.scratch[..length]);
             attributes.push(serde_json::json!({"name": name, "value": value}));
         }
-        Ok(attributes)
+        Ok((attributes, bytes))
     }
 }
 
@@ -244,6 +322,7 @@ impl Iterator for Walk {
             let directory = self.stack.last_mut()?;
             let Some(name) = directory.names.pop() else {
                 self.stack.pop();
+                self.alias.pop();
                 continue;
             };
             let (parent, path) = (directory.copy.clone(), directory.path.join(&name));
@@ -252,6 +331,16 @@ impl Iterator for Walk {
             self.session.step();
         }
         next
+    }
+}
+
+/// Stands for a file whose content [`sparse`] adds afterwards.
+struct Skipped(&'static Session);
+
+impl Read for Skipped {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        self.0.has_skipped_file.store(true, SeqCst);
+        Ok(0)
     }
 }
 

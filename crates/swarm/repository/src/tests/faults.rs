@@ -228,6 +228,8 @@ async fn a_full_disk_fails_the_backup_and_keeps_the_others() {
         .is_some()
     {
         it.access.location.destination = format!("/proc/{}/root{}", holder.id(), small.display());
+        let salt = Path::new(&it.access.location.destination).join(".salt");
+        fs::write(salt, &it.target.salt).unwrap();
         it.write("one", "content");
         let good = it.back_up().await.unwrap();
         it.write("large", noise(1, 400_000));

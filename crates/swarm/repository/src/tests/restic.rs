@@ -131,9 +131,12 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
     let location = it.target.location.clone();
     let target = backup::open_target(location, "right").await.unwrap();
     it.access = backup::repository_access(&target, "data");
+    let holes = File::create(it.volume.join("dir/holes")).unwrap();
+    holes.write_all_at(b"end", 33 << 20).unwrap();
     let old = it.back_up().await.unwrap();
     it.back_up().await.unwrap();
     it.forget(&[&old]).await.unwrap();
+    repair(it.access.clone(), false, quiet()).await.unwrap();
     let restic = |passphrase: &str, arguments: &[&str]| {
         let mut restic = Command::new("restic");
         restic

@@ -25,6 +25,9 @@ impl Run<'_> {
                 let mut new = Claim::clone(claim);
                 new.fail_backup("its claim was replaced", self.at);
                 self.complete_chain(&mut new);
+                if new.state == ClaimState::New && Feature::BackupChecks.is_in(self.format) {
+                    new.unrelated.clone_from(&new.follows);
+                }
                 new.meta = self.new_meta();
                 self.put(new);
             }

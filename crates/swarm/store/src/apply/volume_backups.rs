@@ -49,6 +49,11 @@ impl Run<'_> {
                 });
                 Ok(())
             }
+            VolumeBackupChange::Checked { volume, damage } => {
+                let claim = self.known_claim(volume)?;
+                self.write_backups(claim, |it| it.set_damage(damage));
+                Ok(())
+            }
             VolumeBackupChange::SetPolicy { volume, policy } => self.set_policy(volume, policy),
             VolumeBackupChange::Begin { id, volumes, phase } => self.begin_run(id, volumes, *phase),
             VolumeBackupChange::Advance {
@@ -101,6 +106,7 @@ impl Run<'_> {
                 if is_elsewhere {
                     // They were about other repositories, so the first backup is due now.
                     (it.last_good, it.failure) = (None, None);
+                    it.damage.clear();
                     it.scheduled_since = it.scheduled_since.map(|_| now);
                 }
                 if is_elsewhere || !is_active {

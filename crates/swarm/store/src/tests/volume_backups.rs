@@ -90,6 +90,22 @@ fn assert_failed(f: &mut Fixture, why: &str) {
 }
 
 #[test]
+fn a_volume_that_is_created_anew_does_not_inherit_the_backups_of_a_released_one() {
+    for (state, expected) in [
+        (ClaimState::New, &["n"][..]),
+        (ClaimState::Adopted, &["n", "m"]),
+    ] {
+        let mut f = claimed();
+        let format = model::Feature::BackupChecks.format();
+        f.must_apply([Change::RaiseFormat { format }]);
+        f.must_apply(release("data"));
+        f.must_apply([claim("data", "n2", "n", state)]);
+        assert_eq!(data(&f).follows, ["m"]);
+        assert_eq!(data(&f).lineage(), expected);
+    }
+}
+
+#[test]
 fn nothing_is_written_without_an_active_target() {
     let mut f = claimed();
     f.assert_refused(step(RemoveTarget), "no target");

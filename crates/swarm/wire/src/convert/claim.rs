@@ -9,7 +9,7 @@ use model::named_volumes::{NamedVolume, NamedVolumes};
 messages! {
     Claim = pb::Claim {
         volume, meta: Required("the metadata of a claim"), node, host, service, task, follows, state, moved, retired,
-        discarded, backups, standbys,
+        discarded, unrelated, backups, standbys,
     }
     Copies = pb::VolumeCopies { is_reported, list, named }
     NamedVolumes = pb::NamedVolumes { list }

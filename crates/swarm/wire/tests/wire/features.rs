@@ -47,6 +47,7 @@ fn evidence(feature: Feature) -> &'static str {
         Addresses => "objects.FloatingAddress.",
         Unready => "TaskStatus.unready ",
         Notifications => "Change.receivers ",
+        BackupChecks => "ClaimBackups.damage ",
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
         NamedVolumes => "VolumeCopies.named ",

@@ -42,6 +42,14 @@ pub(super) fn show(session: &mut Session, restored: &Restored, clone: bool) -> R
             restored.without_rollback.join(", ")
         ));
     }
+    for SavedVolume {
+        volume, warnings, ..
+    } in &restored.volumes
+    {
+        for warning in warnings {
+            (session.console).line_err(format!("WARNING: {volume}: {warning}"));
+        }
+    }
     if restored.has_target && !restored.hosts_lost {
         let offer = if clone { OFFER_TO_CLONE } else { OFFER };
         session.console.line(offer)?;
@@ -59,6 +67,11 @@ fn obstacle(saved: &SavedVolume) -> Option<String> {
     } else if saved.backup_id.is_empty() {
         format!(
             "it has no backup: bring back its data from {host}, restore an archive with 'starling volume import --force --node NODE {name} FILE', or start without the data after 'starling volume release {name}'"
+        )
+    } else if !saved.doubt.is_empty() {
+        format!(
+            "{}: choose one with 'starling volume backup restore --force --node NODE --id ID {name}'",
+            saved.doubt
         )
     } else if saved.exists_here {
         format!(

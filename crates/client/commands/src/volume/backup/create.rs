@@ -63,7 +63,7 @@ impl Request {
         let failure = state.failure.as_ref().filter(|it| is_new(&it.run));
         Some(match (saved, failure) {
             (Some(saved), Some(failure)) if saved.run == failure.run => Err(format!(
-                "{}, but old backups were not pruned: {}",
+                "{}, but older backups were not pruned: {}",
                 stored(volume, saved),
                 failure.error
             )),

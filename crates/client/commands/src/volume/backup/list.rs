@@ -19,6 +19,7 @@ const BACKUPS: Layout = Layout {
         ("Size", "SIZE"),
         ("Added", "ADDED"),
         ("Host", "HOST"),
+        ("Swarm", "SWARM"),
     ],
     table: r"{{.Time}}\t{{.ID}}\t{{.Size}}\t{{.Added}}\t{{.Host}}",
 };
@@ -58,9 +59,16 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
         quiet: args.quiet,
     };
     if let Some(volume) = &args.volume {
-        let query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
+        let mut query = vec![("damaged", "1")];
+        query.extend(args.node.as_deref().map(|node| ("node", node)));
         let listed = session.client.get(&path(volume, "list")?, &query).await;
-        let backups: Vec<Backup> = listed.map_err(unless_older)?;
+        let mut backups: Vec<Backup> = listed.map_err(unless_older)?;
+        for damaged in backups.extract_if(.., |it| it.damaged) {
+            session.console.line_err(format!(
+                "WARNING: the backup {} cannot be read: run 'starling volume backup repair {volume}'",
+                short(&damaged.id)
+            ));
+        }
         return format.write(session, &BACKUPS, backups.iter().map(backup_row).collect());
     }
     if args.quiet && args.format.as_deref().is_none_or(|it| it == "table") {
@@ -91,6 +99,7 @@ fn backup_row(backup: &Backup) -> Row {
         ("Size", size(backup.size).into()),
         ("Added", size(backup.added).into()),
         ("Host", backup.host.as_str().into()),
+        ("Swarm", backup.swarm.as_str().into()),
     ])
 }
 
@@ -136,6 +145,7 @@ fn last(state: &State, now: Timestamp) -> Option<String> {
 fn trouble(state: &State) -> Option<&'static str> {
     let saved = state.last_good.as_ref().map(|it| &it.run);
     match (&state.failure, state.overdue) {
+        (None, false) if !state.damage.is_empty() => Some("damaged"),
         (None, false) => None,
         (None, true) => Some("overdue"),
         (Some(it), false) if Some(&it.run) == saved => Some("pruning failed"),

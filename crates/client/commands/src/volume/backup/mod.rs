@@ -53,9 +53,14 @@ pub enum BackupCommand {
     /// Check the backups of a volume for damage
     #[command(after_help = "Example:\n  starling volume backup check --read-data data")]
     Check(read::CheckArgs),
+    /// Remove the damaged data from the backups of a volume
+    #[command(
+        after_help = "This reads all data. It fails while some backups cannot be restored in full. A new\nbackup may complete them, because it stores again what the volume still has.\n\nExample:\n  starling volume backup repair data"
+    )]
+    Repair(read::RepairArgs),
     /// Create a volume, or replace its content, from a backup
     #[command(
-        after_help = "This works like 'volume import', with the newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data"
+        after_help = "This works like 'volume import', with the volume's newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data"
     )]
     Restore(RestoreArgs),
 }
@@ -66,6 +71,7 @@ pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
         BackupCommand::Create(args) => create::run(session, args).await,
         BackupCommand::Ls(args) => list::run(session, args).await,
         BackupCommand::Check(args) => read::check(session, args).await,
+        BackupCommand::Repair(args) => read::repair(session, args).await,
         BackupCommand::Restore(args) => restore_volume(session, args).await,
     }
 }

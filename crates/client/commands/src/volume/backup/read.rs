@@ -1,10 +1,10 @@
-//! `volume backup check` and `restore`, which follow a stream of progress.
+//! `volume backup check`, `repair` and `restore`, which follow a stream of progress.
 
 use super::{path, short, size, time, unless_older};
 use crate::volume::archive::report_import;
 use crate::volume::moves::bytes_of;
 use api_types::Timestamp;
-use api_types::volume_backup::Progress;
+use api_types::volume_backup::{Backup, Progress};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use client::{Error, Lines, Query, Result};
@@ -12,6 +12,9 @@ use console::progress_lines::ProgressLines;
 use console::session::Session;
 use http::Method;
 use notation::units::human_duration;
+
+/// The seconds by which the clocks of a client and a host may differ without a remark.
+const CLOCK_TOLERANCE: i64 = 60;
 
 /// Flags of `volume backup check`.
 #[derive(Debug, Clone, Args)]
@@ -23,6 +26,20 @@ pub struct CheckArgs {
     #[arg(long)]
     read_data: bool,
     /// Read the repository on this node (default: the node of the claim, or this host)
+    #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
+}
+
+/// Flags of `volume backup repair`.
+#[derive(Debug, Clone, Args)]
+pub struct RepairArgs {
+    /// Volume name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// Delete the backups that cannot be restored in full
+    #[arg(short, long)]
+    force: bool,
+    /// Repair the repository on this node (default: the node of the claim, or this host)
     #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
     node: Option<String>,
 }
@@ -61,6 +78,35 @@ pub(super) async fn check(session: &mut Session, args: &CheckArgs) -> Result<()>
             "the structure of the backups of {volume} is intact; --read-data also verifies their data"
         ),
     })
+}
+
+pub(super) async fn repair(session: &mut Session, args: &RepairArgs) -> Result<()> {
+    let volume = &args.volume;
+    let mut query = Vec::from_iter(args.node.as_deref().map(|node| ("node", node)));
+    query.extend(args.force.then_some(("force", "1")));
+    let end = follow(session, volume, "repair", &query, "repairing").await?;
+    for id in &end.deleted {
+        let id = short(id);
+        (session.console).line(format!("deleted the incomplete backup {id}"))?;
+    }
+    (session.console).line(format!("the backups of {volume} are intact"))
+}
+
+/// Which backup a restore takes, from where and from when.
+fn describe(backup: &Backup, source: &str) -> String {
+    let now = Timestamp::now();
+    let age = match backup.time.unix_seconds() - now.unix_seconds() > CLOCK_TOLERANCE {
+        true => "dated in the future by a wrong clock".into(),
+        false => human_duration(now.since(backup.time)).to_lowercase() + " old",
+    };
+    let (id, at, size) = (short(&backup.id), time(backup.time), size(backup.size));
+    let mut text = format!("taking backup {id} of {at} ({age}, {size})");
+    for (words, value) in [(", made on", &*backup.host), (", from", source)] {
+        if !value.is_empty() {
+            text += &format!("{words} {value}");
+        }
+    }
+    text
 }
 
 /// Restores a volume. Prints the backup that it takes and the progress to stderr, and then the volume's name.
@@ -109,11 +155,10 @@ async fn follow(
                 let message = message.map_err(|it| cut(it.to_string()))?;
                 if let Some(backup) = message.backup.as_ref().filter(|_| !is_named) {
                     is_named = true;
-                    let age = human_duration(Timestamp::now().since(backup.time)).to_lowercase();
-                    let (id, at, size) = (short(&backup.id), time(backup.time), size(backup.size));
-                    aside.line(format!(
-                        "{volume}: taking backup {id} of {at} ({age} old, {size})"
-                    ))?;
+                    aside.line(format!("{volume}: {}", describe(backup, &message.source)))?;
+                    for warning in &message.warnings {
+                        aside.line(format!("WARNING: {warning}"))?;
+                    }
                 }
                 if !message.error.is_empty() {
                     let why = message.error;

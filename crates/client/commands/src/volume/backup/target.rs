@@ -51,6 +51,9 @@ pub struct SetArgs {
     /// Encrypt with the passphrase in this file, or on STDIN
     #[arg(long, value_name = "FILE|-")]
     passphrase_file: PathBuf,
+    /// Accept a destination that has the backups of another swarm
+    #[arg(short, long)]
+    force: bool,
     #[command(flatten)]
     s3: S3Flags,
 }
@@ -65,7 +68,8 @@ pub(super) async fn run(session: &mut Session, command: &TargetCommand) -> Resul
                 passphrase: read_passphrase(&args.passphrase_file)?.into(),
                 paused: false,
             };
-            let set = session.client.post(&path, &[], Some(&target)).await;
+            let query = Vec::from_iter(args.force.then_some(("force", "1")));
+            let set = session.client.post(&path, &query, Some(&target)).await;
             set.map_err(unless_older)?;
             session.console.line(
                 "The target is set. Keep the passphrase elsewhere: a restore on new hosts needs it.",

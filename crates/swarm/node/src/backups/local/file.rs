@@ -66,6 +66,8 @@ struct StoredVolume {
     requested: Option<i64>,
     last_good: Option<StoredSaved>,
     failure: Option<StoredFailure>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    damage: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -93,6 +95,7 @@ impl StoredVolume {
         let requested = backups.run.map(|it| it.began).or(backups.requested);
         StoredVolume {
             created_at: entry.created_at,
+            damage: backups.damage,
             scheduled_since: backups.scheduled_since.map(|it| it.0),
             requested: requested.map(|it| it.0),
             last_good: backups.last_good.map(|it| StoredSaved {
@@ -130,6 +133,7 @@ impl StoredVolume {
                 count: it.count,
                 error: it.error,
             }),
+            damage: self.damage,
             ..ClaimBackups::default()
         };
         Entry {

@@ -103,6 +103,11 @@ impl State {
                     backups.end_run(None, Failure::CANCELED, now);
                 }
             }
+            VolumeBackupChange::Checked { volume, damage } => {
+                if let Some(backups) = self.entry(&volume) {
+                    backups.set_damage(&damage);
+                }
+            }
             _ => {
                 return refuse(
                     StatusCode::BAD_REQUEST,
@@ -119,6 +124,7 @@ impl State {
         if !both.is_some_and(|(old, new)| old.has_repositories_of(new)) {
             for Entry { backups, .. } in self.volumes.values_mut() {
                 (backups.last_good, backups.failure, backups.scheduled_since) = (None, None, None);
+                backups.damage.clear();
                 backups.end_run(None, "the target was changed or removed", now);
                 backups.requested = backups.requested.filter(|_| target.is_some());
             }
@@ -132,7 +138,7 @@ impl State {
 
     pub(super) fn retention_of_run(&self) -> BTreeMap<String, Retention> {
         let running = (self.volumes.iter()).filter(|(_, it)| it.backups.run.is_some());
-        (running.map(|(name, it)| (name.clone(), it.backups.policy.retention))).collect()
+        (running.map(|(name, it)| (name.clone(), it.backups.retention()))).collect()
     }
 
     /// When the run counts as stalled, if there is one.
@@ -215,7 +221,15 @@ impl State {
         let of_file = self.unreadable.iter().chain(&self.unsaved);
         let of_volumes = (self.volumes.iter()).filter_map(|(name, it)| self.problem(name, it, now));
         let known = of_file.chain(&self.plan.problems).cloned();
-        known.chain(of_volumes).collect()
+        let damaged = self
+            .volumes
+            .iter()
+            .filter(|(_, it)| !it.backups.damage.is_empty());
+        let damaged = damaged.map(|(name, it)| {
+            let (text, remedy) = model::volume_backup::damage_problem(name, &it.backups.damage);
+            problem(text, remedy)
+        });
+        known.chain(damaged).chain(of_volumes).collect()
     }
 
     fn problem(&self, name: &str, entry: &Entry, now: Timestamp) -> Option<Problem> {
@@ -234,6 +248,10 @@ impl State {
         }
         let is_shown = |it: &&Failure| is_scheduled || now.since(it.at) < FAILURE_SHOWN;
         let text = match backups.failure.as_ref().filter(is_shown) {
+            Some(it) if backups.last_good.iter().any(|good| good.run == it.run) => format!(
+                "older backups of the volume {name} are damaged or could not be deleted ({})",
+                it.error
+            ),
             Some(it) => format!(
                 "the last backup of the volume {name} has failed ({})",
                 it.error

@@ -166,9 +166,9 @@ fn failures_and_a_missing_target_are_problems() {
     begin(&mut state, "one", 0);
     tell(&mut state, "one", "data", stored("it is locked"), 1);
     assert!(state.volumes["data"].backups.last_good.is_some());
-    assert!(problems(&state, minute(1)).contains("data has failed (it is locked)"));
+    assert!(problems(&state, minute(1)).contains("could not be deleted (it is locked)"));
     state.follow(plan(&[container(HOURLY, &["wal"])], 1), minute(2));
-    assert!(problems(&state, minute(2)).contains("data has failed"));
+    assert!(problems(&state, minute(2)).contains("volume data are damaged or"));
     assert!(!problems(&state, minute(2) + FAILURE_SHOWN).contains("data"));
     (state.apply(VolumeBackupChange::RemoveTarget, minute(3))).unwrap();
     assert!(problems(&state, minute(3)).contains("wal is not backed up"));
@@ -191,12 +191,19 @@ fn the_file_is_private_and_keeps_the_target_the_results_and_an_unfinished_run() 
     *lock(&local.0.state) = hourly();
     begin(&mut lock(&local.0.state), "one", 5);
     tell(&mut lock(&local.0.state), "one", "data", stored("full"), 6);
+    let (volume, damage) = ("data".into(), "cut".into());
+    (local.apply(VolumeBackupChange::Checked { volume, damage })).unwrap();
     local.save();
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let next = LocalBackups::open(root.path());
     next.replan(&labelled);
     assert_eq!(next.target().unwrap(), local.target().unwrap());
     assert_eq!(next.states()["data"], local.states()["data"]);
+    assert!(
+        next.problems()
+            .iter()
+            .any(|it| it.remedy.contains("backup repair data"))
+    );
     assert_eq!(next.states()["wal"].requested, Some(minute(5)));
     next.apply(VolumeBackupChange::RemoveTarget).unwrap();
     assert!(!std::fs::read_to_string(path).unwrap().contains("secret"));

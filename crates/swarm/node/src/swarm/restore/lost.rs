@@ -7,7 +7,6 @@
 use super::repositories::Newest;
 use api_types::backup::SavedVolume;
 use model::assignment::Inventory;
-use model::copies::VolumeCopy;
 use model::snapshot::Snapshot;
 use model::{
     Availability, Claim, ClaimState, IdSource, Meta, Node, NodeId, NodeState, Proposal, Service,
@@ -43,7 +42,11 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
     }
     let mut later = BTreeMap::new();
     for (volume, backup) in newest.0.iter().flatten() {
-        if backup.iter().any(|it| it.description.at > saved.time) {
+        // Another swarm may share the target.
+        let is_own = |swarm: &str| {
+            swarm.is_empty() || saved.cluster.iter().any(|it| it.id.as_str() == swarm)
+        };
+        if (backup.iter()).any(|it| it.stored.at > saved.time && is_own(&it.stored.swarm)) {
             later.insert(volume.clone(), "(restored)".to_owned());
         }
     }
@@ -61,7 +64,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
     }
     let nowhere = NodeId::generate(ids);
     for (volume, service) in later {
-        let made = newest.of(&volume).ok().flatten().map(|it| &it.description);
+        let made = newest.of(&volume).ok().flatten().map(|it| &it.stored);
         // With the mark of the lost copy, the restored one succeeds it, should its host return.
         let lineage = made.map(|it| &it.lineage);
         let mark = model::copies::chain("", lineage).pop();
@@ -76,6 +79,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
             moved: None,
             retired: Vec::new(),
             discarded: Vec::new(),
+            unrelated: Vec::new(),
             backups: None,
             standbys: None,
             volume,
@@ -134,10 +138,12 @@ pub(super) fn volumes(claims: &[Arc<Claim>], newest: &Newest, here: &[String]) -
         match newest.of(&claim.volume) {
             Ok(None) => {}
             Ok(Some(backup)) => {
-                let (made, copy) = (&backup.description, VolumeCopy::of(claim));
-                volume.backup_id.clone_from(&backup.id);
+                let made = &backup.stored;
+                volume.backup_id.clone_from(&made.id);
                 volume.backed_up_at = Some(api_types::Timestamp::from_unix_nanos(made.at.0));
-                volume.other_lineage = copy.marks().all(|mark| *mark != made.lineage);
+                volume.other_lineage = !backup.is_of_claim && claim.task.as_str() != made.lineage;
+                volume.warnings.clone_from(&backup.warnings);
+                volume.doubt = backup.doubt.clone().unwrap_or_default();
             }
             Err(error) => volume.error = error.into(),
         }

@@ -1,13 +1,13 @@
 //! What a restore reads from the repositories of volumes and images.
 
 use super::lost;
-use crate::backups::images;
+use crate::backups::{images, shown};
 use engine::Engine;
 use futures_util::future::join_all;
 use model::snapshot::Snapshot;
 use model::validate::is_volume_name;
-use model::volume_backup::{IMAGES_REPOSITORY, Target};
-use repository::{Backup, ErrorKind};
+use model::volume_backup::{IMAGES_REPOSITORY, Owner, StoredBackup, Target};
+use repository::{ErrorKind, Inventory};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -17,6 +17,17 @@ const AT_ONCE: usize = 4;
 const MAX_REPOSITORIES: usize = 10_000;
 /// How long a restore that only offers the volumes waits for their list. The swarm has no manager meanwhile.
 const OFFER_LIMIT: Duration = Duration::from_secs(20);
+
+/// The backup that a volume is restored from.
+#[derive(Default)]
+pub(super) struct Backup {
+    pub(super) stored: StoredBackup,
+    /// Whether it is of the data of the volume's claim.
+    pub(super) is_of_claim: bool,
+    pub(super) warnings: Vec<String>,
+    /// Why the operator has to choose.
+    pub(super) doubt: Option<String>,
+}
 
 /// The newest backup of each volume that has one, or why that is unknown.
 pub(super) struct Newest(pub(super) Result<BTreeMap<String, Result<Backup, String>>, String>);
@@ -62,14 +73,45 @@ pub(super) async fn newest(state: &Snapshot, is_needed: bool) -> Newest {
         return Newest(Ok(BTreeMap::new()));
     };
     if is_needed {
-        return Newest(read(target).await);
+        return Newest(read(state, target).await);
     }
-    let read = tokio::time::timeout(OFFER_LIMIT, read(target)).await;
+    let read = tokio::time::timeout(OFFER_LIMIT, read(state, target)).await;
     let late = |_| format!("they were not listed within {} s", OFFER_LIMIT.as_secs());
     Newest(read.map_err(late).and_then(|it| it))
 }
 
-async fn read(target: &Target) -> Result<BTreeMap<String, Result<Backup, String>>, String> {
+/// `None` if the volume certainly has no backup.
+pub(super) fn choose(
+    state: &Snapshot,
+    volume: &str,
+    found: Inventory,
+) -> Option<Result<Backup, String>> {
+    let claim = state.claims.iter().find(|it| it.volume == volume);
+    let owner = Owner {
+        swarm: state.cluster.iter().map(|it| it.id.as_str()).collect(),
+        lineage: claim.map(|it| it.lineage()).unwrap_or_default(),
+    };
+    let (all, count) = (
+        Vec::from_iter(found.backups.into_iter().map(shown)),
+        found.damaged.len(),
+    );
+    let damaged = (count > 0).then(|| format!("{count} of its snapshot files are damaged"));
+    let Some(mut chosen) = owner.choose(&all, None) else {
+        return damaged.map(Err);
+    };
+    (chosen.warnings).extend(damaged.map(|it| format!("{it}, and may be newer")));
+    Some(Ok(Backup {
+        stored: chosen.backup.clone(),
+        is_of_claim: owner.continues(chosen.backup),
+        warnings: chosen.warnings,
+        doubt: chosen.doubt,
+    }))
+}
+
+async fn read(
+    state: &Snapshot,
+    target: &Target,
+) -> Result<BTreeMap<String, Result<Backup, String>>, String> {
     let names = backup::repositories(&target.location).await;
     let mut names = names.map_err(|error| error.to_string())?;
     names.retain(|name| is_volume_name(name));
@@ -81,11 +123,13 @@ async fn read(target: &Target) -> Result<BTreeMap<String, Result<Backup, String>
     for names in names.chunks(AT_ONCE) {
         let mut lists = Vec::new();
         for name in names {
-            lists.push(repository::list(backup::repository_access(target, name)));
+            lists.push(repository::inventory(backup::repository_access(
+                target, name,
+            )));
         }
         for (name, list) in names.iter().zip(join_all(lists).await) {
             let newest = match list {
-                Ok(mut backups) => backups.pop().map(Ok),
+                Ok(inventory) => choose(state, name, inventory),
                 Err(error) if matches!(error.kind, ErrorKind::NoRepository) => None,
                 Err(error) => Some(Err(error.text)),
             };

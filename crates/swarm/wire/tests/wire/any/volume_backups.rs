@@ -134,7 +134,7 @@ pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
         since: it.6,
     });
     let times = (of(time()), of(time()));
-    let state = (policy(), times, of(run), of(saved()), of(failure()));
+    let state = (policy(), times, of(run), of(saved()), of(failure()), text());
     let state = state.prop_map(|it| ClaimBackups {
         policy: it.0,
         scheduled_since: it.1.0,
@@ -142,6 +142,7 @@ pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
         run: it.2,
         last_good: it.3,
         failure: it.4,
+        damage: it.5,
     });
     state.prop_map(Box::new).boxed()
 }
@@ -153,6 +154,7 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
         Just(RemoveTarget),
         text().prop_map(Request),
         text().prop_map(Cancel),
+        (text(), text()).prop_map(|(volume, damage)| Checked { volume, damage }),
         (text(), policy()).prop_map(|(volume, policy)| SetPolicy { volume, policy }),
         (id(), texts(), phase()).prop_map(|(id, volumes, phase)| Begin { id, volumes, phase }),
         (id(), text(), phase(), progress()).prop_map(|it| Advance {

@@ -1,3 +1,4 @@
+use super::super::repositories::choose;
 use super::super::rewrite::tests::{node, restored};
 use super::super::rewrite::{Target, rewrite};
 use super::*;
@@ -5,7 +6,7 @@ use model::container::{Mount, MountKind};
 use model::task::Placement;
 use model::{Change, Mode, Role, ServiceSpec, Task, TaskState, TaskStatus};
 use pki::random::OsIds;
-use repository::{Backup, Description};
+use repository::{Backup, Description, Inventory};
 
 const SAVED_AT: i64 = 1_000;
 
@@ -58,24 +59,51 @@ fn saved() -> Snapshot {
     state
 }
 
-fn backups(volumes: &[(&str, i64)]) -> Newest {
-    let backup = |(volume, at): &(&str, i64)| {
-        let description = Description {
-            at: Timestamp(*at),
-            host: "w1".into(),
-            lineage: format!("mark-{volume}"),
-            run: String::new(),
-            labels: Default::default(),
-        };
-        let backup = Backup {
-            id: format!("id-{volume}"),
-            description,
-            bytes: 0,
-            added: 0,
-        };
-        ((*volume).to_owned(), Ok(backup))
+fn backup(id: &str, swarm: &str, lineage: &str, at: i64) -> Backup {
+    let description = Description {
+        at: Timestamp(at),
+        host: "w1".into(),
+        lineage: lineage.into(),
+        swarm: swarm.into(),
+        ..Description::default()
     };
-    Newest(Ok(volumes.iter().map(backup).collect()))
+    Backup {
+        id: id.into(),
+        description,
+        ..Backup::default()
+    }
+}
+
+fn newest(repositories: impl IntoIterator<Item = (String, Vec<Backup>)>) -> Newest {
+    let chosen = |(volume, backups): (String, _)| {
+        let damaged = Vec::new();
+        let chosen = choose(&saved(), &volume, Inventory { backups, damaged });
+        (volume, chosen.unwrap())
+    };
+    Newest(Ok(repositories.into_iter().map(chosen).collect()))
+}
+
+fn backups(volumes: &[(&str, i64)]) -> Newest {
+    newest(volumes.iter().map(|(volume, at)| {
+        let made = backup(&format!("id-{volume}"), "", &format!("mark-{volume}"), *at);
+        ((*volume).to_owned(), vec![made])
+    }))
+}
+
+#[test]
+fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
+    let foreign = || backup("foreign", "other", "x", SAVED_AT + 1);
+    let newest = newest([
+        ("db".into(), vec![backup("own", "c", "t", 1), foreign()]),
+        ("theirs".into(), vec![foreign()]),
+    ]);
+    let state = without_hosts(false, &newest);
+    assert_eq!(open(&state), ["db"]);
+    let plan = volumes(&state.claims, &newest, &[]).remove(0);
+    assert_eq!((&*plan.backup_id, plan.warnings.len()), ("own", 1));
+    let (backups, damaged) = (Vec::new(), vec!["id".into()]);
+    let unread = choose(&state, "db", Inventory { backups, damaged });
+    assert!(matches!(unread, Some(Err(_))), "damage is not absence");
 }
 
 fn without_hosts(clone: bool, newest: &Newest) -> Snapshot {

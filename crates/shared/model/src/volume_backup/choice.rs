@@ -1,0 +1,242 @@
+//! Which backup a restore takes if nobody names one.
+//!
+//! A repository is named after its volume, so it may also have the backups of earlier volumes with that name, and those
+//! of other swarms and hosts. The volume's own come first. The others are mentioned, and the operator has to choose if
+//! one of them is likely to be the one that is wanted.
+
+use crate::{Labels, Timestamp};
+use std::time::Duration;
+
+/// How long after the last backup of a replaced volume a smaller successor is taken for one that has lost its data.
+const RECENT: Duration = Duration::from_secs(7 * 24 * 3600);
+/// The start of the lineage of a volume without a claim.
+const LOCAL: &str = "local-";
+
+/// A backup in a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoredBackup {
+    /// The ID of restic's snapshot.
+    pub id: String,
+    /// Its point in time.
+    pub at: Timestamp,
+    /// The name of the host that made it.
+    pub host: String,
+    /// The bytes of its files.
+    pub bytes: u64,
+    /// The bytes by which the repository grew.
+    pub added: u64,
+    /// The volume's labels.
+    pub labels: Labels,
+    /// Tells the volume from others that had its name.
+    pub lineage: String,
+    /// The lineages whose data the volume continued.
+    pub follows: Vec<String>,
+    /// The ID of the swarm that made it. Empty for a host without one, and in the backups of 0.4.0.
+    pub swarm: String,
+}
+
+/// Whose backups are wanted.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Owner {
+    /// The swarm's ID; empty for a host without one.
+    pub swarm: String,
+    /// The volume's lineage, and then those whose data it continues. Empty if there is no such volume.
+    pub lineage: Vec<String>,
+}
+
+/// The result of [`Owner::choose`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Chosen<'a> {
+    /// The backup.
+    pub backup: &'a StoredBackup,
+    /// What the operator must know about it, or about another one.
+    pub warnings: Vec<String>,
+    /// Why it must not be restored unless the operator names it.
+    pub doubt: Option<String>,
+}
+
+/// The lineage of the volume without a claim that was created at this time.
+pub fn local_lineage(created_at: u64) -> String {
+    format!("{LOCAL}{created_at}")
+}
+
+impl StoredBackup {
+    /// The swarm that made it, or the host without one. Empty for a swarm of 0.4.0.
+    fn maker(&self) -> &str {
+        match self.lineage.starts_with(LOCAL) {
+            true => &self.host,
+            false => &self.swarm,
+        }
+    }
+
+    fn is_by_other_swarm(&self, swarm: &str) -> bool {
+        !self.swarm.is_empty() && self.swarm != swarm
+    }
+
+    /// Whether both are of the same data, before or after its moves.
+    fn is_related(&self, other: &StoredBackup) -> bool {
+        let is_linked = self.lineage == other.lineage
+            || self.follows.contains(&other.lineage)
+            || other.follows.contains(&self.lineage);
+        is_linked && (self.swarm.is_empty() || !other.is_by_other_swarm(&self.swarm))
+    }
+
+    fn describe(&self) -> String {
+        let id = self.id.get(..8).unwrap_or(&self.id);
+        let at = notation::time::format_nanos(self.at.0 - self.at.0.rem_euclid(1_000_000_000));
+        let swarm = match self.swarm.as_str() {
+            "" => String::new(),
+            id => format!(" of swarm {id}"),
+        };
+        format!("{id} ({at}, {} bytes, on {}{swarm})", self.bytes, self.host)
+    }
+}
+
+impl Owner {
+    /// Whether the backup is of this volume's data, also after a move of which the owner does not know.
+    pub fn continues(&self, backup: &StoredBackup) -> bool {
+        let own = self.lineage.first();
+        self.lineage.contains(&backup.lineage) || own.is_some_and(|it| backup.follows.contains(it))
+    }
+
+    /// The higher, the more a backup is preferred. From 2 on it is the owner's own.
+    fn rank(&self, backup: &StoredBackup) -> u8 {
+        match self.continues(backup) {
+            true if !backup.is_by_other_swarm(&self.swarm) => 3,
+            _ if !self.swarm.is_empty() && backup.swarm == self.swarm => 2,
+            // A clone's original has made it.
+            true => 1,
+            false => 0,
+        }
+    }
+
+    /// The newest backup, or the newest up to a time. `all` is in the order in which they were made.
+    pub fn choose<'a>(
+        &self,
+        all: &'a [StoredBackup],
+        until: Option<Timestamp>,
+    ) -> Option<Chosen<'a>> {
+        let has_own = all.iter().any(|it| self.rank(it) >= 2);
+        let fitting = all.iter().enumerate();
+        let fitting = fitting.filter(|(_, it)| until.is_none_or(|until| it.at <= until));
+        let allowed = (fitting.clone()).filter(|(_, it)| !has_own || self.rank(it) >= 2);
+        let (position, backup) = allowed.max_by_key(|(_, it)| self.rank(it))?;
+        let rank = self.rank(backup);
+        let is_same =
+            |it: &StoredBackup| backup.is_related(it) || (rank == 3 && self.rank(it) == 3);
+        // The newest of each other lineage, newest first.
+        let mut others: Vec<(usize, &StoredBackup)> = Vec::new();
+        for (at, it) in fitting.rev() {
+            let key = |it: &'a StoredBackup| (&it.lineage, &it.swarm);
+            if key(it) != key(backup) && others.iter().all(|(_, known)| key(known) != key(it)) {
+                others.push((at, it));
+            }
+        }
+        let may_be_wanted = |(at, other): &&(usize, &StoredBackup)| {
+            let is_smaller = backup.bytes < other.bytes;
+            if backup.bytes == 0 && is_smaller && *at < position {
+                return true;
+            }
+            match other.maker() == backup.maker() {
+                _ if is_same(other) => false,
+                // The volume was replaced, either by this one or after it.
+                true if *at < position => is_smaller && backup.at.since(other.at) < RECENT,
+                true => !other.maker().is_empty(),
+                false => rank == 0,
+            }
+        };
+        let doubt = others.iter().find(may_be_wanted).map(|(_, other)| {
+            format!(
+                "the backups are of different volumes with this name, whose newest are {} and {}",
+                backup.describe(),
+                other.describe()
+            )
+        });
+        let mut warnings = Vec::new();
+        if backup.is_by_other_swarm(&self.swarm) || (rank != 3 && !self.lineage.is_empty()) {
+            let text =
+                "this volume has no backup of its own, so this is that of another with its name";
+            warnings.push(format!("{text}: {}", backup.describe()));
+        }
+        if let Some((_, other)) = others.iter().find(|(_, it)| !is_same(it)) {
+            let text = "another volume with this name has backups too, of which the newest is";
+            warnings.push(format!("{text} {}", other.describe()));
+        }
+        Some(Chosen {
+            backup,
+            warnings,
+            doubt,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each backup is `ID SWARM LINEAGE[<EARLIER] DAY BYTES`, with `-` for no swarm. The result is the ID, with `?` for
+    /// a doubt or `!` for a warning.
+    fn chosen(owner: &str, backups: &[&str], until: Option<i64>) -> String {
+        let day = |number: i64| Timestamp(number * 86_400_000_000_000);
+        let all = Vec::from_iter(backups.iter().map(|line| {
+            let words = Vec::from_iter(line.split(' '));
+            let mut lineages = words[2].split('<').map(str::to_owned);
+            StoredBackup {
+                id: words[0].into(),
+                host: words[0][..1].into(),
+                swarm: words[1].replace('-', ""),
+                lineage: lineages.next().unwrap(),
+                follows: lineages.collect(),
+                at: day(words[3].parse().unwrap()),
+                bytes: words[4].parse().unwrap(),
+                ..StoredBackup::default()
+            }
+        }));
+        let mut words = owner.split(' ').map(str::to_owned);
+        let owner = Owner {
+            swarm: words.next().unwrap().replace('-', ""),
+            lineage: words.collect(),
+        };
+        match owner.choose(&all, until.map(day)) {
+            None => String::new(),
+            Some(it) if it.doubt.is_some() => format!("{}?", it.backup.id),
+            Some(it) if !it.warnings.is_empty() => format!("{}!", it.backup.id),
+            Some(it) => it.backup.id.clone(),
+        }
+    }
+
+    #[test]
+    fn a_restore_takes_the_volumes_own_data_and_passes_over_no_other_silently() {
+        #[rustfmt::skip]
+        let cases: [(&str, &str, &[&str], &str); 17] = [
+            ("a clock was ahead", "s m", &["a s m 999 5", "b s m 1 5"], "b"),
+            ("it has moved", "s n m", &["a - m 1 9", "b s n<m 2 5"], "b"),
+            ("it moved after the swarm's backup", "s m", &["a s m 1 5", "b s n<m 2 5"], "b"),
+            ("a second swarm", "s m", &["a s m 1 5", "b t x 2 9"], "a!"),
+            ("a second swarm, before", "s m", &["b t x 1 9", "a s m 2 5"], "a!"),
+            ("two swarms of 0.4.0", "s m", &["a - m 1 5", "b - x 2 9"], "a!"),
+            ("its clone", "s m", &["a s m 1 5", "b c n<m 2 5"], "a!"),
+            ("a new clone", "c n m", &["a s m 1 5", "b t x 2 5"], "a!"),
+            ("a rebuilt swarm", "r", &["a - m 1 5", "b - m 2 5"], "b"),
+            ("a rebuilt swarm with an empty volume", "r e", &["a s m 1 5", "b r e 2 0"], "b?"),
+            ("two predecessors", "r", &["a s m 1 5", "b t x 2 5"], "b?"),
+            ("it was released", "s e", &["a s m 1 9", "b s e 2 5"], "b?"),
+            ("it was released long ago", "s e", &["a s m 1 9", "b s e 99 5"], "b!"),
+            ("0.4.0 has released it", "s e m", &["a - m 1 9", "b s e<m 2 0"], "b?"),
+            ("it was released after the swarm's backup", "s m", &["a s m 1 9", "b s e 2 5"], "a?"),
+            ("two lone hosts", "- local-1", &["a - local-1 1 5", "b - local-2 2 9"], "a!"),
+            ("neither is this host", "-", &["a - local-1 1 5", "b - local-2 2 9"], "b?"),
+        ];
+        for (case, owner, backups, expected) in cases {
+            assert_eq!(chosen(owner, backups, None), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_time_chooses_among_the_swarms_own_backups() {
+        let backups = ["x t x 1 5", "a s old 2 5", "b s m 3 5", "c s m 4 5"];
+        for (until, expected) in [(1, ""), (2, "a!"), (3, "b!")] {
+            assert_eq!(chosen("s m", &backups, Some(until)), expected);
+        }
+    }
+}

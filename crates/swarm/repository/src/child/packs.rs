@@ -1,0 +1,240 @@
+//! restic's packs and indexes, for the work that rustic_core does not offer.
+
+use super::files::{self, MAX_FILE_BYTES};
+use super::lock;
+use super::session::Session;
+use crate::{Error, Result};
+use rustic_core::repofile::BlobType;
+use rustic_core::{FileType, Id};
+use serde::{Deserialize, Serialize};
+
+/// The bytes at which a pack is written.
+const PACK_BYTES: usize = 16 << 20;
+/// The blobs at which a pack or an index is written, which keeps an index below restic's 8 MiB.
+const MAX_BLOBS: usize = 20_000;
+/// The bytes of a pack besides its blobs and their entries: the header's nonce, its MAC and its length.
+const PACK_OVERHEAD: u64 = 16 + 16 + 4;
+/// The bytes of an entry in a pack's header. That of a compressed blob has four more.
+const ENTRY_BYTES: u64 = 1 + 4 + 32;
+/// What a compressed blob adds to the number of its kind in a header.
+const COMPRESSED: u8 = 2;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Index {
+    pub(super) packs: Vec<Pack>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Pack {
+    pub(super) id: Id,
+    pub(super) blobs: Vec<Entry>,
+}
+
+/// A blob in a pack.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) id: Id,
+    #[serde(rename = "type")]
+    kind: BlobType,
+    offset: u32,
+    length: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    uncompressed_length: Option<u32>,
+}
+
+pub(super) fn id_of(bytes: &[u8]) -> Id {
+    backup::file_id(bytes).parse().unwrap_or_default()
+}
+
+/// The content of a blob, unless it was changed. `size` is present if it is compressed.
+pub(super) fn decode(
+    session: &Session,
+    id: Id,
+    size: Option<u32>,
+    stored: &[u8],
+) -> Option<Vec<u8>> {
+    let mut data = session.key.decrypt(stored)?;
+    if let Some(size) = size {
+        data = zstd::bulk::decompress(&data, size as usize).ok()?;
+    }
+    (id_of(&data) == id).then_some(data)
+}
+
+/// The bytes of a pack, which are not verified.
+pub(super) fn read(session: &Session, id: &Id) -> Result<Option<Vec<u8>>> {
+    session.read(&files::name(FileType::Pack, id), MAX_FILE_BYTES)
+}
+
+impl Index {
+    /// `None` if the file is damaged.
+    pub(super) fn read(session: &Session, id: &Id) -> Result<Option<(Index, Vec<u8>)>> {
+        let file = files::name(FileType::Index, id);
+        let bytes = session.read(&file, MAX_FILE_BYTES)?;
+        let bytes = bytes.ok_or_else(|| session.damaged(&format!("{file} is missing")))?;
+        let json = (id_of(&bytes) == *id).then(|| session.decrypt_json(&bytes, MAX_FILE_BYTES));
+        let index = json
+            .flatten()
+            .and_then(|it| serde_json::from_slice(&it).ok());
+        Ok(index.map(|index| (index, bytes)))
+    }
+
+    pub(super) fn encode(&self, session: &Session) -> Result<Vec<u8>> {
+        session.encrypt(&serde_json::to_vec(self).map_err(Error::other)?)
+    }
+}
+
+impl Pack {
+    /// The size that its file must have.
+    pub(super) fn size(&self) -> u64 {
+        let size = |it: &Entry| {
+            u64::from(it.length) + ENTRY_BYTES + it.uncompressed_length.map_or(0, |_| 4)
+        };
+        self.blobs.iter().map(size).sum::<u64>() + PACK_OVERHEAD
+    }
+}
+
+impl Entry {
+    /// Its encrypted bytes in `pack`, if they are intact.
+    pub(super) fn intact<'a>(&self, session: &Session, pack: &'a [u8]) -> Option<&'a [u8]> {
+        let stored = pack.get(self.offset as usize..)?;
+        let stored = stored.get(..self.length as usize)?;
+        decode(session, self.id, self.uncompressed_length, stored).map(|_| stored)
+    }
+}
+
+/// The blobs that a pack's own header lists, unless that is damaged.
+pub(super) fn header(session: &Session, pack: &[u8]) -> Option<Vec<Entry>> {
+    fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+        let (first, rest) = bytes.split_first_chunk()?;
+        *bytes = rest;
+        Some(*first)
+    }
+    let (before, length) = pack.split_last_chunk()?;
+    let start = (before.len()).checked_sub(u32::from_le_bytes(*length) as usize)?;
+    let header = session.key.decrypt(&before[start..])?;
+    let (mut rest, mut entries, mut offset) = (&header[..], Vec::new(), 0_u32);
+    while let Some([number]) = take(&mut rest) {
+        let length = u32::from_le_bytes(take(&mut rest)?);
+        let uncompressed_length = match number & COMPRESSED {
+            0 => None,
+            _ => Some(u32::from_le_bytes(take(&mut rest)?)),
+        };
+        entries.push(Entry {
+            id: notation::text::hex(&take::<32>(&mut rest)?).parse().ok()?,
+            kind: [BlobType::Data, BlobType::Tree][usize::from(number & 1)],
+            offset,
+            length,
+            uncompressed_length,
+        });
+        offset = offset.checked_add(length)?;
+    }
+    Some(entries)
+}
+
+/// Stores blobs in new packs, and lists packs in new indexes.
+pub(super) struct Writer<'a> {
+    session: &'a Session,
+    /// The unfinished packs of data and of directories.
+    open: [(Vec<u8>, Vec<Entry>); 2],
+    index: Index,
+    /// The blobs in `index`.
+    listed: usize,
+    /// The bytes of the packs that were written.
+    added: u64,
+}
+
+impl Writer<'_> {
+    pub(super) fn new(session: &Session) -> Writer<'_> {
+        Writer {
+            session,
+            open: Default::default(),
+            index: Index::default(),
+            listed: 0,
+            added: 0,
+        }
+    }
+
+    /// `content` is not empty.
+    pub(super) fn add(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
+        let compressed = zstd::bulk::compress(content, 0).map_err(Error::other)?;
+        let entry = Entry {
+            id: id_of(content),
+            kind,
+            offset: 0,
+            length: 0,
+            uncompressed_length: Some(content.len().try_into().map_err(Error::other)?),
+        };
+        self.copy(entry, &self.session.encrypt(&compressed)?)?;
+        Ok(entry.id)
+    }
+
+    /// Adds a blob that is encrypted already.
+    pub(super) fn copy(&mut self, mut entry: Entry, stored: &[u8]) -> Result<()> {
+        let number = u8::from(entry.kind == BlobType::Tree);
+        let (bytes, entries) = &mut self.open[usize::from(number)];
+        entry.offset = bytes.len().try_into().map_err(Error::other)?;
+        entry.length = stored.len().try_into().map_err(Error::other)?;
+        bytes.extend_from_slice(stored);
+        entries.push(entry);
+        match bytes.len() >= PACK_BYTES || entries.len() >= MAX_BLOBS {
+            true => self.write_pack(number),
+            false => Ok(()),
+        }
+    }
+
+    /// Adds a pack that is stored to the next index.
+    pub(super) fn list(&mut self, pack: Pack) -> Result<()> {
+        self.listed += pack.blobs.len();
+        self.index.packs.push(pack);
+        match self.listed >= MAX_BLOBS {
+            true => self.write_index(),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the bytes of the new packs.
+    pub(super) fn finish(mut self) -> Result<u64> {
+        self.write_pack(0)?;
+        self.write_pack(1)?;
+        self.write_index().map(|()| self.added)
+    }
+
+    fn write_pack(&mut self, number: u8) -> Result<()> {
+        let (mut bytes, blobs) = std::mem::take(&mut self.open[usize::from(number)]);
+        if blobs.is_empty() {
+            return Ok(());
+        }
+        let mut header = Vec::new();
+        for blob in &blobs {
+            header.push(number + blob.uncompressed_length.map_or(0, |_| COMPRESSED));
+            let lengths = [blob.length].into_iter().chain(blob.uncompressed_length);
+            header.extend(lengths.flat_map(u32::to_le_bytes));
+            let id = blob.id.to_hex();
+            for at in (0..id.len()).step_by(2) {
+                header.push(u8::from_str_radix(&id[at..at + 2], 16).map_err(Error::other)?);
+            }
+        }
+        let header = self.session.encrypt(&header)?;
+        let length = u32::try_from(header.len()).map_err(Error::other)?;
+        bytes.extend(header);
+        bytes.extend(length.to_le_bytes());
+        self.added += bytes.len() as u64;
+        let id = self.write(FileType::Pack, bytes)?;
+        self.list(Pack { id, blobs })
+    }
+
+    fn write_index(&mut self) -> Result<()> {
+        let index = std::mem::take(&mut self.index);
+        self.listed = 0;
+        if !index.packs.is_empty() {
+            self.write(FileType::Index, index.encode(self.session)?)?;
+        }
+        Ok(())
+    }
+
+    fn write(&self, kind: FileType, bytes: Vec<u8>) -> Result<Id> {
+        let (session, id) = (self.session, id_of(&bytes));
+        lock::change(session, || session.write(&files::name(kind, &id), bytes))?;
+        Ok(id)
+    }
+}
