@@ -54,4 +54,5 @@ mod users;
 mod volume_backups;
 mod volume_claims;
 mod volume_copies;
+mod volume_labels;
 mod volume_retention;
