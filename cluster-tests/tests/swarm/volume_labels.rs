@@ -110,7 +110,7 @@ fn replicas_share_a_labelled_volume_once_an_operator_has_chosen_among_split_data
                 for id in stopped.split_whitespace() {
                     manager.cli_words("rm", &[id])?;
                 }
-                manager.cli_words("volume rm --node m1 cms_uploads", &[])
+                manager.cli_words("volume rm cms_uploads", &[])
             })?;
             lists(manager, &ids[1..], "freeze if m1 is lost")
         },

@@ -231,7 +231,8 @@ async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
     let listed = server.get("/volume-backups/data/list?damaged=1").await;
     assert_eq!(listed.json()[0]["Damaged"], true);
     check("other/check").await.expect(404);
-    check("data/restore?at=1h").await.expect(404);
+    // The backup that cannot be read may be that old.
+    check("data/restore?at=1h").await.expect(500);
 
     fake.state().local = None;
     let removed = server.delete("/volume-backups/target?local=1").await;

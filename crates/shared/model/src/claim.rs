@@ -42,7 +42,7 @@ pub struct Claim {
     pub task: TaskId,
     /// The marks of the copies that the volume succeeds; see [`crate::copies`]. Completed by the store with each mark.
     pub follows: Vec<String>,
-    /// Those of them that were released before the volume was created anew. Written by the store.
+    /// Those of them that were released before the volume was created again. Written by the store.
     pub unrelated: Vec<String>,
     /// Written by the orchestrator.
     pub state: ClaimState,

@@ -28,6 +28,7 @@ pub(crate) enum Action {
 /// Route `volume.repair_backups`: Reads all data of a volume's repository, and removes what is damaged.
 /// - Query `node` (`String`): The node that repairs. The default is the node of the claim if it is ready, or else this host.
 /// - Query `force` (`bool`): Deletes the backups that cannot be restored in full.
+/// - Query `readData` (`bool`): Has no effect, because a repair reads all data.
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn run(
     call: Call,
@@ -104,6 +105,7 @@ async fn record(api: &Api, volume: String, damage: String) -> Result<(), ApiErro
 ///
 /// Route `repository.repair`: Repairs a repository for a manager. Clients are refused.
 /// - Query `force` (`bool`): Deletes the backups that cannot be restored in full.
+/// - Query `readData` (`bool`): Has no effect, because a repair reads all data.
 /// - Body (`volume_backup::Access`)
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn for_manager(

@@ -33,7 +33,7 @@ pub(super) async fn of(api: &Api, volume: &str) -> Result<Owner, ApiError> {
 }
 
 /// Refuses a new target that another swarm uses. Retention and restores do not rely on this, so a repository that cannot
-/// be read is no reason.
+/// be read is accepted.
 pub(super) async fn refuse_foreign(api: &Api, target: &Target) -> Result<(), ApiError> {
     let refuse = |whose: String| {
         let text = format!(

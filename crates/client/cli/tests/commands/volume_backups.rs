@@ -77,7 +77,7 @@ fn a_restore_or_a_check_succeeds_only_with_its_last_line() {
 #[test]
 fn ls_lists_a_repository_or_all_volumes_and_repositories() {
     let daemon = start("backup-ls", |request| match request.path.as_str() {
-        "/volume-backups/data/list" => json(r#"[{"ID":"0123456789"}]"#),
+        "/volume-backups/data/list?damaged=1" => json(r#"[{"ID":"0123456789"}]"#),
         _ => overview(OLD),
     });
     let ls = |args: &[&str]| run(&daemon, &[&["volume", "backup", "ls"], args].concat()).out;

@@ -156,7 +156,7 @@ fn stray(
                 "volume {volume} is claimed on {host}, and the data under that name on {hosts} is neither used by {name} nor protected"
             ),
             format!(
-                "recover what you need with 'starling volume export --no-claim --node NODE {volume}', remove the stopped containers that mount it there, and run 'starling volume rm --node NODE {volume}'"
+                "recover what you need with 'starling volume export --no-claim --node NODE {volume}'; then, on that host, remove the stopped containers that mount it, and run 'starling volume rm {volume}'"
             ),
         ),
     };

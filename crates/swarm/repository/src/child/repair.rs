@@ -1,4 +1,4 @@
-//! Repairs a repository: builds its indexes anew from the blobs that are intact, and finds the backups that lack any.
+//! Repairs a repository: builds its indexes again from the blobs that are intact, and finds the backups that lack any.
 //!
 //! A kill at any step loses nothing: the new indexes are written before the old ones go, and damaged packs go last.
 

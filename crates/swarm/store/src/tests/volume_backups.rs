@@ -90,7 +90,7 @@ fn assert_failed(f: &mut Fixture, why: &str) {
 }
 
 #[test]
-fn a_volume_that_is_created_anew_does_not_inherit_the_backups_of_a_released_one() {
+fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_a_released_one() {
     for (state, expected) in [
         (ClaimState::New, &["n"][..]),
         (ClaimState::Adopted, &["n", "m"]),
