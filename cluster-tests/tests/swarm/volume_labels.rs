@@ -75,7 +75,11 @@ fn replicas_share_a_labelled_volume_once_an_operator_has_chosen_among_split_data
         );
         deploy(&[], web(json!({})))?;
         settled(&manager.api(), "cms_web", 2, DEADLINE)?;
-        lists(manager, &["volume-split/cms_uploads"], "split over m1, w1")
+        lists(manager, &["volume-split/cms_uploads"], "split over m1, w1")?;
+        let said = manager.try_cli(&["volume", "ls", "--cluster"])?;
+        let said = String::from_utf8(said.stderr)?;
+        ensure!(said.contains("WARNING: volume cms_uploads"), "{said}");
+        Ok(())
     })?;
     story.step(
         "a label chooses no half, even after the service was removed",

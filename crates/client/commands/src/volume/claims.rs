@@ -3,7 +3,7 @@
 use super::moves::summary;
 use super::{backup, standbys};
 use api_types::Timestamp;
-use api_types::starling::{StarlingVolumeList, VolumeClaim, VolumeCopy};
+use api_types::starling::{ProblemList, StarlingVolumeList, VolumeClaim, VolumeCopy};
 use api_types::swarm::Node;
 use api_types::volume::{Volume, VolumeList};
 use client::{Error, Result};
@@ -69,6 +69,18 @@ const BOTH_WITH_STANDBYS: Layout = Layout {
 /// Whether the default tables have a column for standbys, and with it one for backups.
 pub(super) fn has_standbys(ours: &StarlingVolumeList) -> bool {
     ours.claims.iter().any(|it| it.standbys.is_some())
+}
+
+/// Prints what the table of claims cannot show: data that is split, or that a label fails to protect.
+pub(super) async fn warn_of_unclaimed(session: &mut Session) {
+    // An older manager has no list, and the table is right without it.
+    let list: Option<ProblemList> = session.client.get("/swarm/problems", &[]).await.ok();
+    for it in list.into_iter().flat_map(|list| list.problems) {
+        let kinds = ["volume-split", "backup-label", "standby-label"];
+        if kinds.contains(&it.kind.as_str()) && it.severity != "note" {
+            (session.console).line_err(format!("WARNING: {}; {}", it.problem, it.remedy));
+        }
+    }
 }
 
 /// `volume ls --cluster`. With `backups_at`, it has the age of each last backup at that time.

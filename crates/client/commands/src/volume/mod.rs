@@ -261,6 +261,9 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         session.console.line_err(note);
     }
     if args.cluster {
+        if shown.is_some() {
+            claims::warn_of_unclaimed(session).await;
+        }
         let with_standbys = shown.is_some_and(claims::has_standbys)
             || (args.format.as_ref()).is_some_and(|it| it.contains(".Standby"));
         let with_backups =
