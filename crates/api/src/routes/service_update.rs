@@ -218,6 +218,7 @@ pub(super) fn new_spec(
         Arc::make_mut(&mut spec.task)
             .volumes_of
             .clone_from(&service.spec.task.volumes_of);
+        spec.labels_of.clone_from(&service.spec.labels_of);
     }
     spec.registry_auth = auth;
     validate(&spec, &service.last_specs())?;

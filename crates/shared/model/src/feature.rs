@@ -125,6 +125,7 @@ features! {
     FormerTargets:    "backups that name a former target",    V0_5, Managers;
     BucketHosts:      "{bucket} in an S3 endpoint",           V0_5, AllNodes;
     BackupChecks:     "the results of checks of backups",     V0_5, Managers;
+    LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -7,7 +7,7 @@ use crate::{
 use model::actor::Grant;
 use model::network::{FREE_PORTS, Port};
 use model::service::EndpointSpec;
-use model::{Service, ServiceSpec, TaskSpec};
+use model::{Feature, Service, ServiceSpec, TaskSpec};
 use notation::reference::split_domain;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -235,6 +235,11 @@ fn settle(
     spec: &mut Arc<ServiceSpec>,
 ) -> Verdict {
     let sets_labels = old.is_some_and(|old| backups::has_new_labels(old, spec));
+    let labels_of = match sets_labels && view.has(Feature::LabelAuthors) {
+        true => Some(stack.to_owned()),
+        false => old.and_then(|old| old.labels_of.clone()),
+    };
+    Arc::make_mut(spec).labels_of = labels_of;
     let old = old.map(|old| &*old.task);
     let mut task = TaskSpec::clone(&spec.task);
     let known = BTreeSet::from_iter(old.into_iter().flat_map(volumes::named));

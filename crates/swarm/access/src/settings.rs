@@ -10,7 +10,7 @@ macro_rules! check_roles {
         pub(crate) fn check(spec: &ServiceSpec) -> Verdict {
             let ServiceSpec {
                 // `service` checks these.
-                name: _, labels: _, task: _, endpoint: _, depends_on: _, registry_auth: _, routes: _,
+                name: _, labels: _, task: _, endpoint: _, depends_on: _, registry_auth: _, routes: _, labels_of: _,
                 // These decide only how many tasks run, and when.
                 mode: _, schedule: _, update: _, rollback: _, stopped: _, stop_delay: _,
                 $($setting,)+

@@ -51,13 +51,14 @@ impl Mounter<'_> {
     }
 }
 
-/// The stack to which a service's labels are confined. A deployer that sets one marks the template, unless that has no
-/// named volume; earlier tasks may still have some.
+/// The stack to which a service's labels are confined. While older managers remain, a deployer that sets one marks
+/// only the template, unless that has no named volume; earlier tasks may still have some.
 fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {
     let mut mounts = spec.task.container.mounts.iter();
     let has_volume =
         mounts.any(|it| matches!(it.kind, MountKind::Volume(_)) && !it.source.is_empty());
-    (spec.task.volumes_of.as_deref()).or(stack::of(&spec.labels).filter(|_| !has_volume))
+    let marked = spec.labels_of.as_ref().or(spec.task.volumes_of.as_ref());
+    (marked.map(String::as_str)).or(stack::of(&spec.labels).filter(|_| !has_volume))
 }
 
 /// Takes from the labels of deployers what their stacks do not own.

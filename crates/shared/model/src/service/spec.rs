@@ -52,6 +52,8 @@ pub struct ServiceSpec {
     pub stop_delay: Option<Duration>,
     /// Its routes, from the labels that begin with [`ROUTE_LABEL`](crate::route::ROUTE_LABEL). A Starling extension.
     pub routes: Vec<Route>,
+    /// The stack whose deployer has set a label of volumes. Unlike the template's mark, it stays through a rollback.
+    pub labels_of: Option<String>,
 }
 
 /// Calls the macro `$then` with the table of Starling's plain settings: each field of [`ServiceSpec`], its name in the
@@ -131,6 +133,7 @@ impl ServiceSpec {
     pub fn back_to(&self, old: &ServiceSpec) -> ServiceSpec {
         ServiceSpec {
             labels: self.labels.clone(),
+            labels_of: self.labels_of.clone(),
             mode: self.mode.clone(),
             schedule: self.schedule.clone(),
             registry_auth: self.registry_auth.clone(),

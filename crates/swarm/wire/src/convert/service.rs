@@ -20,7 +20,7 @@ macro_rules! service_spec {
                 name, labels,
                 task: Required("the task template of a service"),
                 mode: Required("the mode of a service (or it is unknown)"),
-                schedule, update, rollback, endpoint, registry_auth, stopped, depends_on, stop_delay, routes,
+                schedule, update, rollback, endpoint, registry_auth, stopped, depends_on, stop_delay, routes, labels_of,
                 $($setting),+
             }
         }

@@ -154,6 +154,32 @@ fn a_deployer_labels_an_admins_template_only_if_its_stack_owns_the_volumes() {
 }
 
 #[test]
+fn a_deployers_labels_stay_confined_after_a_rollback_to_an_admins_template() {
+    let mut s = Swarm::sharing(Some("shop"));
+    let admins = mounting(&replicated("shop_x", 0), "shop_data", false);
+    let id = s.h.start(with(admins.clone(), &[(STACK_LABEL, "shop")]));
+    let before = s.policies("data");
+    let labels = [(STACK_LABEL, "shop"), (STANDBY_LABEL, "copies=2")];
+    let update = Write::UpdateService {
+        id: id.clone(),
+        version: s.h.service(&id).meta.version,
+        spec: Arc::new(with(admins, &labels)),
+    };
+    ask(&mut s.h, update).unwrap();
+    s.pass(5);
+    let rollback = Write::RollbackService {
+        id: id.clone(),
+        version: s.h.service(&id).meta.version,
+        to: Some(1),
+    };
+    ask(&mut s.h, rollback).unwrap();
+    s.pass(5);
+    let spec = &s.h.service(&id).spec;
+    assert!(spec.task.volumes_of.is_none() && spec.labels.contains_key(STANDBY_LABEL));
+    assert_eq!(s.policies("data"), before);
+}
+
+#[test]
 fn a_volume_that_no_service_mounts_keeps_its_claim_but_not_its_standbys() {
     let mut s = Swarm::with(AUTO);
     s.deploy(labelled(db(0), AUTO));

@@ -281,6 +281,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
     );
     (first, second, settings::only_settings())
         .prop_map(|(a, b, settings)| ServiceSpec {
+            labels_of: b.1.map(|_| a.0.clone()),
             name: a.0,
             labels: a.1,
             task: Arc::new(a.2),
