@@ -66,3 +66,29 @@ fn neither_failing_rounds_nor_a_stray_volume_stop_a_move_or_a_failover() -> Resu
     })?;
     swarm.take_down()
 }
+
+#[test]
+fn an_import_that_an_automatic_failover_could_undo_is_refused() -> Result<()> {
+    let swarm = Swarm::start(1, 2)?;
+    Writer::start(
+        &swarm,
+        "data",
+        "--label starling.standby=every=1s,failover=auto",
+    )?;
+    let archive = swarm.shared("data.tar").display().to_string();
+    swarm.cli(&format!("volume export --live -o {archive} data"))?;
+    swarm.cli("service stop data")?;
+    let (primary, standby) = swarm.copied("data", 1)?;
+    fs::write(files(primary, "data").join("document"), "replaced")?;
+    let import = format!("volume import --force data {archive}");
+    let unclaimed = format!("{import} --no-claim --node {}", primary.name());
+    for refused in [primary.cli_words(&import, &[]), swarm.cli(&unclaimed)] {
+        has(&format!("{refused:?}"), "without --no-claim")?;
+    }
+    ensure!(files(primary, "data").join("document").exists());
+    swarm.copied("data", 1)?;
+    swarm.cli(&import)?;
+    ensure!(!files(primary, "data").join("document").exists());
+    keeps_retired(standby, "data", "document", b"replaced")?;
+    swarm.take_down()
+}

@@ -1,6 +1,7 @@
 //! `/volumes/{name}/export` and `/import`. A manager passes the request on to the node that has the volume.
 
 use super::{container_files, copies, node_engine, nodes};
+use crate::backend::LocalState;
 use crate::body::{self, Body};
 use crate::router::Call;
 use crate::{Api, ApiError, Peer};
@@ -283,6 +284,7 @@ pub(super) fn import_options(call: &Call) -> VolumeImport {
         mark: mark.map(str::to_owned),
         follows: chain(mark.unwrap_or_default(), &follows),
         retires_existing: header(ARRIVES_HEADER).is_some(),
+        is_in_swarm: call.api.swarm.local().state != LocalState::Inactive,
     }
 }
 

@@ -41,6 +41,8 @@ pub struct VolumeImport {
     pub follows: Vec<String>,
     /// Retire a volume of that name instead of replacing its files, since it is not the one that the archive is for.
     pub retires_existing: bool,
+    /// The host is in a swarm, where a standby may take the place of a volume that has a lease.
+    pub is_in_swarm: bool,
 }
 
 /// The directory of an import. Dropping it discards what it holds: the unused archive, or the replaced content.
@@ -137,22 +139,21 @@ impl Engine {
     /// Creates a volume from a tar, compressed or not, or replaces its content in one step.
     ///
     /// # Errors
-    /// When the archive is damaged or truncated, the disk is full, a running container uses the volume, or it has files
-    /// and `force` is not set. The volume is then unchanged.
+    /// When the archive is damaged or truncated, the disk is full, a running container uses the volume, it has files
+    /// and `force` is not set, or an automatic failover could undo the import. The volume is then unchanged.
     pub async fn import_volume(
         &self,
         name: &str,
         how: VolumeImport,
         mut tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
-        let (engine, volume, force) = (self.clone(), name.to_owned(), how.force);
-        let (retires_existing, is_claimed) = (how.retires_existing, how.mark.is_some());
+        let (engine, volume, asked) = (self.clone(), name.to_owned(), how.clone());
         let staging = blocking(move || {
             // A manager admits no import during a move, so a sealed copy is from one that the swarm has forgotten.
-            if is_claimed {
+            if asked.mark.is_some() {
                 engine.0.volumes.retire_sealed(&volume)?;
             }
-            if retires_existing {
+            if asked.retires_existing {
                 let vacated = engine.make_vacant(&volume);
                 vacated.map_err(|error| FilesError::Conflict(error.to_string()))?;
             }
@@ -161,7 +162,7 @@ impl Engine {
             }
             let admitted = engine.0.volumes.check_replaceable(
                 &volume,
-                force,
+                &asked,
                 &engine.running_with(&volume),
             )?;
             let staging = Staging(engine.clone(), engine.0.paths.begin_import()?);

@@ -81,7 +81,7 @@ impl Found {
         };
         Ok(Some(Found {
             directory: (metadata.dev(), metadata.ino()),
-            is_leased: metadata.is_dir() && path.join(MARKER).try_exists()?,
+            is_leased: metadata.is_dir() && has_marker(path)?,
         }))
     }
 
@@ -92,6 +92,10 @@ impl Found {
             until,
         }
     }
+}
+
+pub(super) fn has_marker(directory: &Path) -> io::Result<bool> {
+    directory.join(MARKER).try_exists()
 }
 
 /// The file is empty, so that it needs no block of a full disk.

@@ -185,6 +185,34 @@ async fn writers_of_a_retired_copy_stay_frozen_until_the_revocation() {
 }
 
 #[tokio::test]
+async fn in_a_swarm_only_an_import_with_a_new_mark_replaces_a_leased_volume() {
+    let host = Host::new().await;
+    let import = |mark: Option<&str>| {
+        let how = VolumeImport {
+            force: true,
+            mark: mark.map(Into::into),
+            is_in_swarm: true,
+            ..VolumeImport::default()
+        };
+        let tar = fs::File::open(host.path("image.tar")).unwrap();
+        host.engine().import_volume("data", how, tar)
+    };
+    import(Some("old")).await.unwrap();
+    import(None).await.unwrap();
+    let rows = host.path("data/volumes/data/_data/rows");
+    fs::write(&rows, "kept").unwrap();
+    grant(&host, LONG).await;
+    for mark in [None, Some("old")] {
+        let error = import(mark).await.unwrap_err().to_string();
+        assert!(error.contains("without --no-claim"), "{error}");
+        assert_eq!(fs::read(&rows).unwrap(), b"kept");
+        assert_eq!(leased(&host), ["data"]);
+    }
+    import(Some("new")).await.unwrap();
+    assert!(!rows.exists());
+}
+
+#[tokio::test]
 async fn a_new_volume_has_nothing_of_an_earlier_lease() {
     let host = Host::new().await;
     let request = VolumeRequest {

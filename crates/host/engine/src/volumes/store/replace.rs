@@ -4,7 +4,7 @@ use super::{Entry, Index, MODE, Store, check_name, end_filling, lock, read, writ
 use crate::contents::{FilesError, VolumeImport};
 use crate::volumes::copies::write_chain;
 use crate::volumes::mark::MARK;
-use crate::volumes::{Volume, VolumeRequest, event};
+use crate::volumes::{Volume, VolumeRequest, event, lease};
 use crate::{clock, files};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ impl Store {
     pub(crate) fn check_replaceable(
         &self,
         name: &str,
-        force: bool,
+        how: &VolumeImport,
         running: &[String],
     ) -> Result<Admitted, FilesError> {
         check_name(name)?;
@@ -39,7 +39,7 @@ impl Store {
             return Err(in_use(name, &running.join(", ")));
         }
         let index = lock(&self.index);
-        self.has_content_directory(&index, name, force)?;
+        self.has_content_directory(&index, name, how)?;
         Ok(Admitted(index.entries.get(name).cloned()))
     }
 
@@ -48,7 +48,7 @@ impl Store {
         &self,
         index: &Index,
         name: &str,
-        force: bool,
+        how: &VolumeImport,
     ) -> Result<bool, FilesError> {
         let is_still = self.check_not_leaving(name);
         let is_still = is_still.and_then(|()| self.check_not_arriving(name));
@@ -73,7 +73,12 @@ impl Store {
                 "is a mount point or a link, so it cannot be replaced in one step: unpack the archive there with tar",
             );
         }
-        if !force && std::fs::read_dir(&content)?.next().is_some() {
+        if how.is_in_swarm && could_be_undone(&directory, how)? {
+            return refuse(
+                "has a standby with failover=auto, which could bring back the replaced files: run the command on a manager with 0.5.0 or later and without --no-claim, or first remove failover=auto from the label starling.standby",
+            );
+        }
+        if !how.force && std::fs::read_dir(&content)?.next().is_some() {
             return refuse("is not empty: use --force to replace all of its files");
         }
         Ok(true)
@@ -103,7 +108,7 @@ impl Store {
         {
             return Err(in_use(name, "a container that started during the import"));
         }
-        let exists = self.has_content_directory(&index, name, how.force)?;
+        let exists = self.has_content_directory(&index, name, &how)?;
         let directory = self.paths.volumes().join(name);
         let new = || Volume {
             name: name.into(),
@@ -138,7 +143,7 @@ impl Store {
             disk::sync_parent(&volume.mountpoint)?;
             // After the content, so that a crash never leaves the mark on other files.
             mark(&directory)?;
-            crate::volumes::lease::remove_marker(&directory)?;
+            lease::remove_marker(&directory)?;
             if read(&directory).is_err() {
                 write(&directory, &volume)?;
             }
@@ -158,6 +163,14 @@ impl Store {
         self.emit(event(name, "import", None));
         Ok(())
     }
+}
+
+/// Whether the standbys' copies of the former files would still count, and be promoted without an operator. Only a new mark
+/// ends them, and only copies that were sent under a lease are promoted so.
+fn could_be_undone(directory: &Path, how: &VolumeImport) -> io::Result<bool> {
+    let old = disk::read_if_exists(&directory.join(MARK));
+    let is_old = |mark: &String| matches!(&old, Ok(Some(old)) if old.trim() == mark);
+    Ok(how.mark.as_ref().is_none_or(is_old) && lease::has_marker(directory)?)
 }
 
 fn no_upload(index: &Index, name: &str) -> Result<(), FilesError> {
