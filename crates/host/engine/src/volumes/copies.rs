@@ -16,9 +16,24 @@ use tokio::sync::watch;
 
 /// The label of a retired copy. Its value is the name that the volume had.
 pub(super) const RETIRED_LABEL: &str = "starling.retired";
+/// The label of a retired copy that was damaged, which says how.
+const DAMAGED_LABEL: &str = "starling.damaged";
 const CHAIN: &str = "chain";
 /// The bytes that are read of a file with marks, which is more than the longest chain.
 const MAX_BYTES: u64 = 4096;
+
+/// Describes a copy as a retired volume whose name ends in `id`.
+pub(super) fn as_retired(mut volume: Volume, id: &str, damage: Option<&str>) -> Volume {
+    let retired = model::moves::retired_name(&volume.name, id);
+    let (name, labels) = (
+        std::mem::replace(&mut volume.name, retired),
+        &mut volume.labels,
+    );
+    labels.remove(ANONYMOUS_LABEL);
+    labels.insert(RETIRED_LABEL.into(), name);
+    labels.extend(damage.map(|it| (DAMAGED_LABEL.into(), it.into())));
+    volume
+}
 
 /// The marks in a file; none if it is absent.
 fn read_marks(path: &Path) -> io::Result<Vec<String>> {
@@ -36,7 +51,12 @@ fn read_marks(path: &Path) -> io::Result<Vec<String>> {
 pub(super) fn write_chain(directory: &Path, mark: &str, follows: &[String]) {
     let path = directory.join(CHAIN);
     let write = || -> io::Result<()> {
+        // A task and the leader's order write the chain at once after a move, and would share the temporary file.
         let _turn = isolation::lock(&WRITING);
+        // An import may have replaced the mark and the chain since the caller looked.
+        if read_marks(&directory.join(MARK))? != [mark] {
+            return Ok(());
+        }
         let known = read_marks(&path)?;
         if known.first().is_some_and(|it| it == mark) && known.len() > follows.len() {
             return Ok(());
@@ -142,5 +162,29 @@ impl Engine {
     /// Signals that the copies may have changed, or that a container has begun or ceased to use a volume.
     pub fn volume_changes(&self) -> watch::Receiver<()> {
         self.0.volumes.changes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_chain_is_whole_after_simultaneous_writers_and_safe_from_a_late_one() {
+        let scratch = tempfile::tempdir().unwrap();
+        let (directory, follows) = (scratch.path(), ["old".to_owned()]);
+        let chain = || read_marks(&directory.join(CHAIN)).unwrap();
+        for mark in (0..100).map(|it| it.to_string()) {
+            std::fs::write(directory.join(MARK), &mark).unwrap();
+            let start = std::sync::Barrier::new(4);
+            let write = || {
+                start.wait();
+                write_chain(directory, &mark, &follows);
+                assert_eq!(chain(), [&mark, "old"]);
+            };
+            std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(write))));
+        }
+        write_chain(directory, "98", &follows);
+        assert_eq!(chain(), ["99", "old"]);
     }
 }

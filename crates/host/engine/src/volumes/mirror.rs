@@ -21,6 +21,7 @@ mod index;
 pub(super) mod listing;
 mod metadata;
 mod receive;
+pub(super) mod seal;
 mod send;
 mod stack;
 #[cfg(test)]

@@ -9,7 +9,7 @@
 //!                           round.<n>/journal   what of that belongs in `files`; deleted once it is there
 //!                           damaged             while it exists, the copy counts as no copy
 //!                           read-back           how far the daily reading has come
-//!                           trees/<volume>/     while it is reserved: the volume, made of hard links to `files`
+//!                           trees/<volume>/     while it is reserved: the volume, made of hard links to `files`, and its seal
 //! ```
 //! Nothing in `files` changes before a round is verified, synced and committed. Applying the journal can be repeated, and
 //! precedes each use of the copy, and so does a [`check`]. A round fetches whatever that has found damaged. The trees are

@@ -3,6 +3,7 @@
 //! The sender describes the volume. The receiver then asks for each pass of the [`mirror`] with one byte. After the last
 //! pass, one more `Leave` confirms that the tree was the volume from start to end.
 
+use super::mirror::seal::Outline;
 use super::mirror::{self, Frame, Receiver, Sender, Transfer};
 use super::{Volume, VolumeView};
 use crate::engine::Engine;
@@ -13,7 +14,8 @@ use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::time::{Duration, Instant};
 
 /// The requests for a pass while the volume is in use, and for the last one.
 const PASS: u8 = 1;
@@ -22,6 +24,8 @@ const LAST_PASS: u8 = 2;
 pub(super) const BUFFER: usize = 64 << 10;
 /// The directory beside a partial copy for [`Receiver::new`].
 pub(super) const INODES: &str = "inodes";
+/// After a longer reading of the copy, further passes fetch what was written meanwhile, to keep the last one short.
+const SHORT_READING: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -179,17 +183,40 @@ impl Engine {
 }
 
 impl IncomingVolume {
-    /// Copies the volume while it is in use, and repeats that while it makes the remaining difference smaller.
+    /// Copies the volume while it is in use, and repeats that while it makes the remaining difference smaller. Then
+    /// reads all of the copy back from the disk.
     ///
     /// # Errors
-    /// When either side fails.
+    /// When either side fails, or the copy is damaged.
     pub fn copy(mut self) -> io::Result<IncomingVolume> {
+        self.converge()?;
+        let began = Instant::now();
+        self.verify(true)?;
+        if began.elapsed() > SHORT_READING {
+            self.converge()?;
+        }
+        Ok(self)
+    }
+
+    fn verify(&self, reads: bool) -> io::Result<Outline> {
+        let step = || {
+            self.transfer.steps.fetch_add(1, Relaxed);
+            match self.transfer.is_canceled.load(SeqCst) {
+                true => Err(io::Error::other("the move was canceled")),
+                false => Ok(()),
+            }
+        };
+        // A cancellation is not the fault of the file at which it has ended the reading.
+        let verified = self.receiver.verify(reads, &step);
+        step().and(verified)
+    }
+
+    fn converge(&mut self) -> io::Result<()> {
         mirror::converge(|| {
             let before = self.transfer.bytes.load(Relaxed);
             self.pass(PASS).map_err(explain)?;
             Ok(self.transfer.bytes.load(Relaxed) - before)
-        })?;
-        Ok(self)
+        })
     }
 
     /// Copies what has changed, verifies the copy and seals it. It then survives a power loss, and stays until
@@ -199,6 +226,12 @@ impl IncomingVolume {
     /// When either side fails, or the copy differs from the source.
     pub fn finish(mut self) -> io::Result<()> {
         self.pass(LAST_PASS).map_err(explain)?;
+        let outline = self.verify(false)?;
+        outline.write_seal(&self.directory).map_err(explain)?;
+        // After the seal, which would otherwise vouch for damage from between the two readings.
+        if outline.is_small() {
+            self.verify(true)?;
+        }
         let store = &self.engine.0.volumes;
         let sealed = store.seal(&self.directory, &self.volume, &self.id, &self.transfer);
         sealed.map_err(explain)

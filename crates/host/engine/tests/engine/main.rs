@@ -2,6 +2,7 @@
 //! at the end, also when a test fails.
 
 mod create;
+mod damaged_copies;
 mod health;
 mod leases;
 mod life;

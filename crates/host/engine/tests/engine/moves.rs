@@ -39,7 +39,12 @@ fn request() -> VolumeRequest {
     }
 }
 
-fn begin(from: &Host, to: &Host, id: &str, transfer: Arc<Transfer>) -> io::Result<IncomingVolume> {
+pub(crate) fn begin(
+    from: &Host,
+    to: &Host,
+    id: &str,
+    transfer: Arc<Transfer>,
+) -> io::Result<IncomingVolume> {
     let ((sending, receiving), source) = (UnixStream::pair()?, from.engine().clone());
     std::thread::spawn(move || source.send_volume("data", &sending, || Ok(())));
     to.engine().receive_volume(id, "data", receiving, transfer)

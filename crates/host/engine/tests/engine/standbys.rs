@@ -19,7 +19,7 @@ fn names() -> Vec<String> {
     vec!["logs".into(), "data".into()]
 }
 
-fn file(host: &Host, volume: &str) -> PathBuf {
+pub(crate) fn file(host: &Host, volume: &str) -> PathBuf {
     host.path(&format!("data/volumes/{volume}/_data/file"))
 }
 
@@ -31,7 +31,7 @@ fn request(name: &str) -> VolumeRequest {
     }
 }
 
-fn fresh() -> RoundOptions {
+pub(crate) fn fresh() -> RoundOptions {
     RoundOptions {
         max_pause: Duration::from_secs(300),
         max_age: Duration::ZERO,
@@ -52,13 +52,13 @@ fn copies(host: &Host) -> Vec<StandbyCopy> {
 }
 
 #[track_caller]
-fn assert_fails<T>(result: Result<T, impl ToString>, part: &str) {
+pub(crate) fn assert_fails<T>(result: Result<T, impl ToString>, part: &str) {
     let text = result.err().expect("an error").to_string();
     assert!(text.contains(part), "{text}");
 }
 
 /// A primary whose volumes each have a file with their name, and a standby.
-async fn hosts() -> (Host, Host, StandbySource) {
+pub(crate) async fn hosts() -> (Host, Host, StandbySource) {
     let (from, to) = (Host::new().await, Host::new().await);
     for name in names() {
         from.engine().create_volume(request(&name)).await.unwrap();
@@ -78,7 +78,7 @@ fn receive(to: &Host, id: &'static str, socket: UnixStream) -> JoinHandle<io::Re
     })
 }
 
-async fn round(
+pub(crate) async fn round(
     source: &StandbySource,
     to: &Host,
     id: &'static str,

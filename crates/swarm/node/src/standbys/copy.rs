@@ -206,8 +206,10 @@ impl Keeper {
 
     async fn reserve(&self, order: &Standby, mark: &MoveId) -> io::Result<()> {
         let (id, mark) = (order.primary.copy.clone(), mark.clone());
-        blocking(&self.moves.engine, move |engine| {
-            engine.reserve_standby(id.as_str(), mark.as_str())
+        let is_failover = matches!(order.job, Job::Reserve(_));
+        blocking(&self.moves.engine, move |engine| match is_failover {
+            true => engine.reserve_for_failover(id.as_str(), mark.as_str()),
+            false => engine.reserve_standby(id.as_str(), mark.as_str()),
         })
         .await
     }

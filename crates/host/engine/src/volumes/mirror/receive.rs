@@ -2,11 +2,13 @@
 
 use super::frame::invalid;
 use super::metadata::{Metadata, set_nocow};
+use super::seal::{Outline, open_uncached};
+use super::send::{read, seek, walk};
 use super::stack::{self, LastWrite, Level, Stack, identity, last_write};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Transfer, Written, digest};
-use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Step, Transfer, Written, digest};
+use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::num::NonZeroU64;
@@ -58,6 +60,10 @@ impl<R: Read> Input<'_, R> {
             }
         }
     }
+}
+
+fn disturbed() -> io::Error {
+    io::Error::other("another program has changed or removed its copy: try again")
 }
 
 pub(super) fn inode_name(key: &Hash) -> Vec<u8> {
@@ -149,6 +155,56 @@ impl Receiver {
         }
         self.files.retain(|_, held| held.pass == self.pass);
         Ok(())
+    }
+
+    /// Fails unless the files are as the last pass has left them. With `reads`, their bytes are read from the disk.
+    pub(crate) fn verify(&self, reads: bool, step: Step<'_>) -> io::Result<Outline> {
+        let by_inode = BTreeMap::from_iter(self.files.values().map(|it| (it.last_write.0, it)));
+        let mut unseen = BTreeSet::from_iter(by_inode.keys().copied());
+        let mut outline = Outline::default();
+        walk(&self.root, &|| false, |found| {
+            step()?;
+            let Some(found) = found else { return Ok(()) };
+            outline.add(&found);
+            let stat = found.stat;
+            if stat.is_dir() {
+                return Ok(());
+            }
+            let held = by_inode.get(&stat.ino());
+            let held =
+                (held.filter(|it| it.last_write == last_write(stat))).ok_or_else(disturbed)?;
+            if unseen.remove(&stat.ino()) && reads && stat.is_file() {
+                self.read_back(&open_uncached(found.file)?, stat.len(), &held.blocks, step)?;
+            }
+            Ok(())
+        })?;
+        unseen.is_empty().then_some(outline).ok_or_else(|| {
+            io::Error::other("another program has removed a file of the copy: try again")
+        })
+    }
+
+    fn read_back(&self, file: &File, size: u64, blocks: &Blocks, step: Step<'_>) -> io::Result<()> {
+        let (mut blocks, mut next) = (blocks.iter().peekable(), 0);
+        loop {
+            step()?;
+            let data = seek(file, SeekFrom::Data(size.min(next * BLOCK)))?.map(|it| it / BLOCK);
+            let Some(number) = data.into_iter().chain(blocks.peek().map(|it| it.0)).min() else {
+                return Ok(());
+            };
+            let offset = number.saturating_mul(BLOCK);
+            let data = read(file, offset, size.saturating_sub(offset).min(BLOCK))?;
+            let is_equal = match blocks.next_if(|it| it.0 == number) {
+                Some((_, hash)) => self.block_hash.of(&data) == *hash,
+                // A file system may report a hole as data.
+                None => data.iter().all(|it| *it == 0),
+            };
+            if !is_equal {
+                return Err(io::Error::other(
+                    "the target's disk has changed its copy: check that disk, or choose another node",
+                ));
+            }
+            next = number + 1;
+        }
     }
 
     fn apply(
@@ -256,8 +312,6 @@ fn update(
     if is_new {
         create(directory, name, metadata)?;
     }
-    let disturbed =
-        || io::Error::other("another program has changed or removed its copy: try again");
     let file = stack::open(directory, name)?.ok_or_else(disturbed)?;
     let stat = file.metadata()?;
     if old

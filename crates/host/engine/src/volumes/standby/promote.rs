@@ -4,18 +4,20 @@ use super::check::{self, Depth};
 use super::record::{FILES, Record, TREES};
 use super::{Standbys, remove};
 use crate::engine::Engine;
-use crate::volumes::copies::RETIRED_LABEL;
+use crate::volumes::Volume;
+use crate::volumes::copies::as_retired;
 use crate::volumes::mirror::listing;
-use crate::volumes::{ANONYMOUS_LABEL, Volume};
+use crate::volumes::mirror::seal::{self, Outline};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 /// What a copy is reserved for while it is being retired. No mark has a space.
 const RETIRING: &str = "its retirement";
-/// The label of a retired copy that was damaged, which says where.
-const DAMAGED_LABEL: &str = "starling.damaged";
+/// How long a failover reads the copy from the disk, which adds to the outage: 0.5 to 5 GB, depending on the disk.
+const FAILOVER_READING: Duration = Duration::from_secs(5);
 /// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
 const SCRATCH: &str = ".scratch";
 
@@ -44,7 +46,25 @@ pub(super) fn build(directory: &Path, record: &Record, salvages: bool) -> io::Re
         listing::build(&mut rest, root, &store, &stored, &scratch, salvages)?;
     }
     remove(&tree(directory, SCRATCH))?;
-    Ok(rustix::fs::syncfs(store)?)
+    rustix::fs::syncfs(store)?;
+    for name in record.volumes.keys().filter(|_| !salvages) {
+        let tree = tree(directory, name);
+        Outline::of(&tree)?.write_seal(&tree)?;
+    }
+    Ok(())
+}
+
+/// Reads as much of a copy that is not reserved as the time allows, and notes any damage.
+pub(super) fn read_for(directory: &Path, record: &Record, limit: Duration) -> io::Result<()> {
+    let end = Instant::now() + limit;
+    let step = || match Instant::now() < end {
+        true => Ok(()),
+        false => Err(io::ErrorKind::TimedOut.into()),
+    };
+    match check::copy(directory, record, Depth::All, &step) {
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => Ok(()),
+        read => read.map(drop),
+    }
 }
 
 /// The volumes of a reserved copy that are not installed.
@@ -116,21 +136,31 @@ impl Engine {
     /// # Errors
     /// When it has no complete snapshot, is damaged, is partly installed with another mark, or [`Engine::make_vacant`] fails.
     pub fn reserve_standby(&self, id: &str, mark: &str) -> io::Result<()> {
+        self.reserve(id, mark, None)
+    }
+
+    /// The same after reading the copy from the disk for a limited time. A move has read all of it shortly before.
+    ///
+    /// # Errors
+    /// As [`Engine::reserve_standby`].
+    pub fn reserve_for_failover(&self, id: &str, mark: &str) -> io::Result<()> {
+        self.reserve(id, mark, Some(FAILOVER_READING))
+    }
+
+    fn reserve(&self, id: &str, mark: &str, reading: Option<Duration>) -> io::Result<()> {
         self.0.volumes.standbys.change(id, |directory, _| {
             let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some()) else {
                 return Err(io::Error::other("the standby has no complete copy: wait for its first round, or choose another node"));
             };
             let is_repeated = record.reserved_for.as_deref() == Some(mark);
-            match record.reserved_for {
-                None => build(directory, &record, false)?,
-                Some(_) if is_repeated => {}
-                // The earlier check may be long ago.
-                Some(_) => {
+            if !is_repeated {
+                // The check for an earlier reservation may be long ago.
+                if record.reserved_for.take().is_some() {
                     check_whole(directory, &record)?;
-                    record.reserved_for = None;
                     record.write(directory)?;
-                    build(directory, &record, false)?;
                 }
+                reading.map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
+                build(directory, &record, false)?;
             }
             for name in remaining(directory, &record)? {
                 self.make_vacant(name)?;
@@ -165,6 +195,7 @@ impl Engine {
         let Some((id, _)) = reservations.iter().find(|it| it.1 == mark) else {
             return Ok(());
         };
+        let mut installed = Ok(());
         store.standbys.change(id, |directory, progress| {
             // Another call may have come first.
             if let Some(record) = Record::read(directory)?
@@ -173,12 +204,19 @@ impl Engine {
                 && let Some(volume) = volume(directory, &record, name)
             {
                 *progress = None;
-                store.install_tree(&tree(directory, name), &volume, Some(mark))?;
+                let tree = tree(directory, name);
+                if seal::is_broken(&tree)? {
+                    let retired = as_retired(volume, id, Some(seal::BROKEN));
+                    store.install_tree(&tree, &retired, None)?;
+                    installed = Err(seal::refusal(&retired.name));
+                } else {
+                    store.install_tree(&tree, &volume, Some(mark))?;
+                }
             }
             store.standbys.tidy_installed(directory)
         })?;
         self.0.trash.notify_one();
-        Ok(())
+        installed
     }
 
     /// Turns each volume of a copy, even of a damaged one, into a retired volume. A copy without a complete snapshot is deleted.
@@ -199,15 +237,9 @@ impl Engine {
             record.write(directory)?;
             let damage = check::damage(directory);
             let names = remaining(directory, &record)?.into_iter();
-            for mut volume in names.filter_map(|name| volume(directory, &record, name)) {
-                let retired = model::moves::retired_name(&volume.name, id);
-                let name = std::mem::replace(&mut volume.name, retired);
-                volume.labels.remove(ANONYMOUS_LABEL);
-                volume.labels.insert(RETIRED_LABEL.into(), name.clone());
-                volume
-                    .labels
-                    .extend(damage.clone().map(|it| (DAMAGED_LABEL.into(), it)));
-                store.install_tree(&tree(directory, &name), &volume, None)?;
+            for volume in names.filter_map(|name| volume(directory, &record, name)) {
+                let tree = tree(directory, &volume.name);
+                store.install_tree(&tree, &as_retired(volume, id, damage.as_deref()), None)?;
             }
             store.standbys.tidy_installed(directory)
         })?;

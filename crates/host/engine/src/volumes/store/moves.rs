@@ -12,8 +12,9 @@ use crate::engine::Engine;
 use crate::error::VolumeError;
 use crate::files;
 use crate::record::Phase;
-use crate::volumes::copies::{RETIRED_LABEL, write_chain};
+use crate::volumes::copies::{RETIRED_LABEL, as_retired, write_chain};
 use crate::volumes::mark::MARK;
+use crate::volumes::mirror::seal;
 use crate::volumes::{ANONYMOUS_LABEL, Transfer, Volume, VolumeMark, event};
 use rustix::fs::{CWD, RenameFlags};
 use std::fs::{self, File};
@@ -219,33 +220,45 @@ impl Store {
 
     /// Makes retired volumes of the sealed copies with this name.
     pub(crate) fn retire_sealed(&self, name: &str) -> io::Result<()> {
-        let (claimed, copies) = (self.directory(name)?, self.paths.incoming().join(name));
+        check_name(name).map_err(io::Error::other)?;
+        let copies = self.paths.incoming().join(name);
         let mut index = lock(&self.index);
         let entries = match fs::read_dir(&copies) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             entries => entries?,
         };
         for entry in entries {
-            let sealed = entry?.path();
-            let mut volume = read_file(&sealed.join(META), &claimed)?;
-            volume.name = model::moves::retired_name(name, &crate::create::new_id()?);
-            volume.labels.remove(ANONYMOUS_LABEL);
-            volume.labels.insert(RETIRED_LABEL.into(), name.into());
-            // With one record for each name, a crash leaves a valid copy.
-            rewrite_record(&sealed, &volume, COPY)?;
-            self.install(&mut index, &sealed, &volume.name)?;
-            let retired = self.directory(&volume.name)?;
-            remove_if_exists(&retired.join(MARK))?;
-            rewrite_record(&retired, &volume, META)?;
+            self.retire_copy(&mut index, &entry?.path(), name, None)?;
         }
         let _ = fs::remove_dir(copies);
         Ok(())
+    }
+
+    /// Makes a retired volume of one sealed copy, and returns its name.
+    fn retire_copy(
+        &self,
+        index: &mut Index,
+        sealed: &Path,
+        name: &str,
+        damage: Option<&str>,
+    ) -> io::Result<String> {
+        let volume = read_file(&sealed.join(META), &self.directory(name)?)?;
+        let volume = as_retired(volume, &crate::create::new_id()?, damage);
+        // With one record for each name, a crash leaves a valid copy.
+        rewrite_record(sealed, &volume, COPY)?;
+        self.install(index, sealed, &volume.name)?;
+        let retired = self.directory(&volume.name)?;
+        remove_if_exists(&retired.join(MARK))?;
+        rewrite_record(&retired, &volume, META)?;
+        Ok(volume.name)
     }
 
     fn install(&self, index: &mut Index, sealed: &Path, name: &str) -> io::Result<()> {
         let directory = self.directory(name)?;
         self.check_vacant(name)?;
         rename(sealed, &directory)?;
+        // In a volume's directory, it means nothing.
+        let _ = fs::remove_file(directory.join(seal::SEAL));
         let entry = Arc::new(Entry::new(read(&directory)?));
         index.entries.insert(name.into(), entry);
         self.emit(event(name, "create", None));
@@ -344,18 +357,25 @@ impl Engine {
     /// Makes the sealed copy of the move `id`, if there is one, the volume `name` with the mark `id`.
     ///
     /// # Errors
-    /// When the name is taken, or on an I/O error.
+    /// When the name is taken, or on an I/O error. A damaged copy fails once, and becomes a retired volume.
     pub fn install_copy(&self, id: &str, name: &str) -> io::Result<()> {
         let store = &self.0.volumes;
         let sealed = store.sealed_copy(id, name)?;
+        // Without the lock, since it takes long. If another call installs the copy meanwhile, the result is not used.
+        let is_broken = seal::is_broken(&sealed);
         let mut index = lock(&store.index);
         if !sealed.try_exists()? {
             drop(index);
             return self.install_standby(id, name);
         }
-        store.install(&mut index, &sealed, name)?;
+        let installed = match is_broken? {
+            false => store.install(&mut index, &sealed, name),
+            true => store
+                .retire_copy(&mut index, &sealed, name, Some(seal::BROKEN))
+                .and_then(|retired| Err(seal::refusal(&retired))),
+        };
         let _ = fs::remove_dir(store.paths.incoming().join(name));
-        Ok(())
+        installed
     }
 
     /// Deletes the sealed copy of a move that has failed, if there is one.

@@ -250,6 +250,9 @@ fn what_the_disk_has_changed_is_found_by_reading_back_in_steps_or_at_once() {
     );
 
     Harm::Decayed.apply(&standby.file(SMALL));
+    // A failover goes on when its time for reading is over.
+    promote::read_for(&standby.directory, &standby.record(), Duration::ZERO).unwrap();
+    assert_eq!(standby.damage(), None);
     check::copy(
         &standby.directory,
         &standby.record(),
