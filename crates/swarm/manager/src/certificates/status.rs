@@ -133,6 +133,12 @@ impl<'a> Statuses<'a> {
                 None,
                 Some(format!("has a certificate that does not cover {host}")),
             ),
+            // Clients refuse it, so the name has none.
+            Some(Ok(bundle)) if bundle.not_before > self.now => {
+                let start = notation::time::format(bundle.not_before.0 / 1_000_000_000, 0);
+                let fault = format!("has a certificate that is not valid yet (only from {start})");
+                (None, Some(fault))
+            }
             Some(Ok(bundle)) => (Some(bundle.not_after), untimely(bundle, self.now)),
         };
         let problem = fault.map(|fault| {
@@ -153,8 +159,6 @@ impl<'a> Statuses<'a> {
 fn untimely(bundle: &Bundle, now: Timestamp) -> Option<String> {
     let fault = if bundle.not_after <= now {
         "has expired".into()
-    } else if bundle.not_before > now {
-        "is not valid yet".into()
     } else if bundle.not_after.since(now) <= Duration::from_secs(WARNING_DAYS * 24 * 3600) {
         format!("expires within {WARNING_DAYS} days")
     } else {

@@ -20,7 +20,7 @@ const DIRECTORY: &str = "https://ca.internal/directory";
 /// The status of one route after `days`, in a state that `edit` has changed. Its secret has the ID `s`.
 fn status(
     url: &str,
-    days: u32,
+    days: i64,
     edit: impl FnOnce(&mut Cluster, &mut Snapshot),
 ) -> Option<CertificateStatus> {
     let text = format!("{url},redirect=https://elsewhere.org");
@@ -59,7 +59,8 @@ fn status(
     Arc::make_mut(&mut Arc::make_mut(&mut all.services[0]).spec).routes = vec![route.clone()];
     edit(&mut cluster, &mut all);
     all.cluster = Some(Arc::new(cluster));
-    Statuses::new(&Store::restore(all), wall() + days * DAY).of(&route)
+    let now = model::Timestamp(wall().0 + days * DAY.as_nanos() as i64);
+    Statuses::new(&Store::restore(all), now).of(&route)
 }
 
 #[test]
@@ -121,6 +122,12 @@ fn the_faults_of_a_secret_are_named() {
         ("a.shop.com", Some(&*good), 75, ""),
         ("a.shop.com", Some(&*good), 77, "expires within 14 days"),
         ("a.shop.com", Some(&*good), 91, "has expired"),
+        (
+            "a.shop.com",
+            Some(&*good),
+            -2,
+            "is not valid yet (only from 2",
+        ),
         ("shop.com", Some(&*good), 0, "does not cover shop.com"),
         ("a.shop.com", Some(&*mismatched), 0, "does not belong"),
         ("a.shop.com", Some("text"), 0, "needs from 1 to 16"),
