@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use cluster_tests::hosts::service::{RUN_UNTIL_STOPPED, settled};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually, rootfs_tar};
 use test_support::DEADLINE;
 
 use super::backup::has;
@@ -22,15 +23,24 @@ fn problems(manager: &Host) -> Result<String> {
     Ok(manager.api().get("/swarm/problems")?.to_string())
 }
 
-fn largest_pack(target: &Path) -> Result<PathBuf> {
+fn largest_pack(repository: &Path) -> Result<PathBuf> {
     let mut packs = Vec::new();
-    for folder in target.join("data/data").read_dir()? {
+    for folder in repository.join("data").read_dir()? {
         for pack in folder?.path().read_dir()? {
             let pack = pack?;
             packs.push((pack.metadata()?.len(), pack.path()));
         }
     }
     Ok(packs.into_iter().max().context("no pack")?.1)
+}
+
+fn set_target(manager: &Host, target: &Path) -> Result<String> {
+    let passphrase = target.with_file_name("passphrase");
+    fs::write(&passphrase, "correct horse battery staple")?;
+    fs::create_dir(target)?;
+    let [target, passphrase] = [target, &passphrase].map(|it| it.display().to_string());
+    let arguments = [&*target, "--passphrase-file", &*passphrase];
+    manager.cli_words("volume backup target set", &arguments)
 }
 
 fn remove_service(manager: &Host, worker: &Host) -> Result<()> {
@@ -58,16 +68,11 @@ fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
         m1.docker_words("node update --availability pause m1", &[])?;
         create(m1, "db", DB)?;
         fs::write(&rows, &content)?;
-        let passphrase = cluster.dir().join("passphrase");
-        fs::write(&passphrase, "correct horse battery staple")?;
-        fs::create_dir(&target)?;
-        let [target, passphrase] = [&target, &passphrase].map(|it| it.display().to_string());
-        let arguments = [&*target, "--passphrase-file", &*passphrase];
-        m1.cli_words("volume backup target set", &arguments)?;
+        set_target(m1, &target)?;
         back_up()
     })?;
     story.step("a failed check is a problem, and nothing is pruned", || {
-        let pack = largest_pack(&target)?;
+        let pack = largest_pack(&target.join("data"))?;
         let mut bytes = fs::read(&pack)?;
         bytes[1000] ^= 1;
         fs::write(pack, bytes)?;
@@ -108,6 +113,61 @@ fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
         has(&String::from_utf8_lossy(&output.stderr), &from)?;
         ensure!(output.status.success() && fs::read(&rows)? == content);
         Ok(())
+    })?;
+    cluster.take_down()
+}
+
+#[test]
+fn damaged_images_and_a_target_on_the_volumes_own_disk_are_problems() -> Result<()> {
+    let story = Story::begin("problems of the target for backups");
+    let cluster = Cluster::builder().workers(1).without_image().start()?;
+    let (m1, target) = (cluster.host("m1"), cluster.dir().join("target"));
+    let lists = |text: &str, is_listed: bool| {
+        eventually(text, 2 * DEADLINE, || {
+            let all = problems(m1)?;
+            ensure!(all.contains(text) == is_listed, "{all}");
+            Ok(())
+        })
+    };
+    let images = target.join(".images");
+    let has_stored = |count: usize| {
+        eventually("the images are stored", 2 * DEADLINE, || {
+            ensure!(images.join("snapshots").read_dir()?.count() == count);
+            ensure!(images.join("locks").read_dir()?.count() == 0);
+            Ok(())
+        })
+    };
+    let own_disk = "is on a disk of this host";
+    story.step("the manager backs up its volume to its own disk", || {
+        let import = format!("/images/create?fromSrc=-&repo={IMAGE}");
+        m1.api().upload(&import, rootfs_tar()?)?;
+        m1.docker_words("node update --availability pause w1", &[])?;
+        let line = format!("service create -d --no-resolve-image --name db {DB} {IMAGE} sh -c");
+        m1.cli_words(&line, &[RUN_UNTIL_STOPPED])?;
+        settled(&m1.api(), "db", 1, DEADLINE)?;
+        set_target(m1, &target)?;
+        eventually("a backup is made", DEADLINE, || {
+            m1.cli_words("volume backup create data", &[])
+        })?;
+        // The image, and the list of pins.
+        has_stored(2)
+    })?;
+    story.step("a failed check of the images is a problem", || {
+        fs::remove_file(largest_pack(&images)?)?;
+        m1.cli_refuses("volume backup check .images", &[])?;
+        has(&problems(m1)?, "image-backup")
+    })?;
+    story.step("so is the disk, unless there is a single node", || {
+        lists(own_disk, true)?;
+        m1.docker_words("node rm --force w1", &[])?;
+        lists(own_disk, false)
+    })?;
+    story.step("the image is stored again, and a repair succeeds", || {
+        has_stored(3)?;
+        // The node's report, which has replaced the text of the check.
+        lists("a check has failed", true)?;
+        m1.cli_words("volume backup repair .images", &[])?;
+        lists("image-backup", false)
     })?;
     cluster.take_down()
 }

@@ -7,6 +7,7 @@ mod follow;
 pub(crate) mod images;
 mod job;
 mod local;
+pub(crate) mod own_disk;
 mod run;
 mod turns;
 
@@ -17,11 +18,13 @@ use async_impl::async_impl;
 use backend::{Error, Findings, OnProgress, StoredBackups};
 use engine::Engine;
 use http::StatusCode;
+use model::Timestamp;
 use model::volume_backup::{
     Access, ClaimBackups, Location, StoredBackup, Target, VolumeBackupChange, local_lineage,
 };
 use repository::ErrorKind;
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use tokio::io::AsyncRead;
 use turns::Turns;
 
@@ -32,6 +35,8 @@ pub struct Backups {
     swarm: Swarm,
     local: LocalBackups,
     turns: Turns,
+    /// When the repository of images was last examined here.
+    images_examined: Arc<Mutex<Option<Timestamp>>>,
 }
 
 impl Backups {
@@ -42,6 +47,7 @@ impl Backups {
             swarm,
             local,
             turns: Turns::default(),
+            images_examined: Arc::default(),
         }
     }
 }

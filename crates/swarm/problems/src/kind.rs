@@ -89,7 +89,7 @@ kinds! {
     VolumeBackupFailed "volume-backup-failed" "volumes" "a backup succeeds";
     VolumeBackupDamaged "volume-backup-damaged" "volumes" "a repair, or a check of all data, succeeds";
     VolumeBackupOverdue "volume-backup-overdue" "volumes" "a backup is stored";
-    ImageBackup "image-backup" "volumes" "the target has all pinned images";
+    ImageBackup "image-backup" "volumes" "the target has all pinned images, and no damage";
     StandbyLabel "standby-label" "volumes" "the label takes effect";
     FailoverAtRisk "failover-at-risk" "volumes" "there are three managers, or workers have the volume and its standbys";
     ReaderLeftBehind "reader-left-behind" "volumes" "the service can follow a failover";

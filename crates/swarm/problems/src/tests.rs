@@ -148,6 +148,33 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
     );
 }
 
+#[test]
+fn damage_to_the_backups_of_images_counts_even_if_all_are_stored_again() {
+    let mut store = swarm();
+    change(&mut store, VolumeBackupChange::SetTarget(Box::default()));
+    let remedies = |store: &mut Store, images: &[&str], error: &str| {
+        let (images, error) = (images.iter().map(|it| (*it).into()).collect(), error.into());
+        change(store, VolumeBackupChange::ImagesSaved { images, error });
+        let all = list(store, &Facts::default(), HOUR).into_iter();
+        let ours = all.filter(|it| Kind::of(it) == Some(Kind::ImageBackup) && it.counts());
+        String::from_iter(ours.map(|it| it.remedy))
+    };
+    assert_eq!(remedies(&mut store, &[], "cut"), "", "nothing is pinned");
+    let mut spec = ServiceSpec {
+        name: "db".into(),
+        ..ServiceSpec::default()
+    };
+    Arc::make_mut(&mut spec.task).image_pin = Some(model::image::ImagePin {
+        id: "1".into(),
+        ..Default::default()
+    });
+    let (id, spec) = ("s".into(), spec.into());
+    apply(&mut store, vec![Change::CreateService { id, spec }]);
+    assert!(remedies(&mut store, &[], "cut").contains("the leader tries again"));
+    assert!(remedies(&mut store, &["1"], "cut").contains("backup repair .images"));
+    assert_eq!(remedies(&mut store, &["1"], ""), "");
+}
+
 fn list(store: &Store, facts: &Facts, after: Duration) -> Vec<Problem> {
     let now = Timestamp(0) + after;
     let mut all = of_swarm(store, facts, now);

@@ -7,7 +7,7 @@ use model::copies::Doubt;
 use model::problem::Problem;
 use model::restore::{advice, backup_command, import_command};
 use model::standby::{STANDBY_LABEL, Status};
-use model::volume_backup::{BACKUP_LABEL, Failure, VolumeBackups};
+use model::volume_backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, VolumeBackups};
 use model::{
     Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, Task, Timestamp,
 };
@@ -229,16 +229,22 @@ pub(crate) fn of_target(view: &Store, state: &VolumeBackups) -> Option<Problem> 
         ));
     }
     let failure = state.images_failure.as_ref()?;
-    let missing = images::pinned(view).difference(&state.images).count();
-    let problem = format!(
-        "the target for backups lacks {missing} of the images that no registry has ({})",
-        failure.error
-    );
-    (missing > 0).then(|| {
-        Kind::ImageBackup.warning(
-            SWARM,
-            problem,
-            "remove the cause, and the leader tries again",
-        )
-    })
+    let (pinned, why) = (images::pinned(view), &failure.error);
+    let (text, remedy) = match pinned.difference(&state.images).count() {
+        0 => (
+            format!(
+                "the backups of the images that no registry has are damaged or could not be checked ({why})"
+            ),
+            format!(
+                "remove the cause, and run 'starling volume backup repair {IMAGES_REPOSITORY}'"
+            ),
+        ),
+        missing => (
+            format!(
+                "the target for backups lacks {missing} of the images that no registry has ({why})"
+            ),
+            "remove the cause, and the leader tries again".into(),
+        ),
+    };
+    (!pinned.is_empty()).then(|| Kind::ImageBackup.warning(SWARM, text, remedy))
 }

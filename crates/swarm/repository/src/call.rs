@@ -5,6 +5,7 @@ use crate::{Backup, Description, Error, Inventory, OnProgress, Result, Source};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
+use model::Timestamp;
 use model::volume_backup::Access;
 use std::io;
 use std::os::fd::OwnedFd;
@@ -22,25 +23,41 @@ const ARGUMENTS: &[&str] = &["repository"];
 const ARGUMENTS: &[&str] = &["--exact", "tests::child", "--ignored", "--nocapture"];
 /// The threads with which rustic_core reads indexes and packs. They mostly wait for the server, and each needs memory.
 const THREADS: &str = "6";
+const UNEXPECTED: &str = "the repository's process sent unexpected data";
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
 /// Stores a backup. It creates the repository if that is certainly absent.
 ///
 /// # Errors
-/// If anything cannot be read or stored. There is then no backup.
+/// If anything cannot be read, verified or stored. There is then no backup.
 pub fn back_up(
     access: Access,
     source: Source,
     description: Description,
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<Backup>> {
-    let (input, data) = match source {
-        Source::Directory { snapshot, live } => (Input::Directory { snapshot, live }, None),
-        Source::Stream { name, data } => (Input::Stream(name), Some(data)),
-    };
+    let work = |input| Work::BackUp(input, description);
     Box::pin(async move {
-        let mut made = run(access, Work::BackUp(input, description), data, progress).await?;
+        let mut made = match source {
+            Source::Directory {
+                snapshot,
+                live,
+                verify,
+            } => {
+                let work = work(Input::Directory { snapshot, live });
+                let (mut process, mut input) = Process::start(access, work, progress).await?;
+                if matches!(process.next().await?, Next::HasRead) {
+                    verify.await.map_err(Error::other)?;
+                    // If this fails, the child has ended, which `outcome` reports.
+                    let _ = input.write_all(&protocol::frame(DATA, &[])).await;
+                }
+                process.outcome().await?
+            }
+            Source::Stream { name, data } => {
+                run(access, work(Input::Stream(name)), Some(data), progress).await?
+            }
+        };
         made.backups
             .pop()
             .ok_or_else(|| Error::other("no backup was made"))
@@ -61,6 +78,19 @@ pub fn list(access: Access) -> BoxFuture<'static, Result<Vec<Backup>>> {
 /// If the repository cannot be read.
 pub fn inventory(access: Access) -> BoxFuture<'static, Result<Inventory>> {
     Box::pin(run(access, Work::List, None, Arc::new(drop)))
+}
+
+/// As [`inventory`], but only the backups that are complete, and any damage. Like a backup, it reads back the share of
+/// the data that belongs to the time after `since`.
+///
+/// # Errors
+/// If the repository is in use, or cannot be read.
+pub fn examine(
+    access: Access,
+    since: Timestamp,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<Inventory>> {
+    Box::pin(run(access, Work::Examine(since), None, progress))
 }
 
 /// Deletes these backups, and then the data that no backup needs.
@@ -121,6 +151,7 @@ pub fn read(access: Access, id: String) -> BoxFuture<'static, Result<Reader>> {
                 Ok((mut process, input)) => match process.next().await {
                     Ok(Next::Data(data)) => return Some((Ok(data), Ok((process, input)))),
                     Ok(Next::End(_)) => return None,
+                    Ok(Next::HasRead) => Error::other(UNEXPECTED),
                     Err(error) => error,
                 },
                 Err(error) => error,
@@ -141,10 +172,7 @@ async fn run(
     let (mut process, mut input) = Process::start(access, work, progress).await?;
     tokio::select! {
         error = feed(data, &mut input) => Err(error),
-        next = process.next() => match next? {
-            Next::End(backups) => Ok(backups),
-            Next::Data(_) => Err(Error::other("the repository's process sent unexpected data")),
-        },
+        outcome = process.outcome() => outcome,
     }
 }
 
@@ -176,6 +204,7 @@ struct Process {
 
 enum Next {
     Data(Bytes),
+    HasRead,
     End(Inventory),
 }
 
@@ -207,6 +236,7 @@ impl Process {
                 Ok((DATA, data)) => return Ok(Next::Data(data.into())),
                 Ok((_, json)) => match serde_json::from_slice(&json).map_err(Error::other)? {
                     Message::Progress(progress) => (self.progress)(progress),
+                    Message::HasRead => return Ok(Next::HasRead),
                     Message::Outcome(outcome) => break Some(outcome),
                 },
                 Err(error) if error.kind() == io::ErrorKind::Other => {
@@ -226,6 +256,13 @@ impl Process {
             )))
         };
         outcome.unwrap_or_else(died).map(Next::End)
+    }
+
+    async fn outcome(&mut self) -> Result<Inventory> {
+        match self.next().await? {
+            Next::End(found) => Ok(found),
+            Next::Data(_) | Next::HasRead => Err(Error::other(UNEXPECTED)),
+        }
     }
 
     async fn frame(&mut self) -> io::Result<(u8, Vec<u8>)> {

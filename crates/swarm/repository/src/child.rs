@@ -4,6 +4,7 @@ mod archive;
 mod blobs;
 mod both_kinds;
 mod damage;
+mod examine;
 mod files;
 mod lock;
 mod maintain;
@@ -68,6 +69,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
             open::check_key(session)?;
             found = snapshots::all(session)?.0;
         }
+        Work::Examine(since) => found = examine::examine(session, since)?,
         Work::Forget(ids) => maintain::forget(session, &ids)?,
         Work::Check { read_data } => maintain::check(session, read_data)?,
         Work::Repair { force } => found.damaged = repair::repair(session, force)?,

@@ -3,7 +3,8 @@
 //! Each call runs `starling repository` as a child process, and dropping its future or its reader ends that child. So
 //! a panic of rustic_core, or its memory, never costs the daemon. The keys reach the child through its standard input.
 //!
-//! - A backup exists once its snapshot file does. That is written last, and only if every file was read.
+//! - A backup exists once its snapshot file does. That is written last, and only if every file was read, and
+//!   the daemon has confirmed that they were the right ones.
 //! - Writers hold restic's locks. One whose lock may have expired neither commits nor deletes.
 //! - A backup stores again what is known to be lost, and nothing is pruned until the damage is repaired.
 //! - An error is never taken for an absent repository, and a folder with data is never initialised again.
@@ -16,10 +17,11 @@ mod retention;
 #[cfg(test)]
 mod tests;
 
-pub use call::{back_up, check, forget, inventory, list, read, repair};
+pub use call::{back_up, check, examine, forget, inventory, list, read, repair};
 pub use child::main;
 pub use retention::expired;
 
+use futures_util::future::BoxFuture;
 use model::volume_backup::Progress;
 use model::{Labels, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -84,6 +86,8 @@ pub enum Source {
         snapshot: PathBuf,
         /// The volume itself. Its change times show which files need not be read again.
         live: Option<PathBuf>,
+        /// Awaited once every file is read. The backup exists only after it has succeeded.
+        verify: BoxFuture<'static, std::result::Result<(), String>>,
     },
     /// One file. If reading it fails, so does the backup.
     Stream {
@@ -136,4 +140,6 @@ pub struct Inventory {
     pub backups: Vec<Backup>,
     /// The IDs of the snapshot files that are damaged.
     pub damaged: Vec<String>,
+    /// Only in the result of [`examine`]: what it has found wrong with the repository.
+    pub damage: Option<String>,
 }

@@ -2,6 +2,7 @@
 //!
 //! Both run the same executable, so this needs no versions. A frame is a kind, a length and that many bytes. The daemon
 //! sends a request, and for a stream its data and an empty frame. The child sends progress or data, and one outcome.
+//! The backup of a directory also needs an empty frame, which answers [`Message::HasRead`].
 
 use crate::{Description, Inventory, Result};
 use model::Timestamp;
@@ -40,6 +41,7 @@ pub(crate) struct Request {
 pub(crate) enum Work {
     BackUp(Input, Description),
     List,
+    Examine(#[serde(with = "Nanoseconds")] Timestamp),
     Forget(Vec<String>),
     Check { read_data: bool },
     Repair { force: bool },
@@ -59,6 +61,8 @@ pub(crate) enum Input {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     Progress(#[serde(with = "Counters")] Progress),
+    /// The directory is stored, and only its snapshot file remains to be written.
+    HasRead,
     /// The backups that were made or listed, or the damaged ones that were deleted.
     Outcome(Result<Inventory>),
 }

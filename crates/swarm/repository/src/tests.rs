@@ -68,8 +68,11 @@ impl Fixture {
     }
 
     async fn back_up_with(&self, live: Option<PathBuf>, later: Duration) -> Result<Backup> {
-        let snapshot = self.volume.clone();
-        let source = Source::Directory { snapshot, live };
+        let source = Source::Directory {
+            snapshot: self.volume.clone(),
+            live,
+            verify: Box::pin(async { Ok(()) }),
+        };
         back_up(self.access.clone(), source, description(later), quiet()).await
     }
 
@@ -194,6 +197,7 @@ async fn a_backup_is_listed_as_it_was_described_and_stored_privately() {
     let source = Source::Directory {
         snapshot: it.volume.clone(),
         live: None,
+        verify: Box::pin(async { Ok(()) }),
     };
     let (described, report) = (description(Duration::ZERO), move |it| {
         seen.send(it).unwrap()
@@ -291,6 +295,46 @@ async fn a_stream_comes_back_as_it_was_unless_it_broke_off() {
     let broken = AsyncReadExt::chain(std::io::Cursor::new(data), directory);
     assert_eq!(kind(store(Box::new(broken)).await), Some(ErrorKind::Other));
     assert_eq!(it.list().await.unwrap(), [made]);
+}
+
+#[tokio::test]
+async fn a_directory_becomes_a_backup_only_once_it_is_verified() {
+    let it = Fixture::new();
+    it.write("one", "good");
+    let good = it.back_up().await.unwrap();
+    it.write("one", "changed by another program");
+    // Without an answer the call is dropped, which the child cannot tell from the daemon's death.
+    for answer in [Some(Err("changed".to_owned())), None] {
+        let (asked, is_asked) = tokio::sync::oneshot::channel();
+        let (exited, has_exited) = tokio::sync::oneshot::channel::<()>();
+        let is_answered = answer.is_some();
+        let source = Source::Directory {
+            snapshot: it.volume.clone(),
+            live: None,
+            verify: Box::pin(async move {
+                if let Some(answer) = answer {
+                    return answer;
+                }
+                asked.send(()).unwrap();
+                std::future::pending().await
+            }),
+        };
+        let progress = Arc::new(move |_| assert!(!exited.is_closed()));
+        let made = back_up(
+            it.access.clone(),
+            source,
+            description(Duration::ZERO),
+            progress,
+        );
+        tokio::select! {
+            made = made => assert_eq!(made.unwrap_err().text, "changed"),
+            _ = is_asked, if !is_answered => {}
+        }
+        has_exited.await.unwrap_err();
+        assert_eq!(it.list().await.unwrap(), std::slice::from_ref(&good));
+        assert_eq!(it.stored("locks"), [] as [PathBuf; 0]);
+    }
+    it.check().await.unwrap();
 }
 
 /// restic needs the blob as both kinds, and rustic_core takes them for duplicates.

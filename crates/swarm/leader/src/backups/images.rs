@@ -3,7 +3,7 @@
 //! Only its result is in the log, because its node is chosen by the [`Directory`], which is not. A new leader makes a
 //! new attempt, and the node skips what the repository already has.
 //!
-//! The target may lose images, for example when its bucket is emptied. So attempts are repeated even if none is missing.
+//! The target may lose images, for example when its bucket is emptied or a file is damaged. So attempts are repeated even if none is missing.
 
 use super::{NotOrdered, STALL_LIMIT, active_target};
 use crate::images::Directory;
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
 
-/// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads one list.
+/// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads the indexes and a share of the data.
 pub const CHECK_PERIOD: Duration = Duration::from_secs(3600);
 /// The shortest such time. It applies after a backup of a volume, which a restore could not use without its image.
 pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ pub fn pinned(view: &Store) -> BTreeSet<String> {
     ids.map(str::to_owned).collect()
 }
 
-fn result(images: BTreeSet<String>, error: String) -> Change {
+pub(crate) fn result(images: BTreeSet<String>, error: String) -> Change {
     Change::VolumeBackups(VolumeBackupChange::ImagesSaved { images, error })
 }
 
@@ -181,7 +181,6 @@ impl ImageBackups {
         // Each attempt either adds an image and loses none, or fails and is followed by a pause.
         let error = match attempt.expected.difference(&images).next() {
             Some(id) if error.is_empty() => format!("the repository lacks image {id}"),
-            None if images != attempt.images => String::new(),
             _ => error,
         };
         Ok(Some(result(images, error)))

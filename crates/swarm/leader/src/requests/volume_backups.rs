@@ -2,10 +2,10 @@
 
 use super::moves::known_claim;
 use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition};
-use crate::backups::refusal;
+use crate::backups::{images, refusal};
 use model::backup::{BackupChange, S3Access};
 use model::control::Written;
-use model::volume_backup::{VolumeBackupChange, is_backup_label};
+use model::volume_backup::{IMAGES_REPOSITORY, VolumeBackupChange, is_backup_label};
 use model::{Change, Feature, ServiceSpec, validate};
 use store::Store;
 
@@ -67,6 +67,12 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
             }
         }
         VolumeBackupChange::SetTarget(it) => check_endpoint(context, it.location.s3.as_ref())?,
+        VolumeBackupChange::Checked { volume, damage } if volume == IMAGES_REPOSITORY => {
+            // A failure also makes the next attempt due, which stores again what is lost.
+            let images = view.cluster().map(|it| it.volume_backups.images.clone());
+            let result = images::result(images.unwrap_or_default(), damage.clone());
+            return Ok((vec![result], Written::Done));
+        }
         VolumeBackupChange::Checked { .. } => ensure_managers_have(view, Feature::BackupChecks)?,
         _ if change.is_for_clients() => {}
         _ => return invalid("only the leader records the policies and the steps of backups"),

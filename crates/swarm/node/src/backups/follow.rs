@@ -171,7 +171,7 @@ impl Backups {
             let turn = this.turns.take(vec![part.name.clone()]).await.remove(0);
             let (host, progress) = (engine::host::hostname(), part.on_progress(Arc::new(turn)));
             let may_prune = Box::pin(part.enter_with_consent(Phase::Pruning));
-            let saved = images::save(&this.engine, access, ids, &swarm, host, progress, may_prune);
+            let saved = images::save(&this, access, ids, &swarm, host, progress, may_prune);
             part.announce(saved.await);
         });
         Job::start(id, parts, owner, work)

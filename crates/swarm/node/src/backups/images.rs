@@ -4,11 +4,13 @@
 //! A swarm also stores the list of its pins whenever that changes. The lists say when an image was last needed, and
 //! they keep swarms that share a target from deleting each other's images.
 
+use super::Backups;
 use engine::Engine;
 use futures_util::future::BoxFuture;
+use leader::backups::images::CHECK_PERIOD;
 use model::Timestamp;
 use model::volume_backup::{Access, News};
-use repository::{Backup, Description, ErrorKind, OnProgress, Source};
+use repository::{Backup, Description, ErrorKind, Inventory, OnProgress, Source};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio_util::io::StreamReader;
@@ -28,14 +30,30 @@ async fn list(access: &Access) -> Result<Vec<Backup>, String> {
     }
 }
 
+/// As [`list`], but only the backups that are complete, and any damage.
+async fn examine(
+    backups: &Backups,
+    access: &Access,
+    progress: OnProgress,
+) -> Result<Inventory, String> {
+    let now = Timestamp(crate::host::unix_nanos());
+    let last = isolation::lock(&backups.images_examined).replace(now);
+    // Before that period, another node has had the order.
+    let since = last.unwrap_or_default().max(now - CHECK_PERIOD * 2);
+    match repository::examine(access.clone(), since, progress).await {
+        Err(error) if error.kind == ErrorKind::NoRepository => Ok(Inventory::default()),
+        found => found.map_err(|error| error.text),
+    }
+}
+
 fn newest<'a>(backups: &'a [Backup], lineage: &str) -> Option<&'a Backup> {
     backups.iter().rfind(|it| it.description.lineage == lineage)
 }
 
-/// Stores those of `images`, the pins of the swarm with the ID `swarm`, that the repository lacks. A prune waits for
-/// `may_prune`.
+/// Stores those of `images`, the pins of the swarm with the ID `swarm`, that the repository lacks or has lost
+/// data of. Damage is an error until it is repaired. A prune waits for `may_prune`.
 pub(super) async fn save(
-    engine: &Engine,
+    here: &Backups,
     access: Access,
     images: BTreeSet<String>,
     swarm: &str,
@@ -43,8 +61,9 @@ pub(super) async fn save(
     progress: OnProgress,
     may_prune: BoxFuture<'_, ()>,
 ) -> News {
-    let mut backups = match list(&access).await {
-        Ok(backups) => backups,
+    let engine = &here.engine;
+    let (mut backups, damage) = match examine(here, &access, progress.clone()).await {
+        Ok(found) => (found.backups, found.damage),
         Err(error) => {
             let images = BTreeSet::new();
             return News::Images { images, error };
@@ -81,7 +100,7 @@ pub(super) async fn save(
             }
         }
     }
-    let (mut saved, mut errors) = (BTreeSet::new(), Vec::new());
+    let (mut saved, mut errors) = (BTreeSet::new(), Vec::from_iter(damage));
     for id in &images {
         if newest(&backups, id).is_none() {
             // The leader asks a node that has it.

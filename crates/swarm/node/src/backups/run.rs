@@ -206,9 +206,14 @@ impl Run {
         snapshot: &Snapshot,
     ) -> Result<(Saved, Option<String>), String> {
         let (name, at) = (&member.part.name, snapshot.taken_at());
+        let verifier = snapshot.verifier();
         let source = Source::Directory {
             snapshot: snapshot.directory(name),
             live: Some(snapshot.live_directory(name)),
+            verify: Box::pin(async move {
+                let verified = isolation::plain::spawn_blocking(verifier).await;
+                (verified.map_err(|it| it.to_string())?).map_err(|why| with_causes(&why))
+            }),
         };
         let mut follows = member.identity.lineage();
         let description = Description {
@@ -227,11 +232,6 @@ impl Run {
             backup = repository::back_up(access, source, description, progress) => backup,
         };
         let backup = backup.map_err(|error| error.text)?;
-        let verified = isolation::plain::spawn_blocking(snapshot.verifier()).await;
-        if let Err(why) = verified.map_err(|error| error.to_string())? {
-            let (id, why) = (backup.id, with_causes(&why));
-            return Err(format!("the backup {id} may lack files: {why}"));
-        }
         let saved = Saved {
             run: self.id.clone(),
             id: backup.id,

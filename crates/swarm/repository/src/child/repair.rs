@@ -10,6 +10,7 @@ use super::packs::{self, Index, Pack, Writer};
 use super::session::Session;
 use super::{damage, snapshots};
 use crate::{Error, ErrorKind, Result};
+use model::volume_backup::IMAGES_REPOSITORY;
 use rustic_core::{FileType, Id};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,8 +48,14 @@ pub(super) fn repair(session: &'static Session, force: bool) -> Result<Vec<Strin
 fn incomplete(session: &Session, broken: &[String]) -> Error {
     let named = Vec::from_iter(broken.iter().take(MAX_NAMED).map(|id| &id[..8]));
     let (name, count) = (&session.access.name, broken.len());
+    let supply = match name.as_str() {
+        IMAGES_REPOSITORY => "wait until the leader has stored the pinned images again".into(),
+        _ => format!(
+            "run 'starling volume backup create {name}', which stores again what the volume still has"
+        ),
+    };
     let text = format!(
-        "{count} of the backups cannot be restored in full ({}): run 'starling volume backup create {name}', which stores again what the volume still has, and repeat the repair; with --force, it deletes those that remain incomplete",
+        "{count} of the backups cannot be restored in full ({}): {supply}, and repeat the repair; with --force, it deletes those that remain incomplete",
         named.join(", ")
     );
     Error::new(ErrorKind::Damaged, text)

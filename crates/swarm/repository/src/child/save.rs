@@ -6,7 +6,7 @@ use super::open::{damage as unreadable, failure, open};
 use super::session::Session;
 use super::walk::{self, Entry, Walk};
 use super::{damage, receive, snapshots, sparse};
-use crate::protocol::Input;
+use crate::protocol::{Input, Message};
 use crate::{Backup, Description, Error, ErrorKind, Result};
 use model::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType};
@@ -79,6 +79,11 @@ pub(super) fn back_up(
         if session.has_skipped_file.load(SeqCst) {
             sparse::complete(session, &blobs, root, &mut snapshot)?;
         }
+    }
+    if matches!(source.input, Input::Directory { .. }) {
+        // A daemon that finds the copy changed, or dies, closes the socket instead.
+        session.tell(&Message::HasRead);
+        receive(&session.socket).map_err(Error::other)?;
     }
     let mut backup = snapshots::commit(session, snapshot)?;
     backup.damage = isolation::lock(&session.noted).take().map(|it| it.text);

@@ -176,7 +176,7 @@ impl Session {
     }
 
     /// If the daemon has gone, another thread notices that.
-    fn tell(&self, message: &Message) {
+    pub(super) fn tell(&self, message: &Message) {
         let _ = self.send(MESSAGE, &serde_json::to_vec(message).unwrap_or_default());
     }
 

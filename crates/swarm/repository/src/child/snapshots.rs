@@ -141,5 +141,10 @@ pub(super) fn all(session: &Session) -> Result<(Inventory, Timestamp)> {
     damaged.sort();
     let last = Timestamp(read.last().map_or(i64::MIN, |it| it.0));
     let backups = read.into_iter().map(|it| it.2).collect();
-    Ok((Inventory { backups, damaged }, last))
+    let found = Inventory {
+        backups,
+        damaged,
+        damage: None,
+    };
+    Ok((found, last))
 }

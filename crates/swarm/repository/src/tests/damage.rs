@@ -204,3 +204,40 @@ async fn a_directory_that_is_not_the_shared_one_gets_no_backup() {
         assert_eq!(it.stored(""), [] as [PathBuf; 0]);
     }
 }
+
+#[tokio::test]
+async fn an_examination_leaves_out_a_damaged_stream_and_reports_damage_until_the_repair() {
+    for how in [Harm::Changed, Harm::Cut, Harm::Missing] {
+        for folder in ["data", "trees", "index", "snapshots"] {
+            let (it, case) = (Fixture::new(), format!("{folder} {how:?}"));
+            let content = noise(1, 9000);
+            let store = async || {
+                let data = Box::new(std::io::Cursor::new(content.clone()));
+                let (name, described) = ("image.tar".into(), description(Duration::ZERO));
+                let source = Source::Stream { name, data };
+                let made = back_up(it.access.clone(), source, described, quiet());
+                made.await.unwrap()
+            };
+            let look = || examine(it.access.clone(), description(Duration::ZERO).at, quiet());
+            assert_eq!(kind(look().await), Some(ErrorKind::NoRepository));
+            let first = store().await;
+            let found = look().await.unwrap();
+            assert_eq!((found.backups, found.damage), (vec![first], None));
+            let largest = it.largest_pack();
+            let mut files = it.stored(if folder == "trees" { "data" } else { folder });
+            files.retain(|file| (*file == largest) == (folder == "data"));
+            harm(&files[0], how);
+
+            let found = look().await.unwrap();
+            assert_eq!(found.backups, [], "{case}");
+            let again = store().await;
+            assert!(it.bytes(&again).await.unwrap() == content, "{case}");
+            let found = look().await.unwrap();
+            assert_eq!(found.backups.last().unwrap().id, again.id, "{case}");
+            let has_left_nothing = (folder, how) == ("snapshots", Harm::Missing);
+            assert_eq!(found.damage.is_none(), has_left_nothing, "{case}");
+            it.repair(true).await.unwrap();
+            assert_eq!(look().await.unwrap().damage, None, "{case}");
+        }
+    }
+}

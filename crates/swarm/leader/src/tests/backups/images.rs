@@ -75,7 +75,7 @@ impl Case {
 fn each_holder_stores_its_images_and_the_leaders_node_comes_first() {
     let mut case = Case::new(&[("a", "1"), ("b", "2")]);
     assert_eq!(case.ordered(), "b");
-    case.finish(&["2"], "this node lacks image 1");
+    case.finish(&["2"], "");
     assert_eq!(case.ordered(), "a");
     case.finish(&["1", "2", "unpinned"], "");
     assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));
@@ -87,7 +87,7 @@ fn each_holder_stores_its_images_and_the_leaders_node_comes_first() {
 fn an_image_that_no_suitable_node_has_causes_no_order() {
     let mut case = Case::new(&[("a", "1"), ("c", "2")]);
     assert_eq!(case.ordered(), "a");
-    case.finish(&["1"], "this node lacks image 2");
+    case.finish(&["1"], "");
     assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));
     case.h.ask_backups(target("/other", true));
     assert_eq!(case.ordered(), "");
@@ -144,4 +144,25 @@ fn images_that_the_target_has_lost_are_stored_again() {
     assert_eq!(failure.error, "the repository lacks image 1");
     case.h.skip(failure.retry_delay());
     assert_eq!(case.ordered(), "a");
+}
+
+#[test]
+fn damage_is_a_failure_until_a_repair_even_if_an_image_is_nowhere() {
+    let mut case = Case::new(&[("a", "1")]);
+    let state = |case: &Case| {
+        let state = case.h.store.cluster().unwrap().volume_backups.clone();
+        let failure = state.images_failure.unwrap_or_default();
+        (state.images.len(), failure.error)
+    };
+    case.decide();
+    case.finish(&["1"], "a pack is missing");
+    assert_eq!(state(&case), (1, "a pack is missing".into()));
+    for damage in ["", "a check has failed"] {
+        let checked = VolumeBackupChange::Checked {
+            volume: IMAGES_REPOSITORY.into(),
+            damage: damage.into(),
+        };
+        assert_eq!(case.h.ask_backups(checked), "");
+        assert_eq!(state(&case), (1, damage.into()));
+    }
 }

@@ -77,7 +77,15 @@ fn backup(id: &str, swarm: &str, lineage: &str, at: i64) -> Backup {
 fn newest(repositories: impl IntoIterator<Item = (String, Vec<Backup>)>) -> Newest {
     let chosen = |(volume, backups): (String, _)| {
         let damaged = Vec::new();
-        let chosen = choose(&saved(), &volume, Inventory { backups, damaged });
+        let chosen = choose(
+            &saved(),
+            &volume,
+            Inventory {
+                backups,
+                damaged,
+                damage: None,
+            },
+        );
         (volume, chosen.unwrap())
     };
     Newest(Ok(repositories.into_iter().map(chosen).collect()))
@@ -102,7 +110,15 @@ fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
     let plan = volumes(&state.claims, &newest, &[]).remove(0);
     assert_eq!((&*plan.backup_id, plan.warnings.len()), ("own", 1));
     let (backups, damaged) = (Vec::new(), vec!["id".into()]);
-    let unread = choose(&state, "db", Inventory { backups, damaged });
+    let unread = choose(
+        &state,
+        "db",
+        Inventory {
+            backups,
+            damaged,
+            damage: None,
+        },
+    );
     assert!(matches!(unread, Some(Err(_))), "damage is not absence");
 }
 
