@@ -150,6 +150,13 @@ impl Claim {
         self.moved.as_deref().filter(|it| it.is_under_way())
     }
 
+    /// Whether it is as the backup that was restored at `epoch` has it, so that the volume may have moved since. A switch
+    /// ends that, and so does a move that was allowed to begin: a restore ends all moves and forgets what they discarded.
+    /// Other changes, such as those of standbys and backups, say nothing about the volume's place.
+    pub fn is_unproven(&self, epoch: u64) -> bool {
+        self.meta.version <= epoch && self.moving().is_none() && self.discarded.is_empty()
+    }
+
     /// Whether no task may use the volume, because of a move or a backup.
     pub fn is_paused(&self) -> bool {
         self.is_paused_for_move() || self.is_paused_for_backup()

@@ -23,7 +23,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
         true => Vec::new(),
         false => scheduler::mounters(view, &copying),
     };
-    let epoch = view.recovery().map_or(0, |it| it.epoch);
+    let epoch = view.recovery().map(|it| it.epoch);
     for claim in view.claims() {
         if claim.moved.is_none()
             && claim
@@ -49,7 +49,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
         }
         // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
         // has stopped the tasks can tell whether that copy has become the volume.
-        if !claim.is_paused_for_move() && claim.meta.changed >= epoch {
+        if !claim.is_paused_for_move() && !epoch.is_some_and(|it| claim.is_unproven(it)) {
             let (volume, mark) = (volume(), claim.task.to_string());
             let follows = claim.follows.clone();
             add(

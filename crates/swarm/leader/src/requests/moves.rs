@@ -119,9 +119,7 @@ pub(super) fn begin(
 /// A volume may have moved since the backup that its claim is from, and a new move would open its outdated copy again.
 /// A running task rules that out, because none starts with such a copy.
 fn doubt_after_restore(view: &Store, claim: &Claim) -> Option<String> {
-    let recovery = view
-        .recovery()
-        .filter(|it| claim.meta.changed <= it.epoch)?;
+    let recovery = view.recovery().filter(|it| claim.is_unproven(it.epoch))?;
     let mut tasks = view.tasks_using(claim);
     let is_confirmed = !recovery.unheard.contains(&claim.node)
         && tasks.any(|task| task.status.state == TaskState::Running);
