@@ -47,7 +47,14 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
             written_at: (copy.usage).map(|it| Timestamp::from_unix_nanos(it.written_at.0)),
         }
     };
-    all(&found.nodes).map(show).collect()
+    // These are not retired, and are shown with their claims.
+    let is_standby = |copy: &VolumeCopy| {
+        let state = claim_of(found, &copy.volume).and_then(|it| it.standbys.as_deref());
+        let mut members = (state.into_iter()).flat_map(|it| it.members.iter().chain(&it.dropped));
+        copy.is_settled && members.any(|it| copy.is_standby(&it.id))
+    };
+    let copies = all(&found.nodes).filter(|(_, copy)| !is_standby(copy));
+    copies.map(show).collect()
 }
 
 /// A finding for each volume whose tasks cannot start until an operator has chosen a copy.

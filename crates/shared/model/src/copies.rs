@@ -10,10 +10,14 @@
 //! Since 0.4.0, no task starts on an empty or older copy while a newer one is known. What a node reports is in the log,
 //! and the store assigns no task with the volume of an unsettled copy until `leader::copies` or an operator has settled
 //! it.
+//!
+//! A standby copy is reported under the name that it gets when it is retired. Its mark is that of its source with a
+//! suffix: it comes before the source, and after all that the source succeeds.
 
+use crate::moves::retired_name;
 use crate::named_volumes::NamedVolumes;
 use crate::validate::is_volume_name;
-use crate::{Claim, Timestamp};
+use crate::{Claim, StandbyId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -23,6 +27,8 @@ pub const MAX_COPIES: usize = 1_000;
 pub const MAX_CHAIN: usize = 16;
 /// The bytes of a mark: twice those of the longest ID.
 const MAX_MARK: usize = 64;
+/// The end of a standby copy's mark. No ID has a dot.
+const OF_STANDBY: &str = ".standby";
 
 /// What is known of the volumes of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -77,6 +83,30 @@ impl VolumeCopy {
         }
     }
 
+    /// A volume in the standby copy `id`. `marks` are the [marks](Self::marks) of its source; without any, it has no place
+    /// in the chain.
+    pub fn of_standby(volume: &str, id: &str, marks: &[String]) -> Option<VolumeCopy> {
+        let (source, follows) = marks.split_first()?;
+        let mark = format!("{source}{OF_STANDBY}");
+        (!source.is_empty() && is_mark(&mark)).then(|| VolumeCopy {
+            name: retired_name(volume, id),
+            volume: volume.into(),
+            mark,
+            follows: chain(source, follows),
+            ..VolumeCopy::default()
+        })
+    }
+
+    /// The mark of the copy that it is a snapshot of, if it is or was a standby copy.
+    pub fn source(&self) -> Option<&str> {
+        self.mark.strip_suffix(OF_STANDBY)
+    }
+
+    /// Whether it is or was in the standby copy `id`.
+    pub fn is_standby(&self, id: &StandbyId) -> bool {
+        self.source().is_some() && self.name == retired_name(&self.volume, id.as_str())
+    }
+
     /// Whether a move has renamed it, so that no task can get it.
     pub fn is_retired(&self) -> bool {
         self.name != self.volume
@@ -86,6 +116,7 @@ impl VolumeCopy {
     pub fn succeeds(&self, other: &VolumeCopy) -> bool {
         self.follows.contains(&other.mark)
             || (self.mark == other.mark && self.is_retired() && !other.is_retired())
+            || (other.source()).is_some_and(|source| self.marks().any(|it| it == source))
     }
 
     /// Its mark, and then those that it succeeds.
@@ -154,6 +185,12 @@ impl Doubt {
         let volume = &unsettled.first()?.1.volume;
         let claimed = claim.map(VolumeCopy::of);
         let describe = |(host, copy): &(&str, &VolumeCopy)| match &claimed {
+            _ if copy.source().is_some() => {
+                format!(
+                    "{host} has a standby's copy, {}, that may be newer",
+                    copy.name
+                )
+            }
             _ if copy.is_retired() => format!("{host} has a copy that a move has retired"),
             Some(claimed) if copy.succeeds(claimed) => format!("{host} has a newer copy"),
             Some(claimed) if copy.mark == claimed.mark => format!("{host} has that copy"),
@@ -165,7 +202,12 @@ impl Doubt {
             Some(claim) => format!("volume {volume} is claimed on {}, but {hosts}", claim.host),
             None => format!("volume {volume} has no claim, but {hosts}"),
         };
+        let has_standby = unsettled.iter().any(|(_, copy)| copy.source().is_some());
         let remedy = match unsettled.iter().all(|(_, copy)| copy.is_retired()) {
+            true if has_standby => format!(
+                "bring back the host that last had the volume, make an archive of the standby's copy with 'starling volume export', {}, or give up the data with 'starling volume release {volume}'",
+                crate::restore::advice(volume)
+            ),
             true => format!(
                 "bring back the host that it was moved to, {}, or give up the data with 'starling volume release {volume}'",
                 crate::restore::advice(volume)
@@ -209,6 +251,22 @@ mod tests {
             ["b", "x", "a"]
         );
         assert_eq!(chain_after("a", [&first, &second, &other]), ["x"]);
+    }
+
+    #[test]
+    fn a_standby_copy_comes_between_its_source_and_what_that_succeeds() {
+        let marks = ["b", "a"].map(String::from);
+        let standby = VolumeCopy::of_standby("data", "s1", &marks).unwrap();
+        assert!(standby.is_retired() && standby.is_standby(&"s1".into()));
+        let (first, source) = (copy("data", "a", &[]), copy("data", "b", &["a"]));
+        assert!(standby.succeeds(&first) && !first.succeeds(&standby));
+        for later in [source, copy("data", "c", &["b"])] {
+            assert!(later.succeeds(&standby) && !standby.succeeds(&later));
+        }
+        assert!(!standby.succeeds(&standby));
+        for marks in [&[][..], &[String::new()], &["a\nb".into()]] {
+            assert_eq!(VolumeCopy::of_standby("data", "s1", marks), None);
+        }
     }
 
     #[test]

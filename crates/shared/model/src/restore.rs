@@ -77,7 +77,8 @@ impl Import<'_> {
         }
         let why = if !self.is_lost && !self.is_in_doubt {
             format!(
-                "so no task would use it on {host}: omit --node, or run 'starling volume move {name} {host}' first"
+                "so no task would use it on {host}: omit --node, or run 'starling volume move {name} {host}' first. If {} has a failed disk, turn it off and try again",
+                claim.host
             )
         } else if node.copies.list.iter().any(|it| it.name == *name) {
             format!(

@@ -98,7 +98,9 @@ fn is_running(view: &Store, claim: &Claim) -> bool {
 /// Whether the claim stands beside an unsettled copy.
 fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
     let claimed = VolumeCopy::of(claim);
-    if copy.succeeds(&claimed) {
+    // A claim that is still new would let a task create the volume that the standby has a copy of.
+    let is_of_new = claim.state == ClaimState::New && copy.source() == Some(&claimed.mark);
+    if copy.succeeds(&claimed) || is_of_new {
         return false;
     }
     if copy.mark == claimed.mark {

@@ -49,12 +49,21 @@ fn read_marks(path: &Path) -> io::Result<Vec<String>> {
 /// Records the chain of the copy with this mark, unless it has that much already. A full disk must stop neither a task
 /// nor a move, and without a chain the copy is only left to an operator after a restore.
 pub(super) fn write_chain(directory: &Path, mark: &str, follows: &[String]) {
+    write_chain_if(directory, &[mark], mark, follows);
+}
+
+/// As [`write_chain`], for a standby's copy that is about to be retired, and never had a mark.
+pub(super) fn write_unmarked_chain(directory: &Path, mark: &str, follows: &[String]) {
+    write_chain_if(directory, &[], mark, follows);
+}
+
+fn write_chain_if(directory: &Path, expected: &[&str], mark: &str, follows: &[String]) {
     let path = directory.join(CHAIN);
     let write = || -> io::Result<()> {
         // A task and the leader's order write the chain at once after a move, and would share the temporary file.
         let _turn = isolation::lock(&WRITING);
         // An import may have replaced the mark and the chain since the caller looked.
-        if read_marks(&directory.join(MARK))? != [mark] {
+        if read_marks(&directory.join(MARK))? != expected {
             return Ok(());
         }
         let known = read_marks(&path)?;
@@ -118,16 +127,20 @@ impl Engine {
         }))
     }
 
-    /// All copies, without their usage. One whose record is damaged still has its data, so it counts.
+    /// All copies, also those in standby copies, without their usage. One whose record is damaged still has its data, so it counts.
     ///
     /// # Errors
     /// When a volume's directory cannot be read: a list without it would say that it is gone.
     pub fn volume_copies(&self) -> io::Result<Vec<VolumeCopy>> {
+        // These come first, so that one that becomes a volume meanwhile is not missed.
+        let mut standbys = self.0.volumes.standbys.volume_copies()?;
         let volumes = self.volumes().into_iter().map(|view| view.volume);
         let mut copies = Vec::new();
         for volume in volumes {
+            standbys.retain(|it| it.name != volume.name);
             copies.extend(self.as_copy(&volume)?);
         }
+        copies.append(&mut standbys);
         for name in self.0.volumes.unreadable() {
             // Its label is in the record, so only its name says that it is retired.
             let former = name.rsplit_once(".retired-").map(|(former, _)| former);

@@ -209,7 +209,12 @@ impl Engine {
                 transfer: &transfer,
                 step: &step,
             };
-            round.run(progress).map_err(super::transfer::explain)?;
+            let had = promote::as_copies(id, directory);
+            let ran = round.run(progress);
+            if had != promote::as_copies(id, directory) {
+                self.0.volumes.note_change();
+            }
+            ran.map_err(super::transfer::explain)?;
             tracing::info!(
                 id,
                 volumes = volumes.join(","),
@@ -279,6 +284,7 @@ impl Engine {
             *progress = None;
             standbys.discard(directory)
         })?;
+        self.0.volumes.note_change();
         self.0.trash.notify_one();
         Ok(())
     }

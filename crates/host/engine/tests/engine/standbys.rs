@@ -63,6 +63,7 @@ pub(crate) async fn hosts() -> (Host, Host, StandbySource) {
     for name in names() {
         from.engine().create_volume(request(&name)).await.unwrap();
         from.engine().mark_volume(&name, "old").unwrap();
+        (from.engine().record_chain(&name, "old", &["older".into()])).unwrap();
         fs::write(file(&from, &name), &name).unwrap();
     }
     let source = from.engine().standby_source(names());
@@ -216,18 +217,20 @@ async fn a_complete_copy_is_retired_and_a_damaged_one_is_left_alone() {
     .unwrap();
     assert_eq!(copies(&to).len(), 2);
     assert_fails(to.engine().retire_standby("damaged"), "is damaged");
+    let before = to.engine().volume_copies().unwrap();
     for id in ["empty", "whole", "whole"] {
         to.engine().retire_standby(id).unwrap();
     }
     let retired = to.engine().volume_copies().unwrap();
-    assert_eq!(retired.len(), 2);
+    assert_eq!((retired.len(), &retired), (2, &before));
     for copy in retired {
         assert_eq!(copy.name, model::moves::retired_name(&copy.volume, "whole"));
         assert_eq!(
             fs::read_to_string(file(&to, &copy.name)).unwrap(),
             copy.volume
         );
-        assert_eq!(copy.mark, "");
+        assert_eq!(copy.source(), Some("old"));
+        assert_eq!(copy.follows, ["older"]);
     }
     assert!(record.exists());
     to.engine().remove_standby("damaged").unwrap();

@@ -205,6 +205,9 @@ impl Coordinator {
                     changes.extend(tasks.values().map(|it| give_up(it, wall)));
                 }
                 changes.push(Change::Standbys(StandbyChange::Promote { id, age }));
+                if !self.has_last_round(view, group, &it.to, now) {
+                    changes.extend(self.spare_younger(view, group, it, age, now));
+                }
                 changes
             }
         }

@@ -1,7 +1,7 @@
 //! Chooses the standbys of a group. One is dropped only while the primary is intact, and after its replacement has a copy.
 
-use super::Coordinator;
 use super::groups::{Group, Wanted, active};
+use super::{Coordinator, disposal};
 use crate::moves::{absence, images, unavailability};
 use model::feature::Outdated;
 use model::standby::{Member, Policy, StandbyChange, Standbys};
@@ -160,7 +160,7 @@ impl Coordinator {
         if old == Some(&new) {
             return Vec::new();
         }
-        // A dropped copy is deleted only if the primary has outlived this decision.
+        // Each further drop needs a report that is later than this decision.
         notes.intact = None;
         let set = |claim: &&Claim| StandbyChange::Set {
             volume: claim.volume.clone(),
@@ -184,6 +184,7 @@ impl Coordinator {
         state
             .dropped
             .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
+        (state.members).retain(|it| !disposal::is_ahead(view, &wanted.claims, it));
         let mut kept = state.members.clone();
         let is_blocked = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_blocked);
         kept.retain(|it| !round.needs_replacing(wanted, it) && !is_blocked(it));

@@ -3,6 +3,7 @@
 //! Times are durations since this manager took office, on a monotonic clock. So whatever is not known, such as the last
 //! grant of an earlier leader, counts as having happened then.
 
+mod disposal;
 mod failover;
 mod groups;
 mod members;
@@ -50,6 +51,12 @@ struct Notes {
     due_since: Option<Duration>,
     /// When the primary reported that it has the volumes, if its last report says so.
     intact: Option<Duration>,
+    /// The dropped members at the primary's last report.
+    dropped: Vec<Member>,
+    /// Those at the report before. A node makes one call at a time, so it has checked its volumes after their drop.
+    outlived: Vec<Member>,
+    /// The failover during which each member has last reported.
+    reported_in: BTreeMap<StandbyId, MoveId>,
     /// The last failover, and when it was first seen or has failed.
     failover: Option<(MoveId, Duration)>,
     images: Vec<Image>,

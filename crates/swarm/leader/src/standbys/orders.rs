@@ -1,7 +1,7 @@
 //! Answers a node's report with its orders, and grants leases.
 
 use super::groups::{self, Group};
-use super::{Coordinator, is_down, is_recovering};
+use super::{Coordinator, disposal, is_recovering};
 use crate::moves::reason;
 use model::standby::{CopyReport, Job, Member, Orders, Peer, Primary, Report, Standby, Volume};
 use model::{Claim, ClaimState, NodeId, StandbyId};
@@ -76,6 +76,7 @@ pub fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
                 peer(view, ports, &member.id, group.node()),
                 job(&group, member),
                 &group.state.term,
+                group.failing_over().map(|it| &it.id),
             );
             order.hash(all.entry(&member.node).or_default());
         }
@@ -116,13 +117,21 @@ impl Coordinator {
                 notes.primary.take(group, &report, now);
                 order.is_granted &= !notes.primary.has_stopped();
                 notes.intact = intact.contains(&state.term).then_some(now);
+                notes.outlived = std::mem::replace(&mut notes.dropped, state.dropped.clone());
                 if order.is_granted {
                     notes.granted = now;
                 }
                 orders.primaries.push(order);
             }
             if let Some(member) = group.claims[0].standby_on(node) {
-                if let Some(copy) = copies.remove(&member.id) {
+                let copy = copies.remove(&member.id);
+                if disposal::may_be_ahead(view, &group.claims, member) {
+                    continue;
+                }
+                if let Some(copy) = copy {
+                    if let Some(it) = group.failing_over() {
+                        (self.notes(group).reported_in).insert(member.id.clone(), it.id.clone());
+                    }
                     self.copies.insert(member.id.clone(), (now, bounded(copy)));
                     match report.unconfirmed.contains(&member.id) {
                         true => self.unconfirmed.insert(member.id.clone()),
@@ -150,45 +159,6 @@ impl Coordinator {
             self.dispose(view, &groups, copies, now, &mut orders);
         }
         Some(orders)
-    }
-
-    /// Decides about the copies of a node that is not their member.
-    fn dispose(
-        &self,
-        view: &Store,
-        groups: &[Group<'_>],
-        copies: BTreeMap<StandbyId, CopyReport>,
-        now: Duration,
-        orders: &mut Orders,
-    ) {
-        let marks = BTreeSet::from_iter(view.claims().map(|it| it.task.as_str()));
-        // The volumes of one copy may be in several groups by now.
-        let mut dropped_by = BTreeMap::<_, Vec<_>>::new();
-        for group in groups {
-            for member in &group.state.dropped {
-                dropped_by.entry(&member.id).or_default().push(group);
-            }
-        }
-        let is_protected = |group: &&Group<'_>| {
-            let state = group.state;
-            self.is_intact(view, group.node(), &state.term, now)
-                && (state.members.is_empty()
-                    || state.members.iter().any(|it| self.has_copy(view, it, now)))
-        };
-        for (id, copy) in copies {
-            // A promoted copy is about to be installed.
-            if copy
-                .reserved_for
-                .is_some_and(|it| marks.contains(it.as_str()))
-            {
-                continue;
-            }
-            match dropped_by.get(&id) {
-                Some(all) if all.iter().all(is_protected) => orders.delete.push(id),
-                Some(all) if !all.iter().any(|it| is_down(view, it.node())) => {}
-                _ => orders.retire.push(id),
-            }
-        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
+mod disposal;
 mod labels;
 mod outages;
 mod remedies;

@@ -57,7 +57,14 @@ impl Run<'_> {
     pub(super) fn complete_chain(&self, claim: &mut Claim) {
         let copies = self.tables.copies_of(&claim.volume).into_iter();
         let settled = copies.map(|(_, copy)| copy).filter(|copy| copy.is_settled);
-        let others = chain_after(claim.task.as_str(), settled);
+        let mut settled = Vec::from_iter(settled.cloned());
+        // A standby copy stands for its source, and so takes no room in the chain. Managers of 0.4.0 do not know that.
+        if Feature::NamedVolumes.is_in(self.format) {
+            for copy in &mut settled {
+                copy.mark = copy.source().unwrap_or(&copy.mark).to_owned();
+            }
+        }
+        let others = chain_after(claim.task.as_str(), &settled);
         claim.follows = chain(claim.task.as_str(), claim.follows.iter().chain(&others));
     }
 

@@ -5,9 +5,10 @@ use super::record::{FILES, Record, TREES};
 use super::{Standbys, remove};
 use crate::engine::Engine;
 use crate::volumes::Volume;
-use crate::volumes::copies::as_retired;
+use crate::volumes::copies::{as_retired, write_unmarked_chain};
 use crate::volumes::mirror::listing;
 use crate::volumes::mirror::seal::{self, Outline};
+use model::copies::VolumeCopy;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
@@ -87,7 +88,24 @@ fn check_whole(directory: &Path, record: &Record) -> io::Result<()> {
     }
 }
 
+fn as_copy(id: &str, record: &Record, name: &str) -> Option<VolumeCopy> {
+    VolumeCopy::of_standby(name, id, &record.volumes.get(name)?.marks)
+}
+
+/// The volumes of a copy, with their places in the chain. Without a readable record, it is of no use to anyone.
+pub(super) fn as_copies(id: &str, directory: &Path) -> Vec<VolumeCopy> {
+    let record = Record::read(directory).ok().flatten().unwrap_or_default();
+    let names = record.volumes.keys();
+    Vec::from_iter(names.filter_map(|name| as_copy(id, &record, name)))
+}
+
 impl Standbys {
+    /// The volumes of all copies. It waits for nothing.
+    pub(crate) fn volume_copies(&self) -> io::Result<Vec<VolumeCopy>> {
+        let all = self.all()?;
+        Ok(all.iter().flat_map(|(id, it)| as_copies(id, it)).collect())
+    }
+
     /// The IDs and marks of the reserved copies that have this volume. It waits for nothing.
     pub(crate) fn reservations(&self, name: &str) -> io::Result<Vec<(String, String)>> {
         let mut found = Vec::new();
@@ -215,6 +233,7 @@ impl Engine {
             }
             store.standbys.tidy_installed(directory)
         })?;
+        store.note_change();
         self.0.trash.notify_one();
         installed
     }
@@ -239,6 +258,9 @@ impl Engine {
             let names = remaining(directory, &record)?.into_iter();
             for volume in names.filter_map(|name| volume(directory, &record, name)) {
                 let tree = tree(directory, &volume.name);
+                if let Some(copy) = as_copy(id, &record, &volume.name) {
+                    write_unmarked_chain(&tree, &copy.mark, &copy.follows);
+                }
                 store.install_tree(&tree, &as_retired(volume, id, damage.as_deref()), None)?;
             }
             store.standbys.tidy_installed(directory)

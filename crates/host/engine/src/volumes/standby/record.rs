@@ -41,6 +41,9 @@ pub(super) struct Record {
 pub(super) struct Description {
     pub(super) labels: BTreeMap<String, String>,
     pub(super) created_at: u64,
+    /// Its mark, and those that it succeeds. Empty if it has none, or either host ran 0.4.0.
+    #[serde(default)]
+    pub(super) marks: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]

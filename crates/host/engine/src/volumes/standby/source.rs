@@ -169,11 +169,18 @@ impl Shared {
         let version = self.await_version(options, oldest, Arc::downgrade(socket), out)?;
         let volumes = version.volumes.iter().map(|(it, _)| {
             let (labels, created_at) = (it.labels.clone(), it.created_at);
-            (it.name.clone(), Description { labels, created_at })
+            let copy = self.engine.as_copy(it)?;
+            let marks = Vec::from_iter(copy.iter().flat_map(|it| it.marks().cloned()));
+            let description = Description {
+                labels,
+                created_at,
+                marks,
+            };
+            Ok((it.name.clone(), description))
         });
         let indexes = &version.indexes;
         let header = Header {
-            volumes: volumes.collect(),
+            volumes: volumes.collect::<io::Result<_>>()?,
             term,
             taken_after: version.taken_at.as_nanos() as i64 - asked_at.as_nanos() as i64,
             bytes: indexes.iter().map(|it| it.bytes).sum(),

@@ -66,3 +66,14 @@ fn a_claim_from_a_backup_does_not_outweigh_an_unrelated_copy_even_if_its_task_ru
     h.all_report(&lost, &[("a", &first), ("b", &copy("other", &[]))]);
     assert!(h.store.is_in_doubt("data"));
 }
+
+#[test]
+fn no_task_creates_a_volume_that_a_standby_has_a_copy_of() {
+    let mut h = unreported();
+    h.agents.get_mut("a").unwrap().silent = true;
+    h.start(db(1));
+    assert_eq!(h.data().state, model::ClaimState::New);
+    let standby = VolumeCopy::of_standby("data", "s", &[h.data().task.to_string()]);
+    h.has("b", &[standby.unwrap()]);
+    assert!(h.store.is_in_doubt("data"));
+}

@@ -39,7 +39,13 @@ fn former_node(view: &Store, me: &NodeId, host: &OwnHost, addr: IpAddr) -> Optio
     let only = named.first().copied().filter(|_| named.len() == 1);
     let found = named.iter().copied().find(is_this);
     let is_empty = |it: &&Arc<Node>| {
-        it.copies.list.is_empty() && view.claims().all(|claim| claim.node != it.id)
+        let is_standby = |copy: &VolumeCopy| {
+            let member = view
+                .claim(&copy.volume)
+                .and_then(|claim| claim.standby_on(&it.id));
+            member.is_some_and(|member| copy.is_standby(&member.id))
+        };
+        it.copies.list.iter().all(is_standby) && view.claims().all(|claim| claim.node != it.id)
     };
     // Forgetting an unsettled copy would end the doubt about its volume.
     let is_here = |copy: &VolumeCopy| {
