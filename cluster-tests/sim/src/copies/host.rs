@@ -14,6 +14,8 @@ use model::{
 };
 use std::collections::BTreeMap;
 
+pub(super) const DEAD_DISK: &str = "Input/output error";
+
 /// A directory in `volumes`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Directory {
@@ -61,6 +63,8 @@ pub(super) struct Host {
     /// The move whose rounds have failed.
     pub(super) plain_move: Option<MoveId>,
     pub(super) fails_snapshots: bool,
+    /// Its daemon runs, but can neither read nor write its volumes and standby copies.
+    pub(super) has_dead_disk: bool,
     /// Whether a standalone container mounts its volume that never had a claim.
     pub(super) holds_stray: bool,
 }
@@ -85,6 +89,7 @@ impl Host {
             orders: standby::Orders::default(),
             plain_move: None,
             fails_snapshots: false,
+            has_dead_disk: false,
             holds_stray: false,
         }
     }
@@ -153,6 +158,9 @@ impl Host {
 
     /// Whether the claim's volume is here. It is created or marked as the claim's state allows.
     pub(super) fn check(&mut self, claim: &Claim) -> bool {
+        if self.has_dead_disk {
+            return false;
+        }
         let mark = claim.task.as_str();
         self.install(mark, &claim.follows);
         if claim.state == ClaimState::New && !self.is_arriving() {
@@ -184,11 +192,13 @@ impl Host {
             follows: it.follows.clone(),
             ..VolumeCopy::default()
         };
+        let standbys = self.standbys.iter().filter_map(|(id, it)| it.as_copy(id));
         Copies {
             is_reported: true,
             named: None,
             list: (self.disk.iter().map(copy))
                 .filter(|it| it.is_retired() || !it.mark.is_empty())
+                .chain(standbys)
                 .collect(),
         }
     }
@@ -223,7 +233,7 @@ impl World {
             self.keep_standbys(host);
             self.back_up(host);
         }
-        if self.rng.chance(50) {
+        if self.rng.chance(50) && !self.hosts[host].has_dead_disk {
             self.hosts[host].is_heard = true;
             let copies = self.hosts[host].copies();
             if let Some(change) = leader::copies::report(&self.store, &node, &copies) {
@@ -267,6 +277,9 @@ impl World {
             if task.desired >= DesiredState::Shutdown && !state.is_terminal() {
                 state = TaskState::Shutdown;
             }
+            if own.has_dead_disk && (TaskState::Ready..=TaskState::Running).contains(&state) {
+                state = TaskState::Failed;
+            }
             if state == TaskState::Assigned {
                 state = match task.claims.iter().all(|claim| own.check(claim)) {
                     true => TaskState::Ready,
@@ -290,6 +303,9 @@ impl World {
             if state != status.state {
                 *status = TaskStatus::new(state, self.now, state.name());
                 status.error = match (state, task.claims.first()) {
+                    _ if self.hosts[host].has_dead_disk && state != TaskState::Shutdown => {
+                        DEAD_DISK.into()
+                    }
                     (TaskState::Rejected, Some(claim)) if claim.state == ClaimState::New => {
                         restore::arriving(VOLUME, "incoming")
                     }
@@ -313,13 +329,11 @@ impl World {
         let own = self.hosts[host].disk[VOLUME].clone();
         self.note("started", (host, &own.mark, own.written));
         self.hosts[host].started = self.tick();
-        // A retired standby copy has no mark, so a restored swarm cannot know that it is newer.
-        let is_newer = |copy: &Directory| {
-            copy.written > own.written && !copy.is_given_up && !copy.mark.is_empty()
-        };
+        let is_newer = |copy: &Directory| copy.written > own.written && !copy.is_given_up;
         let known = self.hosts.iter().position(|other| {
             let is_known = other.is_heard && self.store.node(&other.node).is_some();
-            is_known && other.disk.values().any(is_newer)
+            let standbys = other.standbys.values().map(|it| &it.files);
+            is_known && other.disk.values().chain(standbys).any(is_newer)
         });
         if let Some(other) = known {
             self.fail(&format!(
@@ -333,6 +347,11 @@ impl World {
     fn obey(&mut self, host: usize, order: Order) {
         let own = &mut self.hosts[host];
         let (id, news) = match order {
+            Order::Own { .. } | Order::Discard { .. } | Order::Retire { .. }
+                if own.has_dead_disk =>
+            {
+                return;
+            }
             Order::Own { mark, follows, .. } => {
                 own.install(&mark, &follows);
                 let kept = own.disk.get_mut(VOLUME).filter(|it| it.mark == mark);
@@ -379,6 +398,9 @@ impl World {
 
     /// Retires the host's volume, because the claimed one comes here.
     pub(super) fn vacate(&mut self, host: usize) -> Result<(), String> {
+        if self.hosts[host].has_dead_disk {
+            return Err(DEAD_DISK.into());
+        }
         if let Some(why) = self.hosts[host].obstacle() {
             return Err(why);
         }
@@ -404,6 +426,9 @@ impl World {
             return Some(News::Failed(why));
         }
         let source = &self.hosts[self.host_of(source)?];
+        if source.has_dead_disk {
+            return Some(News::Failed(DEAD_DISK.into()));
+        }
         let sent = source.disk.get(VOLUME).filter(|_| source.is_up)?;
         if pass == Pass::Last {
             let copy = sent.is_leaving.then(|| sent.clone())?.marked(id);

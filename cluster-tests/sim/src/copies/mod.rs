@@ -20,8 +20,10 @@ use model::cluster::{JoinSecret, RootCa};
 use model::control::{Write, WriteRequest};
 use model::snapshot::Snapshot;
 use model::standby::StandbyChange;
-use model::{Actor, Change, Cluster, ClusterSpec, Labels, Meta, NodeId, Proposal, Timestamp};
-use std::collections::BTreeMap;
+use model::{
+    Actor, Change, Cluster, ClusterSpec, Labels, Meta, NodeId, Proposal, StandbyId, Timestamp,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
@@ -53,8 +55,8 @@ struct World {
     stored: Option<Directory>,
     /// Has the writes that the operator has deleted.
     removed: Directory,
-    /// The volumes that faults have destroyed, each with the time.
-    lost: Vec<(Timestamp, Directory)>,
+    /// The standby copies that the operator has given up by removing the label.
+    unwanted: BTreeSet<StandbyId>,
     /// Counts writes, sessions and requests, so it also orders the writes.
     clock: u64,
     /// How often each kind of event has happened.
@@ -104,7 +106,7 @@ impl World {
             backup: Snapshot::default(),
             stored: None,
             removed: Directory::default(),
-            lost: Vec::new(),
+            unwanted: BTreeSet::new(),
             clock: 0,
             counts: BTreeMap::new(),
             trace: vec![format!("seed {seed}")],
@@ -141,7 +143,15 @@ impl World {
                 .map(|it| (it.is_up, &it.disk, &it.standbys)),
         );
         let (claim, trace) = (self.store.claim(VOLUME), self.trace.join("\n"));
-        panic!("{trace}\n{disks:?}\n{claim:?}\n{}: {what}", self.trace[0]);
+        let tasks = self
+            .store
+            .tasks()
+            .map(|it| (&it.node, it.desired, &it.status));
+        let tasks = Vec::from_iter(tasks);
+        panic!(
+            "{trace}\n{disks:?}\n{claim:?}\n{tasks:?}\n{}: {what}",
+            self.trace[0]
+        );
     }
 
     fn host_of(&self, node: &NodeId) -> Option<usize> {

@@ -1,6 +1,6 @@
 //! What happens to the swarm: the commands of an operator, and faults.
 
-use super::host::Directory;
+use super::host::{DEAD_DISK, Directory};
 use super::{HOSTS, VOLUME, World};
 use leader::Input;
 use model::backup::Recovery;
@@ -134,6 +134,9 @@ impl World {
         let (own, claim) = (&self.hosts[host], self.store.claim(VOLUME).cloned());
         let node = self.store.node(&own.node).filter(|_| own.session.is_some());
         let node = node.ok_or("the node is not connected")?;
+        if own.has_dead_disk {
+            return Err(DEAD_DISK.into());
+        }
         let replaces_claim = claim.as_ref().map_or(Ok(true), |claim| {
             let holder = self.store.node(&claim.node);
             let import = Import {
@@ -212,7 +215,7 @@ impl World {
     fn remove(&mut self, host: usize) {
         let own = &self.hosts[host];
         let names = Vec::from_iter(own.disk.keys().cloned());
-        if names.is_empty() || own.session.is_none() || own.is_running() {
+        if names.is_empty() || own.session.is_none() || own.is_running() || own.has_dead_disk {
             return;
         }
         let (volume, node) = (self.rng.pick(&names).clone(), own.node.clone());

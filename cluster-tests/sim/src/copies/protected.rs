@@ -5,21 +5,18 @@
 
 use super::host::Directory;
 use super::{HOSTS, VOLUME, World};
-use model::Availability;
 use model::control::Write;
 use model::standby::STANDBY_LABEL;
 use model::volume_backup::{BACKUP_LABEL, Location, Target, VolumeBackupChange};
+use model::{Availability, StandbyId};
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// The default number of seeds, the times that the operator brings the service back in each, and the steps before each.
 const SEEDS: u64 = 100;
 const OUTAGES: usize = 6;
 const STEPS: usize = 120;
 /// Further seeds that have found a fault.
-const REGRESSION_SEEDS: [u64; 5] = [175, 309, 410, 461, 910];
-/// How long the leader believes a primary's report that it has the volume.
-const REPORT_LIFE: Duration = Duration::from_secs(10);
+const REGRESSION_SEEDS: [u64; 6] = [114, 175, 309, 410, 461, 910];
 
 impl World {
     fn protected(seed: u64) -> World {
@@ -64,9 +61,11 @@ impl World {
             66..72 => (self.hosts[host].standbys.values_mut()).for_each(|it| it.is_damaged = true),
             72..78 => self.hosts[primary].fails_snapshots = is_on,
             78..80 => self.lose_volume(primary),
-            80..85 => drop(self.fail_over(None, true)),
-            85..90 => self.relabel(),
-            90..92 => drop(self.set_availability(host, Availability::Drain)),
+            80..82 => self.set_disk(primary, true),
+            82..84 => self.set_disk(host, false),
+            84..88 => drop(self.fail_over(None, true)),
+            88..93 => self.relabel(),
+            93..95 => drop(self.set_availability(host, Availability::Drain)),
             _ => drop(self.set_availability(host, Availability::Active)),
         }
     }
@@ -85,12 +84,31 @@ impl World {
         }
     }
 
+    /// The disk of one host at a time returns errors, until it is repaired with its files.
+    pub(super) fn set_disk(&mut self, host: usize, is_dead: bool) {
+        if !is_dead || self.hosts.iter().all(|it| !it.has_dead_disk) {
+            let own = &mut self.hosts[host];
+            // The next session has the new description.
+            own.session.take_if(|_| own.has_dead_disk != is_dead);
+            (own.has_dead_disk, own.description.disk_nearly_full) = (is_dead, is_dead);
+            self.note(if is_dead { "dead disk" } else { "good disk" }, host);
+        }
+    }
+
+    /// The host restarts with an empty disk in the place of its dead one.
+    pub(super) fn replace_disk(&mut self, host: usize) {
+        self.set_disk(host, false);
+        self.lose_volume(host);
+        let own = &mut self.hosts[host];
+        (own.disk, own.sealed, own.standbys) = Default::default();
+        self.note("remedy: disk", host);
+    }
+
     /// The volume's directory is lost while the host restarts.
     fn lose_volume(&mut self, host: usize) {
         self.lose_power(host);
         self.hosts[host].is_up = true;
-        let files = self.hosts[host].disk.remove(VOLUME);
-        self.lost.extend(files.map(|it| (self.now, it)));
+        self.hosts[host].disk.remove(VOLUME);
         self.give_up_all("lost the volume", host);
     }
 
@@ -110,10 +128,11 @@ impl World {
         let copies = copies.filter(|it| host.is_none() || host == self.host_of(&it.member.node));
         let copies = copies.filter(|it| it.is_reachable && it.age.is_some());
         let youngest = copies.min_by_key(|it| it.age).ok_or("it has no standby")?;
+        let is_impaired = youngest.is_overdue || heard.iter().any(|it| !it.obstacle.is_empty());
         self.ask(Write::FailOver {
             volume: VOLUME.into(),
             target: youngest.member.node.clone(),
-            is_impaired: false,
+            is_impaired,
             force,
         })
     }
@@ -133,17 +152,42 @@ impl World {
         if volumes.any(|it| it.mark == copy.mark && it.imported != copy.imported) {
             self.fail("a failover brings back the files that an import has replaced");
         }
+        let retired = self.store.claim(VOLUME).and_then(|it| it.retired.last());
+        let former = retired.and_then(|it| self.host_of(&it.node));
+        if former.is_some_and(|it| self.hosts[it].has_dead_disk && self.hosts[it].is_up) {
+            self.note("promoted for a dead disk", former);
+        }
         self.give_up_all("promoted", 0);
+    }
+
+    /// Notes the dropped copies of a volume that is to have no standby, and which its primary has outlived.
+    pub(super) fn note_confirmation(&mut self, intact: &[String]) {
+        let state = self.store.claim(VOLUME).and_then(|it| it.standbys.as_ref());
+        let state = state.filter(|it| it.policy.copies == 0 && intact.contains(&it.term));
+        let dropped = state.into_iter().flat_map(|it| &it.dropped);
+        self.unwanted.extend(dropped.map(|it| it.id.clone()));
+    }
+
+    /// Once the operator has removed the label and the primary has outlived that, a loss is that of a volume without
+    /// standbys, whether or not their deletion has come first.
+    pub(super) fn check_deletion(&mut self, id: &StandbyId, files: Option<Directory>) {
+        match self.unwanted.contains(id) {
+            true => self.note("deleted an unwanted standby", id),
+            false => self.lose("deleted a standby", files),
+        }
     }
 
     /// Checks files that were deleted or overwritten without the operator's word.
     pub(super) fn lose(&mut self, kind: &'static str, files: Option<Directory>) {
         let Some(files) = files else { return };
         *self.counts.entry(kind).or_default() += 1;
-        let mut others = Vec::from_iter(self.hosts.iter().flat_map(|it| it.all_files()));
+        let mut others = Vec::from_iter(
+            self.hosts
+                .iter()
+                .filter(|it| !it.has_dead_disk)
+                .flat_map(|it| it.all_files()),
+        );
         others.push(&self.removed);
-        let unnoticed = self.lost.iter().filter(|it| self.now < it.0 + REPORT_LIFE);
-        others.extend(unnoticed.map(|it| &it.1));
         let is_kept = |(run, last): (&u64, &u64)| {
             (others.iter()).any(|it| it.writes.get(run).is_some_and(|has| has >= last))
         };
@@ -190,7 +234,9 @@ fn the_named_remedies_bring_the_service_back_and_delete_no_copy() {
         "moved by rounds",
         "moved without rounds",
         "deleted a standby",
+        "deleted an unwanted standby",
         "retired a standby",
+        "promoted for a dead disk",
         "retired a stray",
         "retired a sealed copy",
         "backed up",
@@ -199,6 +245,8 @@ fn the_named_remedies_bring_the_service_back_and_delete_no_copy() {
         "remedy: failover",
         "remedy: restore",
         "remedy: claim",
+        "remedy: disk",
+        "remedy: turn off",
         "remedy: activate",
     ];
     let occurs = |kind: &&str| total.get(kind).is_some_and(|count| *count > 0);

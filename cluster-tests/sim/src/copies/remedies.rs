@@ -14,7 +14,7 @@ const PATIENCE: usize = 200;
 /// The steps that a service gets to stop, and that it must run to count as running.
 const MOMENT: usize = 10;
 /// The most looks at the problems, and the most refusals in a row that lead to another command.
-const MAX_LOOKS: usize = 8;
+const MAX_LOOKS: usize = 12;
 const MAX_REFUSALS: usize = 2;
 
 /// The commands in a message, without the program's name.
@@ -37,7 +37,10 @@ impl World {
     /// Fails unless the service runs again.
     pub(super) fn bring_back(&mut self) {
         let spare = self.rng.below(HOSTS);
-        self.hosts[spare].is_up |= self.hosts.iter().all(|it| !it.is_up);
+        if self.hosts.iter().all(|it| !it.is_up || it.has_dead_disk) {
+            self.hosts[spare].is_up = true;
+            self.set_disk(spare, false);
+        }
         for host in 0..HOSTS {
             if self.hosts[host].is_up && self.store.node(&self.hosts[host].node).is_none() {
                 self.join(host);
@@ -52,6 +55,10 @@ impl World {
             let problems = self.problems();
             let is_followed = problems.iter().any(|(kind, text)| match kind {
                 Kind::ServiceFrozen => {
+                    let other = self.store.services().find(|it| it.spec.name != "db");
+                    if let Some(id) = other.map(|it| it.id.clone()) {
+                        self.request(Write::RemoveService(id));
+                    }
                     self.deploy(1);
                     true
                 }
@@ -62,11 +69,34 @@ impl World {
                 }
                 _ => self.follow_advice(text, &mut done, 0),
             });
-            if !is_followed {
-                self.fail(&format!("no remedy works: {problems:#?}"));
+            if !is_followed && !self.outwaits_back_off() {
+                // The host's own problem advises to replace the disk, which takes longer than any command.
+                let mut hosts = self.hosts.iter();
+                match hosts.position(|it| it.is_up && it.has_dead_disk) {
+                    Some(host) => self.replace_disk(host),
+                    None => self.fail(&format!("no remedy works: {problems:#?}")),
+                }
             }
         }
         self.fail(&format!("the remedies never end: {:#?}", self.problems()));
+    }
+
+    /// Waits for a task that inherits the back-off of those that failed on a dead disk.
+    fn outwaits_back_off(&mut self) -> bool {
+        let turns = self.store.tasks().filter_map(|it| it.start_after);
+        let turns = turns.filter(|_| self.primary_with_dead_disk().is_none());
+        let Some(turn) = turns.max().filter(|it| *it > self.now) else {
+            return false;
+        };
+        while self.now < turn {
+            self.pass_time();
+        }
+        true
+    }
+
+    fn primary_with_dead_disk(&self) -> Option<usize> {
+        let host = self.host_of(&self.store.claim(VOLUME)?.node)?;
+        (self.hosts[host].is_up && self.hosts[host].has_dead_disk).then_some(host)
     }
 
     fn comes_to_run(&mut self) -> bool {
@@ -140,6 +170,13 @@ impl World {
             let holder = (0..HOSTS).find(|it| why.contains(&format!("container own{it}")));
             if let Some(host) = holder {
                 self.hosts[host].holds_stray = false;
+            } else if let Some(host) = self
+                .primary_with_dead_disk()
+                .filter(|_| why.contains("turn it off"))
+            {
+                self.lose_power(host);
+                self.note("remedy: turn off", host);
+                (0..PATIENCE).for_each(|_| self.pass_time());
             } else if why.contains("--force") && !command.contains("--force") {
                 command += " --force";
             } else if asks_to_stop(why) && !is_stopped {

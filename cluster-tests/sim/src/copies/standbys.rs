@@ -2,8 +2,9 @@
 
 use super::host::Directory;
 use super::{VOLUME, World};
+use model::copies::VolumeCopy;
 use model::moves::{News, Pass, Progress, retired_name};
-use model::standby::{CopyReport, Job, Primary, Report, Snapshot, Standby};
+use model::standby::{CopyReport, Fault, Job, Primary, Report, Snapshot, Standby};
 use model::volume_backup::{self, Saved};
 use model::{MoveId, StandbyId, Timestamp};
 use std::collections::BTreeMap;
@@ -21,6 +22,13 @@ pub(super) struct StandbyCopy {
     pub(super) is_damaged: bool,
 }
 
+impl StandbyCopy {
+    pub(super) fn as_copy(&self, id: &StandbyId) -> Option<VolumeCopy> {
+        let marks = std::iter::once(&self.files.mark).chain(&self.files.follows);
+        VolumeCopy::of_standby(VOLUME, id.as_str(), &Vec::from_iter(marks.cloned()))
+    }
+}
+
 impl World {
     pub(super) fn decide_standbys(&mut self) {
         let now = self.now.since(self.took_office);
@@ -33,15 +41,19 @@ impl World {
     /// Reports to the leader, and follows its answer.
     pub(super) fn keep_standbys(&mut self, host: usize) {
         let (report, now) = (self.report(host), self.now.since(self.took_office));
+        self.note_confirmation(&report.intact);
         let (node, ports) = (&self.hosts[host].node, BTreeMap::new());
         let Some(orders) = (self.coordinator).exchange(&self.store, &ports, node, report, now)
         else {
             return;
         };
         self.hosts[host].orders = orders.clone();
+        if self.hosts[host].has_dead_disk {
+            return;
+        }
         for id in &orders.delete {
             let copy = self.hosts[host].standbys.remove(id);
-            self.lose("deleted a standby", copy.map(|it| it.files));
+            self.check_deletion(id, copy.map(|it| it.files));
         }
         for id in &orders.retire {
             self.retire_standby(host, id);
@@ -64,12 +76,26 @@ impl World {
 
     fn has_volume_of(&self, host: usize, group: &Primary) -> bool {
         let own = self.hosts[host].disk.get(VOLUME);
+        let own = own.filter(|_| !self.hosts[host].has_dead_disk);
         let mut marks = group.volumes.iter().filter_map(|it| it.mark.as_ref());
         own.is_some_and(|own| marks.all(|mark| *mark == own.mark))
     }
 
     fn report(&self, host: usize) -> Report {
         let own = &self.hosts[host];
+        let groups = own.orders.primaries.iter();
+        let (intact, broken): (Vec<_>, Vec<_>) =
+            groups.partition(|it| self.has_volume_of(host, it));
+        let faults = Vec::from_iter(broken.iter().map(|it| Fault {
+            term: it.term.clone(),
+            error: "its volume cannot be used".into(),
+        }));
+        if own.has_dead_disk {
+            return Report {
+                faults,
+                ..Report::default()
+            };
+        }
         let ordered = own.orders.standbys.iter().map(|it| &it.primary.copy);
         let copy = |id: &StandbyId| {
             let copy = own.standbys.get(id);
@@ -87,11 +113,10 @@ impl World {
                 error: obstacle.unwrap_or_default(),
             }
         };
-        let groups = own.orders.primaries.iter();
-        let intact = groups.filter(|it| self.has_volume_of(host, it));
         let unbegun = ordered.filter(|id| !own.standbys.contains_key(*id));
         Report {
-            intact: intact.map(|it| it.term.clone()).collect(),
+            faults,
+            intact: intact.iter().map(|it| it.term.clone()).collect(),
             copies: own.standbys.keys().chain(unbegun).map(copy).collect(),
             ..Report::default()
         }
@@ -101,7 +126,12 @@ impl World {
         if let Some(copy) = self.hosts[host].standbys.remove(id) {
             self.note("retired a standby", host);
             let name = retired_name(VOLUME, id.as_str());
-            self.hosts[host].disk.insert(name, copy.files.marked(""));
+            let VolumeCopy { mark, follows, .. } = copy.as_copy(id).unwrap_or_default();
+            let files = Directory {
+                follows,
+                ..copy.files.marked(&mark)
+            };
+            self.hosts[host].disk.insert(name, files);
         }
     }
 
@@ -133,10 +163,8 @@ impl World {
             reserved_for: None,
             is_damaged: false,
         };
-        // A failover gives up the writes that the promoted copy lacks, also in the other standbys.
-        let is_same_primary = |old: &Directory| old.mark == copy.files.mark;
-        let old = self.hosts[host].standbys.insert(id.clone(), copy.clone());
-        self.lose("round", old.map(|it| it.files).filter(is_same_primary));
+        let old = self.hosts[host].standbys.insert(id.clone(), copy);
+        self.lose("round", old.map(|it| it.files));
         Some(true)
     }
 
