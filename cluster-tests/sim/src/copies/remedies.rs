@@ -69,7 +69,7 @@ impl World {
                 }
                 _ => self.follow_advice(text, &mut done, 0),
             });
-            if !is_followed && !self.outwaits_back_off() {
+            if !is_followed {
                 // The host's own problem advises to replace the disk, which takes longer than any command.
                 let mut hosts = self.hosts.iter();
                 match hosts.position(|it| it.is_up && it.has_dead_disk) {
@@ -79,19 +79,6 @@ impl World {
             }
         }
         self.fail(&format!("the remedies never end: {:#?}", self.problems()));
-    }
-
-    /// Waits for a task that inherits the back-off of those that failed on a dead disk.
-    fn outwaits_back_off(&mut self) -> bool {
-        let turns = self.store.tasks().filter_map(|it| it.start_after);
-        let turns = turns.filter(|_| self.primary_with_dead_disk().is_none());
-        let Some(turn) = turns.max().filter(|it| *it > self.now) else {
-            return false;
-        };
-        while self.now < turn {
-            self.pass_time();
-        }
-        true
     }
 
     fn primary_with_dead_disk(&self) -> Option<usize> {

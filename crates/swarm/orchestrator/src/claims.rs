@@ -1,6 +1,6 @@
 //! Claims for tasks that are already placed. The scheduler creates the claims of a first placement.
 
-use crate::plan::{PlacementState, ServicePlan};
+use crate::plan::{Member, PlacementState, ServicePlan};
 use model::volume_backup::Phase;
 use model::{Change, Claim, ClaimState, Feature, Service, Task, TaskState, Timestamp};
 use std::collections::BTreeSet;
@@ -41,6 +41,17 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
         }
     }
     plan.decision.changes.extend(changes);
+}
+
+/// Whether the slot's last task that ended has lost its volume to another node, by a failover, a move or a restore. Its
+/// failures, such as those on a dead disk, then predict nothing, and the back-off would only prolong the outage.
+pub(crate) fn has_moved_on(view: &Store, members: &[Member]) -> bool {
+    let last = members.iter().rfind(|it| it.is_over());
+    last.and_then(|it| it.task.as_ref()).is_some_and(|task| {
+        let volumes = task.local_volumes();
+        let mut claims = volumes.iter().filter_map(|it| view.claim(&it.name));
+        claims.any(|claim| task.placed_on().is_some_and(|node| *node != claim.node))
+    })
 }
 
 /// Until when a move or a backup has kept one of the service's tasks from running, if one has.

@@ -80,7 +80,9 @@ pub(crate) fn renew(
         if !(over || displaced) {
             continue;
         }
-        if let Some(turn) = member.start_after.filter(|at| *at > ctx.now && !displaced) {
+        if let Some(turn) = member.start_after.filter(|at| *at > ctx.now && !displaced)
+            && !claims::has_moved_on(plan.view, &plan.slots[slot])
+        {
             // It failed to prepare ahead of its start time. A successor would fail just as fast, so wait for
             // that time.
             plan.wake_at(turn);
@@ -193,7 +195,9 @@ pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
             if member.desired != DesiredState::Ready || member.is_over() {
                 continue;
             }
-            if let Some(at) = member.start_after.filter(|at| *at > ctx.now) {
+            if let Some(at) = member.start_after.filter(|at| *at > ctx.now)
+                && !claims::has_moved_on(plan.view, members)
+            {
                 turns.push(at);
                 continue;
             }
