@@ -49,21 +49,21 @@ fn read_marks(path: &Path) -> io::Result<Vec<String>> {
 /// Records the chain of the copy with this mark, unless it has that much already. A full disk must stop neither a task
 /// nor a move, and without a chain the copy is only left to an operator after a restore.
 pub(super) fn write_chain(directory: &Path, mark: &str, follows: &[String]) {
-    write_chain_if(directory, &[mark], mark, follows);
+    write_chain_if(directory, mark, follows, true);
 }
 
 /// As [`write_chain`], for a standby's copy that is about to be retired, and never had a mark.
 pub(super) fn write_unmarked_chain(directory: &Path, mark: &str, follows: &[String]) {
-    write_chain_if(directory, &[], mark, follows);
+    write_chain_if(directory, mark, follows, false);
 }
 
-fn write_chain_if(directory: &Path, expected: &[&str], mark: &str, follows: &[String]) {
+fn write_chain_if(directory: &Path, mark: &str, follows: &[String], needs_mark: bool) {
     let path = directory.join(CHAIN);
     let write = || -> io::Result<()> {
         // A task and the leader's order write the chain at once after a move, and would share the temporary file.
         let _turn = isolation::lock(&WRITING);
         // An import may have replaced the mark and the chain since the caller looked.
-        if read_marks(&directory.join(MARK))? != expected {
+        if needs_mark && read_marks(&directory.join(MARK))? != [mark] {
             return Ok(());
         }
         let known = read_marks(&path)?;

@@ -11,7 +11,7 @@ use super::{Coordinator, is_down};
 use crate::recovery::dismiss;
 use model::moves::Move;
 use model::standby::lease::EXPIRY;
-use model::standby::{Failover, Member, SHUTDOWN_WAIT, StandbyChange};
+use model::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
 use model::{Change, Claim, MoveId, Task, TaskState, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -236,7 +236,9 @@ impl Coordinator {
             .filter(|report| report.reserved_for.as_ref() == Some(&it.id));
         let Some((report, snapshot)) = reserved.and_then(|it| Some((it, it.snapshot.as_ref()?)))
         else {
-            if now < began + RESERVE_LIMIT {
+            // A copy that turns out to be damaged is reported without a snapshot.
+            let has_failed = |it: &CopyReport| it.snapshot.is_none() && !it.error.is_empty();
+            if now < began + RESERVE_LIMIT && !report.as_ref().is_some_and(has_failed) {
                 return Ok(None);
             }
             let error = report.map(|it| it.error).filter(|it| !it.is_empty());

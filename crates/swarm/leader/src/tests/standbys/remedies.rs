@@ -99,3 +99,16 @@ fn after_an_import_on_the_primary_no_failover_brings_back_the_replaced_files() {
     assert_eq!(s.claim().standbys, None);
     assert_eq!(s.fate(standby), (0, 1));
 }
+
+#[test]
+fn a_failover_ends_as_soon_as_its_copy_is_reported_damaged() {
+    let mut s = Swarm::stuck(AUTO);
+    s.edit = |_, _, report| {
+        for copy in &mut report.copies {
+            (copy.snapshot, copy.error) = (None, "damaged".into());
+        }
+        true
+    };
+    s.pass(2);
+    assert_eq!(s.claim().failing_over(), None);
+}
