@@ -11,6 +11,7 @@ use model::{SecretOrConfigId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// What one update changes for each thread. `None` and empty lists remove.
 #[derive(Default)]
@@ -38,8 +39,13 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// Updates `certificates` at once, and returns the rest.
-    pub(crate) fn apply(&mut self, update: RouterUpdate, certificates: &Certificates) -> Changes {
+    /// Updates `certificates` at once, and returns the rest. Counts each item in `steps`.
+    pub(crate) fn apply(
+        &mut self,
+        update: RouterUpdate,
+        certificates: &Certificates,
+        steps: &AtomicU64,
+    ) -> Changes {
         let RouterUpdate {
             routing,
             backends,
@@ -71,6 +77,7 @@ impl Catalog {
                 edits.extend(self.remove(old, item.is_some(), &mut changes));
             }
             edits.extend(item.and_then(|item| self.add(item, &mut changes)));
+            steps.fetch_add(1, Ordering::Relaxed);
         }
         let mut keys = isolation::write_lock(&certificates.0);
         edits.into_iter().for_each(|edit| edit(&mut keys));

@@ -13,6 +13,7 @@ use routes::admission::Admission;
 use std::io::{self, Write};
 use std::net::TcpListener;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -44,6 +45,8 @@ pub struct Server {
     shared: Arc<Shared>,
     threads: Vec<UnboundedSender<Job>>,
     control: Mutex<Control>,
+    /// The items of all updates that were read.
+    steps: AtomicU64,
 }
 
 impl Server {
@@ -82,6 +85,7 @@ impl Server {
             shared,
             threads,
             control,
+            steps: AtomicU64::new(0),
         })
     }
 
@@ -89,7 +93,8 @@ impl Server {
     /// from a client is touched.
     pub fn apply(&self, update: RouterUpdate) -> Vec<String> {
         let mut control = isolation::lock(&self.control);
-        let changes = Arc::new(control.catalog.apply(update, &self.shared.certificates));
+        let certificates = &self.shared.certificates;
+        let changes = Arc::new(control.catalog.apply(update, certificates, &self.steps));
         self.on_each(move |worker| worker.apply(&changes));
         for listener in control.waiting.drain(..) {
             let threads = self
@@ -103,6 +108,12 @@ impl Server {
             })();
         }
         control.catalog.problems()
+    }
+
+    /// A number that grows while [`Server::apply`] works. Returns only once each thread has shown that it serves.
+    pub fn progress(&self) -> u64 {
+        self.on_each(|_| ());
+        self.steps.load(Ordering::Relaxed)
     }
 
     /// The counters of each route in force, since it was added.

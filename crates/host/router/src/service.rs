@@ -8,7 +8,7 @@ use model::route::Route;
 use model::routing::{LATENCY_BOUNDS_MS, RouteCounters, RoutedService};
 use routes::balance::{Load, Rotation};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -47,6 +47,7 @@ impl Tasks {
     }
 
     pub(crate) fn set_canaries(&mut self, canaries: &[TaskId]) {
+        let canaries = BTreeSet::from_iter(canaries);
         self.ready
             .sort_by_cached_key(|it| !canaries.contains(&it.id));
         self.canaries = self.ready.partition_point(|it| canaries.contains(&it.id));

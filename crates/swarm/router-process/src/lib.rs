@@ -6,7 +6,7 @@
 //! router has given up its privileges before it accepts a connection, and the rules that confine it exist as long as
 //! any router runs. Keys reach it only through its control socket, and are never in a file, an argument or a log.
 //!
-//! A router has every change, or it is killed. Without a daemon it exits after the absence limit, when other tasks may
+//! A router has every change, or it is killed; a slow update may take longer while it advances and the router serves. Without a daemon it exits after the absence limit, when other tasks may
 //! get the addresses of those that it knows.
 
 #![forbid(unsafe_code)]

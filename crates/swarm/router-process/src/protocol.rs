@@ -24,15 +24,19 @@ pub(crate) const COUNTERS: u8 = 5;
 pub(crate) const DRAIN: u8 = 6;
 /// The router exits now.
 pub(crate) const EXIT: u8 = 7;
+/// Asks for [`WORKING`] on this connection. Routers of 0.4.0 refuse it, and daemons of 0.4.0 never ask.
+pub(crate) const REPORT_PROGRESS: u8 = 8;
 /// The answer to a request that has succeeded.
 pub(crate) const DONE: u8 = 128;
 /// The answer to a request that has failed, with the reason as text.
 pub(crate) const FAILED: u8 = 129;
+/// May precede an answer: the request has advanced, and all threads serve.
+pub(crate) const WORKING: u8 = 130;
 
 /// The largest request in bytes. A complete update has certificates and secrets, and is smaller than a swarm's state.
 pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 30;
-/// The largest answer in bytes. The counters of a route need about 100.
-pub(crate) const MAX_ANSWER_BYTES: usize = 4 << 20;
+/// The largest answer in bytes. The counters of a route with the longest host and path need about 1,600.
+pub(crate) const MAX_ANSWER_BYTES: usize = crate::MAX_COUNTED_ROUTES * 2048;
 /// What a new router prints once it listens on its control socket.
 pub(crate) const READY: &str = "ready";
 /// How long running requests may take once a node no longer routes. Their tasks or their host are about to stop.

@@ -143,3 +143,13 @@ async fn a_removed_service_loses_its_tasks() {
     router.server.apply(update);
     assert_eq!(router.ask(POST).await.status(), 503);
 }
+
+#[tokio::test]
+async fn progress_grows_with_the_items_of_updates() {
+    let router = Router::new();
+    router.serve(&["http://a.test"], &[]);
+    let before = router.server.progress();
+    assert_eq!(router.server.progress(), before);
+    router.secret("users", "");
+    assert!(router.server.progress() > before);
+}

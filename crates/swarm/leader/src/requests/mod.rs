@@ -8,6 +8,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod notify;
+mod route_secrets;
 mod routes;
 mod routing;
 mod secrets_and_configs;

@@ -54,6 +54,7 @@ pub(super) fn check(
             "routes need port {port} of the hosts, on which the managers listen: move the managers to another port first"
         ));
     }
+    super::route_secrets::fit(context, old, spec)?;
     secrets_are_usable(context, spec, |it| &it.auth, &users)?;
     let usable = |data: &[u8]| certificate(data).and_then(|()| (context.check_key)(data));
     secrets_are_usable(context, spec, |it| &it.cert, &usable)

@@ -287,6 +287,88 @@ fn of_two_racing_requests_for_a_route_one_loses() {
 }
 
 #[test]
+fn the_secrets_of_routes_are_limited_for_a_service_a_deployer_and_the_swarm() {
+    let mut h = swarm();
+    let in_stack = |stack: &str| (model::actor::STACK_LABEL.to_owned(), stack.to_owned());
+    let data = format!("ann:$2y$05${}\n#{}", "h".repeat(53), "x".repeat(500_000));
+    let ids = Vec::from_iter((0..6).map(|at| {
+        let spec = Arc::new(SecretOrConfigSpec {
+            name: format!("a_{at}"),
+            labels: [in_stack("a")].into(),
+            data: SecretOrConfigData(data.as_bytes().into()),
+            ..SecretOrConfigSpec::default()
+        });
+        let kind = SecretOrConfigKind::Secret;
+        match h.execute(Write::CreateSecretOrConfig { kind, spec }) {
+            Ok(Written::SecretOrConfig(id)) => id,
+            other => panic!("{other:?}"),
+        }
+    }));
+    // The first letter of the name is the stack.
+    let with = |name: &str, secrets: std::ops::Range<usize>| {
+        let text = |at| format!("http://{name}.b/{at},port=1,auth=a_{at}");
+        let texts = Vec::from_iter(secrets.clone().map(text));
+        let texts = Vec::from_iter(texts.iter().map(String::as_str));
+        let mut spec = with_routes(replicated(name, 0), &texts);
+        spec.labels.extend([in_stack(&name[..1])]);
+        for (route, id) in spec.routes.iter_mut().zip(&ids[secrets]) {
+            route.auth.as_mut().unwrap().id = Some(id.clone());
+        }
+        spec
+    };
+    refused(&mut h, create(with("a", 0..5)), "a service may have 2MiB");
+    for at in 0..4 {
+        h.create(with(&format!("b{at}"), 0..4));
+    }
+    let as_deployer_of = |stacks: &[&str]| {
+        let mut grant = Grant::of(UserRole::Deployer);
+        grant.stacks.extend(stacks.iter().map(|it| it.to_string()));
+        let (state, limits, write) = (h.store.clone(), Limits::default(), create(with("a", 0..1)));
+        let plan = crate::plan_as(
+            &grant,
+            |_| Ok(()),
+            &|_| Vec::new(),
+            state,
+            h.now,
+            &limits,
+            write,
+        );
+        plan.map(drop).map_err(|it| it.to_string())
+    };
+    assert_eq!(as_deployer_of(&["a"]), Ok(()));
+    let said = as_deployer_of(&["a", "b"]).unwrap_err();
+    assert!(said.contains("your stacks would have 8.1"), "{said}");
+
+    // An earlier version has stored more than a service and the swarm may have.
+    for at in 0..9 {
+        let spec = Arc::new(with(&format!("old{at}"), 0..5));
+        let id = format!("old{at}").as_str().into();
+        h.write(vec![Change::CreateService { id, spec }]);
+    }
+    let small = h.create(with("small", 0..1));
+    h.create(with("c", 0..4));
+    let said = refused(&mut h, create(with("d", 0..2)), "the limit is 32MiB");
+    assert!(said.contains("service old"), "{said}");
+    let spec = Arc::new(with("old9", 0..6));
+    h.write(vec![Change::CreateService {
+        id: "old9".into(),
+        spec,
+    }]);
+    h.update(&small, with("small", 1..2)).unwrap();
+    assert!(h.update(&small, with("small", 1..3)).is_err());
+    let id = ServiceId::from("old0");
+    h.update(&id, with("old0", 1..6)).unwrap();
+    h.update(&id, with("old0", 0..0)).unwrap();
+    let version = h.service(&id).meta.version;
+    h.execute(Write::RollbackService {
+        id,
+        version,
+        to: None,
+    })
+    .unwrap();
+}
+
+#[test]
 fn secrets_are_resolved_checked_and_kept() {
     let mut h = swarm();
     let with = |option: &str| web(&[&format!("https://a.b,port=80,{option}")]);

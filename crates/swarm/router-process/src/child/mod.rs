@@ -1,6 +1,7 @@
 //! The router's end: `starling router DIR NAME` serves requests, and obeys the daemon on the socket `NAME` in `DIR`.
 
 mod detach;
+pub(crate) mod progress;
 
 use crate::access_log::Writer;
 use crate::frame::{self, Frame, invalid};
@@ -130,9 +131,21 @@ impl Router {
 
     /// Answers a daemon until it is gone. Returns `false` if it has told this router to exit.
     async fn obey(&mut self, mut daemon: UnixStream) -> bool {
+        let (server, mut reports) = (Arc::clone(&self.server), false);
+        let steps = async || {
+            let server = Arc::clone(&server);
+            let steps = isolation::plain::spawn_blocking(move || server.progress());
+            steps.await.ok()
+        };
         while let Ok(request) = frame::receive(&mut daemon, MAX_REQUEST_BYTES).await {
             let kind = request.kind;
-            let result = self.handle(request).await.map_err(|it| it.to_string());
+            reports |= kind == protocol::REPORT_PROGRESS;
+            let work = self.handle(request);
+            let result = match reports && kind == protocol::UPDATE {
+                true => progress::report(&mut daemon, steps, work).await,
+                false => work.await,
+            };
+            let result = result.map_err(|it| it.to_string());
             let passed = self
                 .listeners
                 .iter()
@@ -182,7 +195,7 @@ impl Router {
                 self.drain(decode(&request.content)?).await?;
                 Ok(Vec::new())
             }
-            protocol::LISTENERS | protocol::EXIT => Ok(Vec::new()),
+            protocol::LISTENERS | protocol::EXIT | protocol::REPORT_PROGRESS => Ok(Vec::new()),
             other => Err(invalid(format!("request {other} is unknown"))),
         }
     }

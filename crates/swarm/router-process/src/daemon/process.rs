@@ -45,7 +45,7 @@ impl Process {
             link => link?,
         };
         // The kernel names the process, so a router cannot have another one killed.
-        let pid = link.0.peer_cred()?.pid().and_then(Pid::from_raw);
+        let pid = link.stream.peer_cred()?.pid().and_then(Pid::from_raw);
         let pid = pid.ok_or_else(|| io::Error::other("it runs in another PID namespace"))?;
         let pidfd = match pidfd_open(pid, PidfdFlags::empty()) {
             Err(rustix::io::Errno::SRCH) => return Ok(None),
