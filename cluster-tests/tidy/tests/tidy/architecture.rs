@@ -49,7 +49,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("agent", &["model", "notation", "wire"]),
     ("routes", &[]),
-    ("router", &["notation", "model", "routes"]),
+    ("router", &["notation", "model", "routes", "sandbox"]),
     ("rooted", &[]),
     ("sandbox", &["disk", "notation", "rooted"]),
     ("registry", &["notation"]),

@@ -9,9 +9,7 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use routes::fields::{self, Passes};
-use std::cell::Cell;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -27,7 +25,6 @@ pub(crate) struct Upload {
     limit: Option<Duration>,
     is_http2: bool,
     stall: Stall,
-    failure: Option<Rc<Cell<Option<Failure>>>>,
 }
 
 impl Upload {
@@ -37,13 +34,7 @@ impl Upload {
             limit,
             is_http2,
             stall: Stall::default(),
-            failure: None,
         }
-    }
-
-    /// Where its failure will be found. hyper's HTTP/2 client reports only that the stream was reset.
-    pub(crate) fn failure(&mut self) -> Rc<Cell<Option<Failure>>> {
-        self.failure.get_or_insert_default().clone()
     }
 }
 
@@ -67,9 +58,6 @@ impl Body for Upload {
         if next.is_none() && self.is_http2 && !self.is_end_stream() {
             // hyper reports a reset with NO_ERROR as the end of the body.
             next = Some(Err(Failure::BrokenBody));
-        }
-        if let (Some(Err(failure)), Some(noted)) = (&next, &self.failure) {
-            noted.set(Some(*failure));
         }
         // Some servers merge trailers into the headers.
         if let Some(Ok(frame)) = &mut next

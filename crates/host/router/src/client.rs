@@ -1,12 +1,15 @@
 //! A client's connection: what its requests share, and its bytes.
 
+use crate::input::Input;
 use crate::limits::Limits;
 use crate::stall::Stall;
-use crate::upstream::Tunnel;
+use crate::upstream::{Kept, Tunnel};
 use crate::worker::Worker;
+use http::Request;
+use http_body::Body;
 use routes::admission;
-use routes::head::HeadScan;
-use std::cell::Cell;
+use routes::head::Seen;
+use std::cell::{Cell, RefCell};
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -28,8 +31,12 @@ pub(crate) struct Client {
     pub(crate) active_of_address: Rc<Cell<usize>>,
     /// When the last request ended; `None` before the first.
     pub(crate) idle_since: Cell<Option<Instant>>,
-    /// What has arrived of the next HTTP/1 request.
-    pub(crate) scan: Cell<HeadScan>,
+    /// What has arrived of HTTP/1 requests.
+    pub(crate) input: RefCell<Input>,
+    /// The responses with status 1xx that wait to be written. hyper's server cannot send them.
+    pub(crate) interim: RefCell<Vec<u8>>,
+    /// The unused connections to tasks that have carried its logins.
+    pub(crate) logins: RefCell<Vec<Rc<Kept>>>,
     /// Set when a response's body is polled: whether it gave hyper a frame. The HTTP/2 stream that polled takes it.
     pub(crate) gave_frame: Cell<Option<bool>>,
     /// The task's side, once it has answered 101.
@@ -58,10 +65,21 @@ impl Client {
             active: Cell::new(0),
             active_of_address,
             idle_since: Cell::new(None),
-            scan: Cell::default(),
+            input: RefCell::default(),
+            interim: RefCell::default(),
+            logins: RefCell::default(),
             gave_frame: Cell::new(None),
             tunnel: Cell::new(None),
         }
+    }
+
+    /// What hyper does not tell of the request that it has just parsed. `None` if the connection cannot be trusted.
+    pub(crate) fn end_head(&self, request: &Request<impl Body>) -> Option<Seen> {
+        if self.is_http2 {
+            return Some(Seen::default());
+        }
+        let length = request.body().size_hint().exact();
+        self.input.borrow_mut().scan.end_head(length)
     }
 
     pub(crate) fn limits(&self) -> &Limits {
@@ -90,6 +108,8 @@ pub(crate) struct ClientIo {
     client: Rc<Client>,
     writing: Stall,
     flushing: Stall,
+    /// The rest of the interim responses that are being written. Nothing else may come before it.
+    interim: Vec<u8>,
 }
 
 impl ClientIo {
@@ -99,7 +119,19 @@ impl ClientIo {
             client,
             writing: Stall::default(),
             flushing: Stall::default(),
+            interim: Vec::new(),
         }
+    }
+
+    fn poll_interim(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !self.interim.is_empty() {
+            let poll = Pin::new(&mut *self.transport).poll_write(cx, &self.interim);
+            match ready!(self.wrote(cx, poll))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                size => drop(self.interim.drain(..size)),
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     fn wrote(
@@ -132,18 +164,18 @@ fn or_timed_out<T>(result: Option<io::Result<T>>) -> io::Result<T> {
 
 impl AsyncRead for ClientIo {
     fn poll_read(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut *self.transport).poll_read(cx, buffer))?;
-        if !self.client.is_http2 && self.client.active.get() == 0 {
-            let mut scan = self.client.scan.get();
-            scan.feed(&buffer.filled()[before..]);
-            self.client.scan.set(scan);
+        let ClientIo {
+            transport, client, ..
+        } = self.get_mut();
+        let transport = Pin::new(&mut **transport);
+        if client.is_http2 {
+            return transport.poll_read(cx, buffer);
         }
-        Poll::Ready(Ok(()))
+        client.input.borrow_mut().poll_read(cx, transport, buffer)
     }
 }
 
@@ -153,6 +185,7 @@ impl AsyncWrite for ClientIo {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
         let poll = Pin::new(&mut *self.transport).poll_write(cx, bytes);
         self.wrote(cx, poll)
     }
@@ -162,6 +195,7 @@ impl AsyncWrite for ClientIo {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_interim(cx))?;
         let poll = Pin::new(&mut *self.transport).poll_write_vectored(cx, slices);
         self.wrote(cx, poll)
     }
@@ -171,6 +205,10 @@ impl AsyncWrite for ClientIo {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper flushes once it has written all that it has, so these come between two responses.
+        ready!(self.poll_interim(cx))?;
+        self.interim = self.client.interim.take();
+        ready!(self.poll_interim(cx))?;
         let poll = Pin::new(&mut *self.transport).poll_flush(cx);
         self.flushed(cx, poll)
     }

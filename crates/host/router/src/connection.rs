@@ -211,7 +211,7 @@ impl<'a> Deadline<'a> {
         if let Some(closing) = self.closing {
             return Some((closing.max(idle_since) + limits.stall, Overdue::Slow));
         }
-        if !self.client.scan.get().begun {
+        if !self.client.input.borrow().scan.has_begun() {
             return Some((idle_since + limits.idle, Overdue::Idle));
         }
         self.head.take_if(|(_, after)| *after != idle_since);

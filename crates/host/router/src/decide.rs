@@ -3,7 +3,7 @@
 use crate::auth::{Credentials, Users};
 use crate::body::Content;
 use crate::exchange::Exchange;
-use crate::limits::{MAX_HEADERS, MAX_URI_BYTES};
+use crate::limits::MAX_HEADERS;
 use crate::outbound::{Origin, Outbound};
 use crate::page::{self, Failure};
 use crate::service::Served;
@@ -11,6 +11,7 @@ use crate::worker::State;
 use http::header::{AUTHORIZATION, HOST, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, Request, Response};
 use hyper::body::Incoming;
+use routes::head::{MAX_URI_BYTES, Seen};
 use routes::host::Authority;
 use routes::table::Miss;
 use routes::{client, fields, host, path};
@@ -61,7 +62,10 @@ impl Login {
 pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Result<Step, Failure> {
     let client = exchange.client.clone();
     let state = client.worker.state.borrow();
-    check_head(&request, client.scan.take().has_length)?;
+    check_head(
+        &request,
+        client.end_head(&request).ok_or(Failure::Ambiguous)?,
+    )?;
     let Authority { host, .. } = authority(&request)?;
     let path = request.uri().path();
     if client.server_name.is_none()
@@ -142,14 +146,15 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
     })))
 }
 
-fn check_head(request: &Request<Incoming>, has_length: bool) -> Result<(), Failure> {
+fn check_head(request: &Request<Incoming>, seen: Seen) -> Result<(), Failure> {
     if request.method() == Method::CONNECT {
         return Err(Failure::Connect);
     }
-    if request
-        .uri()
-        .path_and_query()
-        .is_some_and(|it| it.as_str().len() > MAX_URI_BYTES)
+    if seen.is_cut
+        || request
+            .uri()
+            .path_and_query()
+            .is_some_and(|it| it.as_str().len() > MAX_URI_BYTES)
     {
         return Err(Failure::LongUri);
     }
@@ -160,7 +165,7 @@ fn check_head(request: &Request<Incoming>, has_length: bool) -> Result<(), Failu
     let mut codings = request.headers().get_all(TRANSFER_ENCODING).into_iter();
     match codings.next() {
         None => Ok(()),
-        Some(_) if has_length || codings.next().is_some() => Err(Failure::Ambiguous),
+        Some(_) if seen.has_length || codings.next().is_some() => Err(Failure::Ambiguous),
         Some(coding) if coding.as_bytes().eq_ignore_ascii_case(b"chunked") => Ok(()),
         Some(_) => Err(Failure::UnknownCoding),
     }

@@ -4,12 +4,13 @@ use crate::body::{Content, Reply};
 use crate::client::Client;
 use crate::decide::{Step, decide};
 use crate::gzip;
+use crate::limits::BUFFER_BYTES;
 use crate::outbound::Origin;
 use crate::page::Failure;
 use crate::service::Served;
 use crate::upstream;
 use http::header::{CONNECTION, CONTENT_LENGTH, SET_COOKIE};
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use std::convert::Infallible;
@@ -29,6 +30,8 @@ pub(crate) struct Exchange {
     is_secure: bool,
     is_head: bool,
     wants_gzip: bool,
+    /// HTTP/1.0 has no status 1xx, and in HTTP/2 hyper gives no access to the stream.
+    takes_interim: bool,
     /// What is known of its line in the access log.
     entry: Option<Box<Value>>,
 }
@@ -50,6 +53,7 @@ pub(crate) fn handle(
         is_secure: false,
         is_head: request.method() == http::Method::HEAD,
         wants_gzip: false,
+        takes_interim: request.version() == Version::HTTP_11,
         entry: None,
     };
     let mut step = decide(&mut exchange, request);
@@ -103,7 +107,7 @@ impl Exchange {
         &mut self,
         task: &upstream::Task,
         sticky: Option<&[u8]>,
-        headers: &mut http::HeaderMap,
+        headers: &mut HeaderMap,
     ) {
         if let Some(entry) = &mut self.entry {
             entry["task"] = task.id.as_str().into();
@@ -126,7 +130,26 @@ impl Exchange {
         }
     }
 
+    /// Passes on a task's response with status 1xx, unless the client is behind in reading them. hyper sends 100 itself.
+    pub(crate) fn inform(&self, status: StatusCode, headers: &mut HeaderMap) {
+        let mut waiting = self.client.interim.borrow_mut();
+        if !self.takes_interim || status == StatusCode::CONTINUE || waiting.len() >= BUFFER_BYTES {
+            return;
+        }
+        if let Some(served) = &self.served {
+            served.set_headers(headers, self.is_secure);
+        }
+        let reason = status.canonical_reason().unwrap_or_default();
+        waiting.extend(format!("HTTP/1.1 {} {reason}\r\n", status.as_str()).bytes());
+        for (name, value) in &*headers {
+            waiting.extend([name.as_ref(), &b": "[..], value.as_bytes(), b"\r\n"].concat());
+        }
+        waiting.extend(b"\r\n");
+    }
+
     fn finish(mut self, outcome: Result<Response<Content>, Failure>) -> Response<Reply> {
+        // Those that still wait would follow the final response.
+        self.client.interim.take();
         let closes = self.client.worker.is_draining.get()
             || outcome.as_ref().is_err_and(|it| it.ends_connection());
         let mut response = outcome.unwrap_or_else(Failure::response);
@@ -169,6 +192,7 @@ impl Drop for Exchange {
             .active_of_address
             .set(client.active_of_address.get() - 1);
         client.idle_since.set(Some(now));
+        client.input.borrow_mut().resume();
         if let Some(mut entry) = self.entry.take() {
             entry["bytes"] = self.sent.into();
             entry["duration_ms"] = ((now - self.started).as_micros() as f64 / 1000.0).into();

@@ -17,6 +17,7 @@ mod decide;
 mod exchange;
 mod guesses;
 mod gzip;
+mod input;
 mod limits;
 mod outbound;
 mod page;

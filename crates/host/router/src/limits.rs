@@ -6,8 +6,6 @@ use std::time::Duration;
 pub(crate) const MAX_HEAD_BYTES: usize = 32 << 10;
 /// The maximum number of a request's headers. It equals hyper's limit for HTTP/1.
 pub(crate) const MAX_HEADERS: usize = 100;
-/// The maximum bytes of a path with its query, as in most servers.
-pub(crate) const MAX_URI_BYTES: usize = 8 << 10;
 /// The most bytes that are read ahead for one message in one direction.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 /// The maximum streams of an HTTP/2 connection, from a client or to a task. RFC 9113 recommends no fewer.
@@ -56,6 +54,8 @@ pub struct Limits {
     pub hedge: Duration,
     /// The time for a connection to a task. It allows for one lost SYN.
     pub connect: Duration,
+    /// How long a task's host may acknowledge nothing.
+    pub silence: Duration,
     /// How long a task is avoided after a connection to it has failed.
     pub avoid: Duration,
     /// A request that cannot be repeated uses no connection that was idle for longer, because the task may be closing it.
@@ -92,6 +92,7 @@ impl Default for Limits {
             stall: Duration::from_secs(60),
             hedge: Duration::from_millis(250),
             connect: Duration::from_secs(2),
+            silence: Duration::from_secs(30),
             avoid: Duration::from_secs(3),
             fresh: Duration::from_secs(1),
         }

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::decide::FORWARDED_FOR;
 use crate::page::Failure;
 use crate::service::Served;
-use crate::upstream::{Http1Request, Http2Request};
+use crate::upstream::{Caller, Http1Request, Http2Request};
 use http::header::{
     AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, TE, UPGRADE,
 };
@@ -47,6 +47,7 @@ pub(crate) struct Outbound {
     pub(crate) sticky: Option<Box<[u8]>>,
     /// Whether it is idempotent and has no body.
     pub(crate) is_repeatable: bool,
+    pub(crate) caller: Caller,
     pub(crate) message: Message,
 }
 
@@ -58,7 +59,8 @@ pub(crate) struct Head<'a> {
     pub(crate) query: Option<&'a str>,
     /// The value of `Content-Length`, if one is sent.
     pub(crate) length: Option<u64>,
-    pub(crate) is_websocket: bool,
+    /// The value of `Upgrade`; empty if none is sent.
+    pub(crate) upgrade: Vec<u8>,
     headers: &'a HeaderMap,
     peer: &'a str,
     origin: Origin,
@@ -76,6 +78,15 @@ fn values<'a>(
 /// Whether a field with this name lists `token`.
 pub(crate) fn lists(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
     values(headers, name).any(|it| fields::lists(it, token))
+}
+
+/// The protocols that a request offers, without those to which no connection may switch.
+fn upgrade(version: Version, headers: &HeaderMap) -> Vec<u8> {
+    if version != Version::HTTP_11 || !lists(headers, &CONNECTION, "upgrade") {
+        return Vec::new();
+    }
+    let offered = values(headers, &UPGRADE).flat_map(fields::list);
+    Vec::from_iter(offered.filter(|it| fields::may_upgrade_to(it))).join(&b", "[..])
 }
 
 impl Outbound {
@@ -117,16 +128,14 @@ impl Outbound {
             } else {
                 needs_length().then_some(0)
             },
-            // After an upgrade to another protocol, such as h2c, a client could send requests that no route checks.
-            is_websocket: lists(&headers, &UPGRADE, "websocket")
-                && lists(&headers, &CONNECTION, "upgrade")
-                && (version, &method, has_body) == (Version::HTTP_11, &Method::GET, false),
+            upgrade: upgrade(version, &headers),
             headers: &headers,
             peer: &client.peer_text,
             origin,
             prefix,
             user,
         };
+        let caller = Caller::of(client, &headers, origin);
         let sticky = served
             .cookie
             .as_ref()
@@ -137,7 +146,7 @@ impl Outbound {
                 .any(|it| fields::begins_with(it, "application/grpc"));
         let limit = (!is_grpc).then_some(client.limits().stall);
         let upload = has_body.then(|| Upload::new(body, limit, client.is_http2));
-        let message = if route.h2c && !head.is_websocket {
+        let message = if route.h2c && head.upgrade.is_empty() {
             Message::Http2(Box::new(
                 Http2Request::new(&head, upload).ok_or(Failure::Ambiguous)?,
             ))
@@ -152,6 +161,7 @@ impl Outbound {
             served,
             sticky,
             is_repeatable: !has_body && method.is_idempotent(),
+            caller,
             message,
         })
     }

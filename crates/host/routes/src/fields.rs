@@ -32,6 +32,25 @@ pub fn length(value: &[u8]) -> Option<u64> {
     })
 }
 
+/// What follows the scheme in credentials or a challenge, if that scheme may authenticate the whole connection.
+pub fn connection_login(value: &[u8]) -> Option<&[u8]> {
+    let value = value.trim_ascii();
+    // Some servers compare only the start.
+    let mut schemes = ["ntlm", "negotiate", "nego2", "kerberos"].into_iter();
+    let scheme = schemes.find(|it| begins_with(value, it))?;
+    Some(value[scheme.len()..].trim_ascii())
+}
+
+/// Whether a connection may switch to this member of `Upgrade`. After HTTP/2 or TLS, a client could send requests that no
+/// route checks.
+pub fn may_upgrade_to(protocol: &[u8]) -> bool {
+    let name = protocol.split(|it| *it == b'/').next().unwrap_or_default();
+    let is_named = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
+    let carries_http = begins_with(name, "h2") || ["http", "tls"].into_iter().any(is_named);
+    let is_plain = |it: &u8| it.is_ascii_alphanumeric() || b"-._+/".contains(it);
+    !name.is_empty() && protocol.iter().all(is_plain) && !carries_http
+}
+
 /// Whether the field concerns only one connection.
 pub fn is_hop_by_hop(name: &str) -> bool {
     matches!(

@@ -1,8 +1,8 @@
 //! Paths, and the other ways in which a task may read them.
 //!
-//! The router forwards a path unchanged. A task may then decode escapes (even repeatedly), read `\` as `/`, merge `//`
-//! and drop `;parameters`, in any order. Trying each order would be slow, so [`Readings`] describes all results at
-//! once. It includes a few that no task produces, which can only cause a refusal.
+//! The router forwards a path unchanged. A task may then decode escapes (even repeatedly), read `\` as `/`, merge `//`,
+//! drop `;parameters` and resolve `..`, in any order. Trying each order would be slow, so [`Readings`] describes all results
+//! at once. It includes a few that no task produces, which can only cause a refusal.
 
 /// Where an ACME server asks for the answer to a challenge.
 const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
@@ -38,6 +38,11 @@ pub(crate) fn is_plain(path: &str) -> bool {
     })
 }
 
+/// Whether `path` has `.` or `..` as a segment without any escape. Clients resolve those themselves.
+pub(crate) fn has_dot_segment(path: &str) -> bool {
+    path.split('/').any(|it| matches!(it, "." | ".."))
+}
+
 /// Text between two bytes that some task takes for separators.
 struct Piece {
     /// Where its name is in [`Readings::decoded`]. The name ends before any `;`.
@@ -50,12 +55,20 @@ struct Piece {
 pub(crate) struct Readings {
     decoded: Vec<u8>,
     pieces: Vec<Piece>,
+    /// The segments before the first `..` that every reading has.
+    levels: usize,
+    /// The pieces that are `..`.
+    ups: usize,
+    /// Whether a piece is `.` or `..`, so that a task may drop any other.
+    has_dots: bool,
 }
 
 impl Readings {
     pub(crate) fn of(path: &str) -> Readings {
         let (mut decoded, mut pieces) = (Vec::with_capacity(path.len()), Vec::new());
+        let (mut levels, mut ups, mut has_dots) = (0, 0, false);
         for segment in path.split('/').filter(|it| !it.is_empty()) {
+            let mut is_level = false;
             let mut start = decoded.len();
             decode_onto(&mut decoded, segment);
             let mut in_parameters = false;
@@ -64,6 +77,11 @@ impl Readings {
                 let length = semicolon.unwrap_or(piece.len());
                 // A piece without a name matches no segment of a route, and hides none.
                 if length > 0 {
+                    match &piece[..length] {
+                        b"." => has_dots = true,
+                        b".." => (ups, has_dots) = (ups + 1, true),
+                        _ => is_level |= ups == 0 && !in_parameters,
+                    }
                     pieces.push(Piece {
                         name: start..start + length,
                         optional: in_parameters,
@@ -72,18 +90,25 @@ impl Readings {
                 in_parameters |= semicolon.is_some();
                 start += piece.len() + 1;
             }
+            levels += usize::from(is_level);
         }
-        Readings { decoded, pieces }
+        Readings {
+            decoded,
+            pieces,
+            levels,
+            ups,
+            has_dots,
+        }
     }
 
     fn name(&self, piece: &Piece) -> &[u8] {
         &self.decoded[piece.name.clone()]
     }
 
-    pub(crate) fn has_dot_segment(&self) -> bool {
-        self.pieces
-            .iter()
-            .any(|it| matches!(self.name(it), b"." | b".."))
+    /// Whether some reading climbs out of `prefix`, below which the path lies as it is written.
+    pub(crate) fn may_leave(&self, prefix: &str) -> bool {
+        let depth = prefix.split('/').filter(|it| !it.is_empty()).count();
+        self.ups > 0 && self.levels < depth + self.ups
     }
 
     /// Whether some reading lies below `prefix`, which is a route's path and so has no special characters.
@@ -97,7 +122,7 @@ impl Readings {
                 if name == segment || in_any_case && name.eq_ignore_ascii_case(segment) {
                     matches = Some((matches.map_or(at + 1, |(first, _)| first), at + 1));
                 }
-                if at >= last && !piece.optional {
+                if at >= last && !piece.optional && !self.has_dots {
                     break;
                 }
             }

@@ -19,7 +19,7 @@ pub struct Table<T> {
 pub enum Miss {
     /// No route matches.
     Unknown,
-    /// The path has a dot segment, or a task could read it as that of another route.
+    /// The path has a plain dot segment, or a task could read it as one outside of its route.
     Ambiguous,
 }
 
@@ -87,15 +87,20 @@ impl<T> Table<T> {
     /// in case from that of a value which `is_restricted` fails too.
     pub fn find(&self, host: &str, path: &str, is_restricted: fn(&T) -> bool) -> Result<&T, Miss> {
         let readings = (!path::is_plain(path)).then(|| Readings::of(path));
-        if !path.starts_with('/') || readings.as_ref().is_some_and(Readings::has_dot_segment) {
+        if !path.starts_with('/') || (readings.is_some() && path::has_dot_segment(path)) {
             return Err(Miss::Ambiguous);
         }
-        // A prefix that matches as written matches in every reading, so only those before it can take its place.
+        // Unless a reading leaves the prefix that matches as written, only those before it can take its place.
         let search = |paths| {
             let paths: &Vec<(String, T)> = paths;
             paths.iter().find_map(|(prefix, value)| {
                 if path::below(prefix, path).is_some() {
-                    return Some(Ok(value));
+                    let may_leave = readings.as_ref().is_some_and(|it| it.may_leave(prefix));
+                    return Some(if may_leave {
+                        Err(Miss::Ambiguous)
+                    } else {
+                        Ok(value)
+                    });
                 }
                 let is_ambiguous = match &readings {
                     Some(readings) => readings.may_be_below(prefix, is_restricted(value)),

@@ -33,6 +33,7 @@ mod supervisor;
 mod supervisor_dirs;
 mod sys;
 pub mod systemd;
+pub mod tcp;
 pub mod tuning;
 mod unprivileged;
 

@@ -17,7 +17,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 type Frames = Result<Frame<Bytes>, Infallible>;
 type Body = Either<Full<Bytes>, StreamBody<UnboundedReceiverStream<Frames>>>;
 
-async fn connect(router: &Router, window: u32) -> SendRequest<Body> {
+pub(super) async fn connect(router: &Router, window: u32) -> SendRequest<Body> {
     router.certify("a.test");
     let stream = TokioIo::new(router.tls("a.test", "h2").await.unwrap());
     let (sender, connection) = Builder::new(TokioExecutor::new())
@@ -29,7 +29,7 @@ async fn connect(router: &Router, window: u32) -> SendRequest<Body> {
     sender
 }
 
-fn request(fields: &[(&str, &str)]) -> Request<Body> {
+pub(super) fn request(fields: &[(&str, &str)]) -> Request<Body> {
     let request = fields
         .iter()
         .fold(Request::get("https://a.test/x?y"), |it, (name, value)| {
@@ -45,7 +45,10 @@ fn stream(fields: &[(&str, &str)]) -> (Request<Body>, mpsc::UnboundedSender<Fram
     (request, frames)
 }
 
-async fn ask(client: &mut SendRequest<Body>, request: Request<Body>) -> Response<Incoming> {
+pub(super) async fn ask(
+    client: &mut SendRequest<Body>,
+    request: Request<Body>,
+) -> Response<Incoming> {
     in_time("a response", client.send_request(request))
         .await
         .unwrap()
@@ -258,6 +261,38 @@ async fn send_frame<S: AsyncRead + AsyncWrite + Unpin>(
     peer.0.flush().await.unwrap();
 }
 
+async fn accept(task: &Task) -> Peer {
+    let mut server = task.accept().await;
+    server.bytes(PREFACE.len()).await;
+    send_frame(&mut server, SETTINGS, b"").await;
+    server
+}
+
+/// The next frame of `stream`: whether it ends the stream, and its data.
+async fn next_frame(server: &mut Peer, stream: u8) -> (bool, Vec<u8>) {
+    loop {
+        let head = server.bytes(9).await;
+        let length = u16::from_be_bytes([head[1], head[2]]);
+        let mut payload = server.bytes(usize::from(length)).await;
+        if head[8] == stream {
+            payload.retain(|_| head[3] == DATA[0]);
+            return (head[4] & 1 == 1, payload);
+        }
+    }
+}
+
+/// The whole body of a request.
+async fn received(server: &mut Peer, stream: u8) -> Vec<u8> {
+    let mut body = Vec::new();
+    loop {
+        let (is_last, data) = next_frame(server, stream).await;
+        body.extend(data);
+        if is_last {
+            return body;
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_upload_that_is_reset_without_an_error_stays_incomplete() {
     let (router, [task]) = (Router::new(), tasks());
@@ -281,17 +316,8 @@ async fn a_response_that_is_reset_without_an_error_stays_incomplete() {
     let (router, [task]) = (Router::new(), tasks());
     router.serve(&["http://a.test,protocol=h2c"], &[&task]);
     let mut client = router.send(&get("/", "")).await;
-    let mut server = task.accept().await;
-    server.bytes(PREFACE.len()).await;
-    send_frame(&mut server, SETTINGS, b"").await;
-    loop {
-        let head = server.bytes(9).await;
-        let length = u16::from_be_bytes([head[1], head[2]]);
-        server.bytes(usize::from(length)).await;
-        if head[3] == HEADERS[0] {
-            break;
-        }
-    }
+    let mut server = accept(&task).await;
+    received(&mut server, 1).await;
     // Status 200.
     send_frame(&mut server, HEADERS, b"\x88").await;
     send_frame(&mut server, DATA, b"half").await;
@@ -299,4 +325,71 @@ async fn a_response_that_is_reset_without_an_error_stays_incomplete() {
     assert_eq!(client.chunk().await, b"half");
     send_frame(&mut server, RESET, NO_ERROR).await;
     assert!(client.is_closed().await, "there is no last chunk");
+}
+
+const GOAWAY: Kind = [7, 0, 0];
+const REFUSED_STREAM: &[u8] = &[0, 0, 0, 7];
+
+async fn succeed(server: &mut Peer, stream: u8) {
+    // Status 200, and the end of the stream.
+    send_frame(server, [1, 5, stream], b"\x88").await;
+}
+
+#[tokio::test]
+async fn only_streams_above_the_last_id_of_goaway_are_sent_again() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test,protocol=h2c"], &[&task]);
+    let mut processed = router.send(POST).await;
+    let mut old = accept(&task).await;
+    assert_eq!(received(&mut old, 1).await, b"data");
+    let mut dropped = router.send(POST).await;
+    assert_eq!(received(&mut old, 3).await, b"data");
+    send_frame(&mut old, GOAWAY, &[0, 0, 0, 1, 0, 0, 0, 0]).await;
+    let mut new = accept(&task).await;
+    assert_eq!(received(&mut new, 1).await, b"data");
+    succeed(&mut new, 1).await;
+    assert_eq!(dropped.message().await.status(), 200);
+    drop(old);
+    assert_eq!(processed.message().await.status(), 502);
+}
+
+#[tokio::test]
+async fn a_refused_stream_is_sent_again_with_the_rest_of_its_body_and_its_trailers() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test,protocol=h2c"], &[&task]);
+    let start = "POST / HTTP/1.1\r\nHost: a.test\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nda\r\n";
+    let mut client = router.send(start).await;
+    let mut first = accept(&task).await;
+    while next_frame(&mut first, 1).await.1 != b"da" {}
+    send_frame(&mut first, RESET, REFUSED_STREAM).await;
+    let mut second = accept(&task).await;
+    client.send("2\r\nta\r\n0\r\nA: b\r\n\r\n").await;
+    assert_eq!(received(&mut second, 1).await, b"data");
+    send_frame(&mut second, RESET, REFUSED_STREAM).await;
+    let mut third = accept(&task).await;
+    for (is_last, data) in [(false, ""), (false, "data"), (true, "")] {
+        assert_eq!(next_frame(&mut third, 1).await, (is_last, data.into()));
+    }
+    succeed(&mut third, 1).await;
+    assert_eq!(client.message().await.status(), 200);
+}
+
+#[tokio::test]
+async fn a_large_body_or_one_that_may_have_been_processed_is_not_sent_again() {
+    const INTERNAL_ERROR: &[u8] = &[0, 0, 0, 2];
+    const WINDOW: &[u8] = &[0, 16, 0, 0];
+    for (size, code) in [(4, INTERNAL_ERROR), (70_000, REFUSED_STREAM)] {
+        let (router, [task]) = (Router::new(), tasks());
+        router.serve(&["http://a.test,protocol=h2c"], &[&task]);
+        let head = format!("POST / HTTP/1.1\r\nHost: a.test\r\nContent-Length: {size}\r\n\r\n");
+        let mut client = router.send(&(head + &"x".repeat(size))).await;
+        let mut server = accept(&task).await;
+        next_frame(&mut server, 1).await;
+        for stream in [0, 1] {
+            send_frame(&mut server, [8, 0, stream], WINDOW).await;
+        }
+        assert_eq!(received(&mut server, 1).await.len(), size);
+        send_frame(&mut server, RESET, code).await;
+        assert_eq!(client.message().await.status(), 502);
+    }
 }

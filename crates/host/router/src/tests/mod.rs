@@ -2,6 +2,7 @@
 
 mod balancing;
 mod http2;
+mod logins;
 mod options;
 mod panics;
 mod requests;

@@ -42,6 +42,9 @@ async fn ambiguous_and_large_requests_reach_no_task() {
             405,
         ),
         (get(&"/a".repeat(5000), ""), 414),
+        (get(&"/a".repeat(20_000), ""), 414),
+        (get(&format!("/?{}", "é<".repeat(50_000)), ""), 414),
+        (get(&"/a".repeat(4096), ""), 503),
         (get("/", &"A: b\r\n".repeat(101)), 431),
         (get("/", &format!("A: {}\r\n", "b".repeat(40_000))), 431),
     ] {
@@ -140,9 +143,7 @@ async fn bodies_pass_in_both_directions_as_they_arrive() {
     let mut server = task.accept().await;
     assert_eq!(server.head().await.field("expect"), "");
     server
-        .send(
-            "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n",
-        )
+        .send("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
         .await;
     assert_eq!(client.head().await.status(), 200);
     for (chunk, data) in [
@@ -236,4 +237,100 @@ async fn bytes_are_relayed_only_after_101() {
     );
     drop(client);
     assert!(server.is_closed().await);
+}
+
+#[tokio::test]
+async fn any_protocol_that_carries_no_http_can_upgrade() {
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test"], &[&task]);
+    let fields = |protocol| format!("Connection: upgrade\r\nUpgrade: {protocol}\r\n");
+    // These bytes would be edited if they were taken for a request.
+    let early = "GET /<> HTTP/1.1\n";
+    for (offered, seen, chosen, status) in [
+        (
+            "tailscale-control-protocol",
+            "tailscale-control-protocol",
+            "tailscale-control-protocol",
+            101,
+        ),
+        ("h2c, DERP, TLS/1.2, tcp", "DERP, tcp", "derp", 101),
+        ("h2c, DERP", "DERP", "h2c", 502),
+        ("DERP", "DERP", "DERP, h2c", 502),
+        ("h2c", "", "h2c", 502),
+    ] {
+        let request = POST.replace("Content-", &(fields(offered) + "Content-"));
+        let mut client = router.send(&(request + early)).await;
+        let mut server = task.accept().await;
+        assert_eq!(server.message().await.field("upgrade"), seen);
+        server
+            .send(&format!("HTTP/1.1 101 OK\r\n{}\r\nhello\n", fields(chosen)))
+            .await;
+        let response = client.message().await;
+        assert_eq!(response.status(), status, "{offered}");
+        if status == 101 {
+            assert_eq!(response.field("upgrade"), chosen);
+            assert_eq!(
+                [client.line().await, server.line().await],
+                ["hello\n", early]
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_pipelined_request_is_checked_and_only_its_url_is_escaped() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    router.serve(&["http://a.test"], &[&task]);
+    let raw = get("/<a>?query=up{job=\"x\"}>1", "");
+    let chunked = |fields: &str| {
+        let head = get("/", &format!("{fields}Transfer-Encoding: chunked\r\n"));
+        format!("{head}{:x};a\r\n{raw}\r\n0\r\nA: b\r\n\r\n", raw.len())
+    };
+    let sized = get("/", &format!("Content-Length: {}\r\n", raw.len())) + &raw;
+    let all = [
+        sized,
+        chunked(""),
+        raw.clone(),
+        chunked("Content-Length: 5\r\n"),
+    ];
+    let mut client = router.send(&all.concat()).await;
+    for _ in 0..2 {
+        assert!(client.message().await.text().ends_with(&raw));
+    }
+    let seen = client.message().await.echoed().head;
+    assert!(
+        seen.starts_with("GET /%3Ca%3E?query=up{job=%22x%22}%3E1 HTTP/1.1\r\n"),
+        "{seen}"
+    );
+    assert_eq!(client.message().await.status(), 400);
+    assert!(client.is_closed().await);
+}
+
+#[tokio::test]
+async fn any_number_of_interim_responses_precede_the_final_one() {
+    const HINT: &str = "HTTP/1.1 103 Early Hints\r\nlink: </a.css>\r\n\r\n";
+    let (router, [task]) = (Router::new(), tasks());
+    router.serve(&["http://a.test,header=Server:"], &[&task]);
+    let mut client = router.send(&get("/", "")).await;
+    let mut server = task.accept().await;
+    server.head().await;
+    for _ in 0..40 {
+        server.send("HTTP/1.1 102 Processing\r\n\r\n").await;
+        assert_eq!(client.head().await.status(), 102);
+    }
+    server
+        .send(&HINT.replace("link", "server: x\r\nlink"))
+        .await;
+    assert_eq!(client.head().await.head, HINT);
+    server.send(&format!("{HINT}{OK}")).await;
+    let response = client.message().await;
+    assert_eq!((response.text(), &*response.field("link")), ("ok", ""));
+
+    client.send(&get("/", "").replace("1.1", "1.0")).await;
+    server.head().await;
+    server.send(HINT).await;
+    tokio::time::sleep(SHORT).await;
+    server.send(OK).await;
+    assert_eq!(client.message().await.status(), 200);
 }

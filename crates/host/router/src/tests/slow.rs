@@ -1,6 +1,7 @@
 //! Limits on time and on connections.
 
 use super::support::*;
+use socket2::{SockFilter, SockRef};
 use test_support::in_time;
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
@@ -101,4 +102,59 @@ async fn connections_beyond_the_limit_are_closed() {
     drop(first);
     router.server.wait_drained(test_support::DEADLINE);
     assert_eq!(router.ask(POST).await.status(), 503);
+}
+
+/// More bytes than the kernel's buffers hold.
+const LARGE: usize = 20 << 20;
+
+/// Sends a large request, and returns the response's status.
+async fn upload(router: &Router) -> u16 {
+    let head = format!("PUT / HTTP/1.1\r\nHost: a.test\r\nContent-Length: {LARGE}\r\n\r\n");
+    let (reader, mut writer) = router.send(&head).await.0.into_inner().into_split();
+    isolation::plain::spawn(async move {
+        let _ = writer.write_all(&vec![0; LARGE]).await;
+        writer.forget();
+    });
+    let mut client = Peer::new(tokio::io::join(reader, tokio::io::sink()));
+    client.message().await.status()
+}
+
+/// Makes the kernel drop each packet for this connection, as if the host were dead.
+fn die(server: &Peer) {
+    let drop_all = SockFilter::new(6, 0, 0, 0);
+    let socket = SockRef::from(server.0.get_ref());
+    socket.attach_filter(&[drop_all]).unwrap();
+}
+
+#[tokio::test]
+async fn a_task_that_reads_nothing_is_not_a_dead_host() {
+    let (router, [task]) = (Router::with(|it| it.silence = SHORT * 5), tasks());
+    router.serve(ROUTE, &[&task]);
+    let busy = async {
+        let mut server = task.accept().await;
+        sleep(SHORT * 17).await;
+        assert_eq!(server.message().await.body.len(), LARGE);
+        server.send(OK).await;
+    };
+    assert_eq!(tokio::join!(upload(&router), busy).0, 200);
+}
+
+#[tokio::test]
+async fn a_dead_host_is_noticed_whether_its_window_is_open_or_closed() {
+    let (router, [task]) = (Router::with(|it| it.silence = SHORT), tasks());
+    router.serve(ROUTE, &[&task]);
+    let mut client = router.send(POST.strip_suffix("ta").unwrap()).await;
+    let mut server = task.accept().await;
+    server.head().await;
+    die(&server);
+    client.send("ta").await;
+    assert_eq!(client.message().await.status(), 504);
+
+    let dying = async {
+        let server = task.accept().await;
+        sleep(SHORT * 2).await;
+        die(&server);
+        server
+    };
+    assert_eq!(tokio::join!(upload(&router), dying).0, 504);
 }

@@ -54,6 +54,7 @@ impl Router {
             stall: NEVER,
             hedge: NEVER,
             connect: NEVER,
+            silence: NEVER,
             avoid: NEVER,
             fresh: NEVER,
         };

@@ -22,8 +22,6 @@ use tokio::time::{Instant, sleep, timeout};
 const MAX_TASKS: usize = 5;
 /// The least time between one thread's warnings about tasks. Every request could cause one.
 const WARN_PAUSE: Duration = Duration::from_millis(100);
-/// How long a task may acknowledge or accept no bytes. It ends requests to a dead host that no leader reports.
-const USER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Gives a quiet connection something to acknowledge.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
@@ -38,7 +36,6 @@ fn socket(egress: &Egress, to: SocketAddr) -> io::Result<TcpSocket> {
     let options = SockRef::from(&socket);
     options.set_tcp_nodelay(true)?;
     options.set_tcp_keepalive(&KEEPALIVE)?;
-    options.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
     if !egress.device.is_empty() {
         options.bind_device(Some(egress.device.as_bytes()))?;
     }
@@ -137,6 +134,7 @@ impl Search<'_> {
                             .for_each(|(_, slower)| slower.avoid(limits.avoid));
                         self.tried.retain(|it| !Rc::ptr_eq(it, &lease));
                         let socket = lease.adopt(stream, port);
+                        lease.watch(limits.silence);
                         return Ok((lease, socket));
                     }
                     Err(error) => {

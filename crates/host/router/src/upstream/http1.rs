@@ -1,10 +1,11 @@
 //! One exchange of HTTP/1.1 with a task. The request's body is sent while the response is read.
 
+use super::login::Owner;
 use super::response::{self, Framing, ResponseHead};
 use super::task::{Lease, Socket};
 use super::{Failed, Tunnel};
 use crate::body::{Content, Polled, Upload};
-use crate::client::Client;
+use crate::exchange::Exchange;
 use crate::limits::BUFFER_BYTES;
 use crate::outbound::Head;
 use crate::page::Failure;
@@ -12,6 +13,7 @@ use bytes::{Bytes, BytesMut};
 use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use http_body::Body;
+use routes::fields;
 use std::future::poll_fn;
 use std::io::{self, Write};
 use std::pin::Pin;
@@ -22,8 +24,6 @@ use tokio::io::AsyncWrite;
 const SMALL_BYTES: usize = 8 << 10;
 /// The room for a request's head, which few exceed.
 const HEAD_BYTES: usize = 1000;
-/// The responses with status 1xx that may precede the final one. They are not forwarded.
-const MAX_INTERIM: usize = 16;
 
 pub(super) struct Link {
     pub(super) socket: Socket,
@@ -133,7 +133,8 @@ fn append<const N: usize>(output: &mut Vec<u8>, parts: [&[u8]; N]) {
 pub(crate) struct Http1Request {
     sender: Sender,
     is_head: bool,
-    is_websocket: bool,
+    /// The protocols to which the task may switch.
+    upgrade: Vec<u8>,
     /// Becomes the headers of the response.
     pub(crate) spare: HeaderMap,
 }
@@ -155,8 +156,11 @@ impl Http1Request {
         head.fields(&mut |name, value| {
             append(&mut output, [name.as_bytes(), b": ", value, b"\r\n"])
         });
-        if head.is_websocket {
-            output.extend_from_slice(b"connection: Upgrade\r\nupgrade: websocket\r\n");
+        if !head.upgrade.is_empty() {
+            append(
+                &mut output,
+                [b"connection: Upgrade\r\nupgrade: ", &head.upgrade, b"\r\n"],
+            );
         }
         if let Some(length) = head.length {
             let _ = write!(output, "content-length: {length}\r\n");
@@ -172,31 +176,37 @@ impl Http1Request {
                 ..Sender::default()
             },
             is_head: head.method == Method::HEAD,
-            is_websocket: head.is_websocket,
+            upgrade: head.upgrade.clone(),
             spare: HeaderMap::new(),
         }
     }
 
     pub(super) async fn send(
         &mut self,
-        client: &Client,
+        exchange: &Exchange,
         lease: Lease,
         mut link: Link,
+        owner: Option<Box<Owner>>,
     ) -> Result<Response<Content>, Failed> {
         (
             self.sender.written,
             self.sender.has_begun,
             self.sender.is_broken,
         ) = (0, false, false);
-        let mut interim = 0;
-        let head = poll_fn(|cx| self.poll_head(cx, &mut link, &mut interim)).await?;
+        let mut has_interim = false;
+        let head = poll_fn(|cx| self.poll_head(cx, exchange, &mut link, &mut has_interim)).await?;
         let mut headers = std::mem::take(&mut self.spare);
         let content = if head.status == StatusCode::SWITCHING_PROTOCOLS {
-            if !(self.is_websocket && head.is_websocket && self.sender.is_complete()) {
-                return Err(Failed::Finally(Failure::BadGateway));
-            }
+            let is_offered =
+                |it: &HeaderValue| it.to_str().is_ok_and(|it| fields::lists(&self.upgrade, it));
+            let protocol = head
+                .upgrade
+                .filter(|it| is_offered(it) && self.sender.is_complete());
+            let protocol = protocol.ok_or(Failed::Finally(Failure::BadGateway))?;
             headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-            headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
+            headers.insert(UPGRADE, protocol);
+            let client = &exchange.client;
+            client.input.borrow_mut().scan.upgrade();
             client.tunnel.set(Some(Box::new(Tunnel::new(
                 link.socket,
                 link.buffer.freeze(),
@@ -207,13 +217,18 @@ impl Http1Request {
             let sender =
                 (!self.sender.is_complete()).then(|| Box::new(std::mem::take(&mut self.sender)));
             // A task that refuses an upgrade may still have stopped reading HTTP.
-            let keeps_alive = head.keeps_alive && !self.is_websocket;
+            let keeps_alive = head.keeps_alive
+                && self.upgrade.is_empty()
+                && owner
+                    .as_ref()
+                    .is_none_or(|it| it.may_keep(head.status, &headers));
             let mut body = Http1Body {
                 link: Some(link),
                 sender,
                 framing: head.framing,
                 keeps_alive,
                 room: SMALL_BYTES,
+                owner,
                 lease,
             };
             body.release_if_ended();
@@ -227,8 +242,9 @@ impl Http1Request {
     fn poll_head(
         &mut self,
         cx: &mut Context<'_>,
+        exchange: &Exchange,
         link: &mut Link,
-        interim: &mut usize,
+        has_interim: &mut bool,
     ) -> Poll<Result<ResponseHead, Failed>> {
         self.sender
             .pump(cx, &mut link.socket)
@@ -246,17 +262,15 @@ impl Http1Request {
                 {
                     return Poll::Ready(Ok(head));
                 }
-                *interim += 1;
-                if *interim > MAX_INTERIM {
-                    return Poll::Ready(Err(Failed::Finally(Failure::BadGateway)));
-                }
+                *has_interim = true;
+                exchange.inform(head.status, &mut self.spare);
             }
             let failed = match ready!(link.poll_fill(cx, SMALL_BYTES)) {
                 Ok(1..) => continue,
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                     Failed::Finally(Failure::Timeout)
                 }
-                _ if link.buffer.is_empty() && *interim == 0 => Failed::Unanswered,
+                _ if link.buffer.is_empty() && !*has_interim => Failed::Unanswered,
                 _ => Failed::Finally(Failure::BadGateway),
             };
             return Poll::Ready(Err(failed));
@@ -274,6 +288,8 @@ pub(crate) struct Http1Body {
     keeps_alive: bool,
     /// The room for the next read. It grows while the task fills it.
     room: usize,
+    /// Present if the connection has carried a login.
+    owner: Option<Box<Owner>>,
     lease: Lease,
 }
 
@@ -295,7 +311,10 @@ impl Http1Body {
             if self.room > SMALL_BYTES {
                 link.buffer = BytesMut::new();
             }
-            self.lease.keep_http1(link);
+            match &self.owner {
+                Some(owner) => owner.keep(&self.lease, super::Link::Http1(link)),
+                None => self.lease.keep_http1(link),
+            }
         }
     }
 

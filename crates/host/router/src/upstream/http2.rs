@@ -1,6 +1,8 @@
 //! HTTP/2 without TLS to a task. Requests share connections.
 
 use super::Failed;
+use super::login::Owner;
+use super::replay::{Attempt, Replay};
 use super::task::{Lease, Socket};
 use crate::body::{Content, Upload};
 use crate::limits::{BUFFER_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES};
@@ -13,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, Connection, SendRequest};
 use hyper_util::rt::TokioIo;
 use std::cell::{Cell, RefCell};
+use std::error::Error;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::rc::{Rc, Weak};
@@ -21,9 +24,9 @@ use tokio::time::Instant;
 
 pub(super) struct Link {
     pub(super) port: u16,
-    sender: SendRequest<Upload>,
+    sender: SendRequest<Attempt>,
     /// Owned by the task that drives it. Only it knows the limit on streams.
-    connection: Weak<RefCell<Connection<TokioIo<Socket>, Upload, Local>>>,
+    connection: Weak<RefCell<Connection<TokioIo<Socket>, Attempt, Local>>>,
     streams: Cell<usize>,
     last_used: Cell<Instant>,
     /// The task may have sent GOAWAY, which hyper reports only by failing requests.
@@ -81,7 +84,7 @@ impl Link {
 /// Counts one stream of a connection.
 struct Stream {
     link: Rc<Link>,
-    _lease: Lease,
+    lease: Lease,
 }
 
 impl Drop for Stream {
@@ -100,7 +103,7 @@ pub(crate) struct Http2Request {
     method: Method,
     uri: Uri,
     headers: HeaderMap,
-    upload: Option<Upload>,
+    body: Replay,
 }
 
 impl Http2Request {
@@ -130,7 +133,7 @@ impl Http2Request {
             method: head.method.clone(),
             uri,
             headers,
-            upload,
+            body: Replay::new(upload.unwrap_or_default()),
         })
     }
 
@@ -138,36 +141,37 @@ impl Http2Request {
         &mut self,
         lease: Lease,
         link: super::Link,
+        owner: Option<Box<Owner>>,
     ) -> Result<Response<Content>, Failed> {
         let link = match link {
             super::Link::Http2(link) => link,
             super::Link::New(socket) => {
                 let link = Link::open(socket).await.map_err(|_| Failed::Unsent)?;
-                lease.keep_http2(link.clone());
+                if owner.is_none() {
+                    lease.keep_http2(link.clone());
+                }
                 link
             }
             super::Link::Http1(_) => unreachable!("the link was chosen by the message"),
         };
         link.streams.set(link.streams.get() + 1);
-        let stream = Stream {
-            link,
-            _lease: lease,
-        };
-        let upload_failure = self.upload.as_mut().map(Upload::failure);
-        let mut request = Request::new(self.upload.take().unwrap_or_default());
+        let stream = Stream { link, lease };
+        let body = self.body.attempt();
+        let mut request = Request::new(body.ok_or(Failed::Finally(Failure::BadGateway))?);
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
         let mut response = match stream.link.sender.clone().try_send_request(request).await {
             Ok(response) => response,
             Err(mut error) => {
-                if let Some(failure) = upload_failure.and_then(|it| it.get()) {
+                if let Some(failure) = self.body.abandon() {
                     return Err(Failed::Finally(failure));
                 }
                 stream.link.has_failed.set(true);
-                self.upload = error.take_message().map(Request::into_body);
-                return Err(if self.upload.is_some() {
+                return Err(if error.take_message().is_some() {
                     Failed::Unsent
+                } else if self.body.is_whole() && is_refusal(&error.into_error()) {
+                    Failed::Refused
                 } else {
                     Failed::Unanswered
                 });
@@ -175,6 +179,9 @@ impl Http2Request {
         };
         if response.status().is_informational() {
             return Err(Failed::Finally(Failure::BadGateway));
+        }
+        if let Some(owner) = owner.filter(|it| it.may_keep(response.status(), response.headers())) {
+            owner.keep(&stream.lease, super::Link::Http2(stream.link.clone()));
         }
         // h2 refuses the other fields that concern one connection.
         response
@@ -188,4 +195,12 @@ impl Http2Request {
             })
         }))
     }
+}
+
+/// Whether the task has said that it did not process the stream. h2 reports GOAWAY only to streams above its last ID.
+fn is_refusal(error: &hyper::Error) -> bool {
+    let cause = error.source().and_then(|it| it.downcast_ref::<h2::Error>());
+    cause.is_some_and(|it| {
+        it.is_remote() && (it.is_go_away() || it.reason() == Some(h2::Reason::REFUSED_STREAM))
+    })
 }

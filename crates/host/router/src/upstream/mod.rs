@@ -6,12 +6,16 @@
 mod dial;
 mod http1;
 mod http2;
+mod login;
+mod replay;
 mod response;
+mod silence;
 mod task;
 mod tunnel;
 
 pub(crate) use http1::{Http1Body, Http1Request};
 pub(crate) use http2::{Http2Body, Http2Request};
+pub(crate) use login::{Caller, Kept};
 pub(crate) use task::{Task, retire};
 pub(crate) use tunnel::Tunnel;
 
@@ -21,8 +25,9 @@ use crate::outbound::{Message, Outbound};
 use crate::page::Failure;
 use dial::Search;
 use http::Response;
+use login::Owner;
 use std::rc::Rc;
-use task::Socket;
+use task::{Lease, Socket};
 use tokio::time::Instant;
 
 /// How often one request is given to a connection.
@@ -32,6 +37,8 @@ const MAX_ATTEMPTS: usize = 3;
 enum Failed {
     /// The task has seen nothing of the request.
     Unsent,
+    /// The task has said that it did not process the request.
+    Refused,
     /// The connection ended before any byte of a response.
     Unanswered,
     /// Another attempt would not help.
@@ -46,6 +53,7 @@ pub(crate) async fn forward(
         served,
         sticky,
         is_repeatable,
+        caller,
         message,
     } = outbound;
     let client = exchange.client.clone();
@@ -58,9 +66,20 @@ pub(crate) async fn forward(
     };
     for attempt in 0..MAX_ATTEMPTS {
         let now = Instant::now();
-        let mut lease = search.next(now).ok_or(search.failure)?;
+        let fits = |_: &Task, link: &Link| link.fits(message, port);
+        let (mut lease, own) = match login::take(&client, served, *caller, fits) {
+            Some((task, link)) => (Lease::new(task), Some(link)),
+            None => (search.next(now).ok_or(search.failure)?, None),
+        };
+        let owner = (caller.logs_in || own.is_some()).then(|| {
+            Box::new(Owner {
+                client: client.clone(),
+                service: served.service.id.clone(),
+                caller: *caller,
+            })
+        });
         // After one idle connection has failed, the others probably would too.
-        let max_idle = (attempt == 0).then_some(if *is_repeatable {
+        let max_idle = (attempt == 0 && owner.is_none()).then_some(if *is_repeatable {
             task::MAX_IDLE
         } else {
             limits.fresh
@@ -69,6 +88,7 @@ pub(crate) async fn forward(
             Message::Http1(_) => lease.take_http1(port, now, max_idle).map(Link::Http1),
             Message::Http2(_) => lease.share_http2(port, now, max_idle).map(Link::Http2),
         });
+        let idle = own.or(idle);
         let is_reused = idle.is_some();
         let link = match idle {
             Some(link) => link,
@@ -81,12 +101,14 @@ pub(crate) async fn forward(
         let task = Rc::clone(&lease);
         let outcome = match (&mut *message, link) {
             (Message::Http1(request), Link::Http1(link)) => {
-                request.send(&client, lease, link).await
+                request.send(exchange, lease, link, owner).await
             }
             (Message::Http1(request), Link::New(socket)) => {
-                request.send(&client, lease, http1::Link::new(socket)).await
+                request
+                    .send(exchange, lease, http1::Link::new(socket), owner)
+                    .await
             }
-            (Message::Http2(request), link) => Box::pin(request.send(lease, link)).await,
+            (Message::Http2(request), link) => Box::pin(request.send(lease, link, owner)).await,
             (Message::Http1(_), Link::Http2(_)) => {
                 unreachable!("the link was chosen by the message")
             }
@@ -111,7 +133,9 @@ pub(crate) async fn forward(
                 task.avoid(limits.avoid);
                 search.tried.push(task);
             }
-            Err(Failed::Unsent) => {}
+            // It may be stopping, but it may also be the only task.
+            Err(Failed::Refused) if !is_reused => task.avoid(limits.avoid),
+            Err(Failed::Unsent | Failed::Refused) => {}
             Err(Failed::Unanswered) if *is_repeatable && (is_reused || task.is_dead()) => {}
             Err(Failed::Unanswered) => {
                 let why = "it closed the connection without a response";
@@ -128,4 +152,23 @@ enum Link {
     New(Socket),
     Http1(http1::Link),
     Http2(Rc<http2::Link>),
+}
+
+impl Link {
+    /// Whether an unused connection can take another request.
+    fn is_open(&self) -> bool {
+        match self {
+            Link::New(socket) | Link::Http1(http1::Link { socket, .. }) => socket.is_quiet(),
+            Link::Http2(link) => link.has_room(),
+        }
+    }
+
+    /// Whether it leads to `port`, and has the protocol of `message`.
+    fn fits(&self, message: &Message, port: u16) -> bool {
+        match (self, message) {
+            (Link::Http1(link), Message::Http1(_)) => link.socket.port == port,
+            (Link::Http2(link), Message::Http2(_)) => link.port == port,
+            _ => false,
+        }
+    }
 }

@@ -33,7 +33,8 @@ pub(super) struct ResponseHead {
     pub(super) status: StatusCode,
     pub(super) framing: Framing,
     pub(super) keeps_alive: bool,
-    pub(super) is_websocket: bool,
+    /// The value of `Upgrade`.
+    pub(super) upgrade: Option<HeaderValue>,
 }
 
 /// The offsets of one field's name and value. They fit, because a head is smaller than [`BUFFER_BYTES`].
@@ -101,8 +102,7 @@ pub(super) fn take_head(
     );
     let head = buffer.split_to(size).freeze();
 
-    let (mut length, mut is_chunked, mut is_websocket, mut closes) =
-        (None, false, false, !is_http11);
+    let (mut length, mut is_chunked, mut upgrade, mut closes) = (None, false, None, !is_http11);
     let mut named = Vec::new();
     headers.clear();
     for span in &spans[..count] {
@@ -127,7 +127,7 @@ pub(super) fn take_head(
             let others = fields::list(bytes).filter(|it| !it.eq_ignore_ascii_case(b"keep-alive"));
             named.extend(others.filter_map(|it| HeaderName::from_bytes(it).ok()));
         } else if name == UPGRADE {
-            is_websocket = bytes.eq_ignore_ascii_case(b"websocket");
+            upgrade = Some(value);
         } else if !fields::is_hop_by_hop(name.as_str()) {
             headers.append(name, value);
         }
@@ -154,7 +154,7 @@ pub(super) fn take_head(
         status,
         framing,
         keeps_alive: !closes && framing != Framing::UntilClose,
-        is_websocket,
+        upgrade,
     }))
 }
 

@@ -1,5 +1,7 @@
 //! One thread's connections to one task. They belong to the task and not to its address, which another may get next.
 
+use super::login::Kept;
+use super::silence::{self, Watched};
 use super::{dial, http1, http2};
 use crate::worker::{self, Worker};
 use model::TaskId;
@@ -31,11 +33,14 @@ pub(crate) struct Task {
     is_retired: Cell<bool>,
     is_dead: Cell<bool>,
     is_swept: Cell<bool>,
+    is_watched: Cell<bool>,
     /// The unused ones, with the most recent last.
     http1: RefCell<Vec<(Instant, http1::Link)>>,
     http2: RefCell<Vec<Rc<http2::Link>>>,
+    /// The unused ones that belong to one client.
+    logins: RefCell<Vec<Weak<Kept>>>,
     /// All connections with their ports, so that they can be ended without any cost to each request.
-    sockets: RefCell<Vec<(u16, Weak<RefCell<TcpStream>>)>>,
+    sockets: RefCell<Vec<(u16, Weak<Watched>)>>,
 }
 
 impl Task {
@@ -49,8 +54,10 @@ impl Task {
             is_retired: Cell::new(false),
             is_dead: Cell::new(false),
             is_swept: Cell::new(false),
+            is_watched: Cell::new(false),
             http1: RefCell::default(),
             http2: RefCell::default(),
+            logins: RefCell::default(),
             sockets: RefCell::default(),
         }
     }
@@ -85,15 +92,49 @@ impl Task {
     pub(crate) fn close_idle(&self) {
         self.http1.take();
         self.http2.take();
+        for kept in self.logins.take().iter().filter_map(Weak::upgrade) {
+            kept.link.take();
+        }
+    }
+
+    /// Makes sure that a client's connection is not used once this task has left the table.
+    pub(super) fn note_login(&self, kept: &Rc<Kept>) {
+        if self.is_retired.get() {
+            return drop(kept.link.take());
+        }
+        let mut logins = self.logins.borrow_mut();
+        if logins.len() == logins.capacity() {
+            logins.retain(|it| it.strong_count() > 0);
+        }
+        logins.push(Rc::downgrade(kept));
+    }
+
+    /// Ends each connection on which the host is silent for `limit`, for as long as any is open.
+    pub(super) fn watch(self: &Rc<Self>, limit: Duration) {
+        if self.is_watched.replace(true) {
+            return;
+        }
+        let task = self.clone();
+        worker::spawn(async move {
+            while task.is_watched.get() {
+                sleep(limit / silence::CHECKS).await;
+                let mut sockets = task.sockets.borrow_mut();
+                sockets.retain(|(_, it)| it.strong_count() > 0);
+                for open in sockets.iter().filter_map(|(_, it)| it.upgrade()) {
+                    open.end_if_silent(limit);
+                }
+                task.is_watched.set(!sockets.is_empty());
+            }
+        });
     }
 
     pub(super) fn adopt(&self, stream: TcpStream, port: u16) -> Socket {
-        let (stream, mut sockets) = (Rc::new(RefCell::new(stream)), self.sockets.borrow_mut());
+        let (open, mut sockets) = (Rc::new(Watched::new(stream)), self.sockets.borrow_mut());
         if sockets.len() == sockets.capacity() {
             sockets.retain(|(_, it)| it.strong_count() > 0);
         }
-        sockets.push((port, Rc::downgrade(&stream)));
-        Socket { stream, port }
+        sockets.push((port, Rc::downgrade(&open)));
+        Socket { open, port }
     }
 
     pub(super) fn take_http1(
@@ -183,13 +224,13 @@ pub(crate) fn retire(worker: &Rc<Worker>, task: Rc<Task>) {
                     .is_err_and(|it| dial::is_silence(&it))
             {
                 task.is_dead.set(true);
-                for stream in task
+                for open in task
                     .sockets
                     .take()
                     .iter()
                     .filter_map(|(_, it)| it.upgrade())
                 {
-                    let _ = socket2::SockRef::from(&*stream.borrow()).shutdown(Shutdown::Both);
+                    let _ = socket2::SockRef::from(&*open.stream.borrow()).shutdown(Shutdown::Both);
                 }
             }
             sleep(CHECK_PAUSE).await;
@@ -223,14 +264,15 @@ impl Drop for Lease {
 
 /// A connection that its [`Task`] can end.
 pub(super) struct Socket {
-    stream: Rc<RefCell<TcpStream>>,
+    open: Rc<Watched>,
     pub(super) port: u16,
 }
 
 impl Socket {
     /// Whether the task has neither closed it nor sent anything. This needs no system call unless epoll has reported it.
-    fn is_quiet(&self) -> bool {
-        self.stream
+    pub(super) fn is_quiet(&self) -> bool {
+        self.open
+            .stream
             .borrow()
             .try_read(&mut [0])
             .is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)
@@ -243,7 +285,10 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream.borrow_mut()).poll_read(cx, buffer)
+        if self.open.has_timed_out.get() {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        Pin::new(&mut *self.open.stream.borrow_mut()).poll_read(cx, buffer)
     }
 }
 
@@ -253,7 +298,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.stream.borrow_mut()).poll_write(cx, bytes)
+        Pin::new(&mut *self.open.stream.borrow_mut()).poll_write(cx, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -261,6 +306,6 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.stream.borrow_mut()).poll_shutdown(cx)
+        Pin::new(&mut *self.open.stream.borrow_mut()).poll_shutdown(cx)
     }
 }

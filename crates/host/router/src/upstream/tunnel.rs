@@ -1,4 +1,4 @@
-//! Relays the bytes of a websocket, after the task has answered 101.
+//! Relays the bytes of a websocket or another protocol, after the task has answered 101.
 
 use super::task::{Lease, Socket};
 use crate::client::ClientIo;

@@ -60,6 +60,46 @@ fn no_spelling_of_a_path_passes_by_its_route() {
     assert_eq!(table.find("x", "/admin//a%2fb;c", is_admin), Ok(&"x/admin"));
 }
 
+#[test]
+fn an_escaped_dot_segment_passes_if_it_cannot_leave_its_route() {
+    let table = table(&["x/", "x/admin", "x/files/open", "y/proxy"]);
+    let image = "/proxy/https%3A%2F%2Fx.org%2Fa%2F..%2Fb.png";
+    for (host, path, expected) in [
+        ("x", image, Ok(&"x/")),
+        ("y", image, Ok(&"y/proxy")),
+        ("x", "/search/%2E", Ok(&"x/")),
+        ("x", "/search/%2E%2E", Ok(&"x/")),
+        ("x", "/admin/a/%2e%2e", Ok(&"x/admin")),
+        ("x", "/%2e/admin", Err(Miss::Ambiguous)),
+        ("x", "/files/a/%2e%2e/open", Err(Miss::Ambiguous)),
+        ("x", "/%2e%2e/etc", Err(Miss::Ambiguous)),
+        ("x", "/a/../b", Err(Miss::Ambiguous)),
+        ("y", "/proxy/%2e%2e/secret", Err(Miss::Ambiguous)),
+        (
+            "y",
+            "/proxy/a%2fb/%2e%2e/%2e%2e/secret",
+            Err(Miss::Ambiguous),
+        ),
+        ("y", "/proxy/;a%2fb/..;/secret", Err(Miss::Ambiguous)),
+    ] {
+        assert_eq!(table.find(host, path, is_admin), expected, "{host}{path}");
+    }
+}
+
+/// Resolves dot segments. A path that climbs above the root is left empty.
+fn resolve(path: &str) -> String {
+    let mut kept = Vec::new();
+    for segment in path.split('/').skip(1) {
+        match segment {
+            "." => {}
+            ".." if kept.pop().is_none() => return String::new(),
+            ".." => {}
+            name => kept.push(name),
+        }
+    }
+    format!("/{}", kept.join("/"))
+}
+
 /// All that results from the steps that servers take, in any order and number.
 fn readings(path: &str) -> BTreeSet<String> {
     let drop_parameters = |path: &str| {
@@ -80,7 +120,7 @@ fn readings(path: &str) -> BTreeSet<String> {
     while let Some(path) = new.pop() {
         if all.insert(path.clone()) {
             new.extend(steps.map(|(from, to)| path.replace(from, to)));
-            new.push(drop_parameters(&path));
+            new.extend([drop_parameters(&path), resolve(&path)]);
         }
     }
     all
@@ -96,7 +136,7 @@ fn fuzz_all_readings_of_an_accepted_path_have_its_route() {
     };
     let parts = [
         "/", "/", "/", "a", "a", "b", "b", "/a", "/b", ";", "\\", ".", "%2f", "%5c", "%3b", "%2e",
-        "%61", "%252f", "%",
+        "%61", "%252f", "%", "/%2e.", "%2f..",
     ];
     test_support::fuzz(20_000, |seed| {
         let path = format!("/{}", Random(seed).text(&parts, 9));
@@ -109,10 +149,7 @@ fn fuzz_all_readings_of_an_accepted_path_have_its_route() {
         };
         for reading in readings(&path) {
             assert_eq!(route(&reading), Some(found), "{path} as {reading}");
-            assert!(
-                !reading.split('/').any(|it| it == "." || it == ".."),
-                "{path} as {reading}"
-            );
+            assert!(!reading.is_empty(), "{path} leaves the root");
         }
         true
     });
