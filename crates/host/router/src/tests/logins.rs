@@ -129,8 +129,8 @@ async fn a_login_over_http2_serves_one_request() {
         );
         let page = ask(&mut client, request(&[("authorization", &login)])).await;
         assert_eq!(page.collect().await.unwrap().to_bytes(), "ann", "{route}");
-        for _ in 0..4 {
-            assert_eq!(ask(&mut client, request(&[])).await.status(), 401);
+        for fields in [&[][..], &[], &[("authorization", "NTLM nonsense")]] {
+            assert_eq!(ask(&mut client, request(fields)).await.status(), 401);
         }
     }
 }
