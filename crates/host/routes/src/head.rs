@@ -32,7 +32,7 @@ pub enum Edit {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Place {
+enum RequestPart {
     /// Before a head. Empty lines may come first.
     #[default]
     Start,
@@ -64,7 +64,7 @@ enum Place {
 /// The position in a connection's requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HeadScan {
-    place: Place,
+    part: RequestPart,
     seen: Seen,
     /// Whether a request is being answered. What follows it may belong to another protocol.
     is_paused: bool,
@@ -73,30 +73,30 @@ pub struct HeadScan {
 impl HeadScan {
     /// Whether a part of the next head has arrived.
     pub fn has_begun(&self) -> bool {
-        use Place::{Line, Method, Target};
-        matches!(self.place, Method | Target { .. } | Line(_))
+        use RequestPart::{Line, Method, Target};
+        matches!(self.part, Method | Target { .. } | Line(_))
     }
 
     /// Takes the next bytes, and returns how many pass unchanged. [`HeadScan::edit`] decides about the one after those.
     pub fn feed(&mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         while let rest @ [byte, ..] = &bytes[at..] {
-            let skip = match &mut self.place {
-                Place::Tunnel => rest.len(),
-                // The last byte changes the place.
-                Place::Body(left) | Place::Chunk(left) => {
+            let skip = match &mut self.part {
+                RequestPart::Tunnel => rest.len(),
+                // The last byte ends the part.
+                RequestPart::Body(left) | RequestPart::Chunk(left) => {
                     let skip = (*left - 1).min(rest.len() as u64);
                     *left -= skip;
                     skip as usize
                 }
-                Place::Line(None) => rest.iter().take_while(|it| **it != b'\n').count(),
+                RequestPart::Line(None) => rest.iter().take_while(|it| **it != b'\n').count(),
                 _ => 0,
             };
             if skip == 0 {
                 if self.edit(*byte).is_some() {
                     break;
                 }
-                self.place = self.after(*byte);
+                self.part = self.after(*byte);
             }
             at += skip.max(1);
         }
@@ -105,11 +105,11 @@ impl HeadScan {
 
     /// What to do with `byte`, if it is next and cannot pass.
     pub fn edit(&mut self, byte: u8) -> Option<Edit> {
-        match self.place {
-            Place::HeadEnd => Some(Edit::Wait),
-            Place::Start if self.is_paused => Some(Edit::Wait),
-            Place::Target { .. } if matches!(byte, b' ' | b'\n') => None,
-            Place::Target { length, in_query } => {
+        match self.part {
+            RequestPart::HeadEnd => Some(Edit::Wait),
+            RequestPart::Start if self.is_paused => Some(Edit::Wait),
+            RequestPart::Target { .. } if matches!(byte, b' ' | b'\n') => None,
+            RequestPart::Target { length, in_query } => {
                 // hyper refuses half a character of UTF-8.
                 self.seen.is_cut |= length >= MAX_TARGET_BYTES && !(0x80..0xc0).contains(&byte);
                 match byte {
@@ -126,9 +126,9 @@ impl HeadScan {
     }
 
     /// Only valid framing has to be read as hyper reads it. After any other, hyper ends the connection.
-    fn after(&mut self, byte: u8) -> Place {
-        use Place::*;
-        const CHUNK: Place = ChunkSize {
+    fn after(&mut self, byte: u8) -> RequestPart {
+        use RequestPart::*;
+        const CHUNK: RequestPart = ChunkSize {
             size: 0,
             in_digits: true,
         };
@@ -136,14 +136,14 @@ impl HeadScan {
             is_line_empty,
             after_cr: false,
         };
-        match (self.place, byte) {
+        match (self.part, byte) {
             (Start, b'\r' | b'\n') | (Body(_), _) => Start,
             (Start | Method, b' ') => Target {
                 length: 0,
                 in_query: false,
             },
             (Start | Method, _) => Method,
-            (Line(Some(0)), b'\r') => self.place,
+            (Line(Some(0)), b'\r') => self.part,
             (Line(Some(0)), b'\n') => HeadEnd,
             (Target { .. } | Line(_), b'\n') => Line(Some(0)),
             (Target { .. }, b' ') | (Line(None), _) => Line(None),
@@ -180,21 +180,21 @@ impl HeadScan {
                 b'\n',
             ) if is_line_empty && after_cr => Start,
             (Trailers { after_cr, .. }, _) => trailers(after_cr),
-            (HeadEnd | Tunnel, _) => self.place,
+            (HeadEnd | Tunnel, _) => self.part,
         }
     }
 
     /// Notes that hyper has parsed a head whose body has this length, or is chunked. `None` if no head has just ended:
     /// the two have then read the connection differently, and it must be closed.
     pub fn end_head(&mut self, length: Option<u64>) -> Option<Seen> {
-        if self.place != Place::HeadEnd {
+        if self.part != RequestPart::HeadEnd {
             return None;
         }
         self.is_paused = true;
-        self.place = match length {
-            Some(0) => Place::Start,
-            Some(length) => Place::Body(length),
-            None => Place::ChunkSize {
+        self.part = match length {
+            Some(0) => RequestPart::Start,
+            Some(length) => RequestPart::Body(length),
+            None => RequestPart::ChunkSize {
                 size: 0,
                 in_digits: true,
             },
@@ -209,6 +209,6 @@ impl HeadScan {
 
     /// Lets everything pass from now on.
     pub fn upgrade(&mut self) {
-        self.place = Place::Tunnel;
+        self.part = RequestPart::Tunnel;
     }
 }
