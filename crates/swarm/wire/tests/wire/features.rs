@@ -53,6 +53,7 @@ fn evidence(feature: Feature) -> &'static str {
         NamedVolumes => "VolumeCopies.named ",
         ClampedTimes | BucketHosts => "Change.clamp_times ",
         FormerTargets => "Backups.predates_target ",
+        LabelAuthors => "ServiceSpec.labels_of ",
     }
 }
 
