@@ -135,6 +135,7 @@ pub(super) enum Side {
 pub(super) enum Work {
     Prepare,
     Start,
+    Reach,
     Stop,
     Remove,
 }

@@ -66,12 +66,13 @@ impl World {
                 };
                 (id, Work::Stop, time)
             }
+            Action::Reach(id, _) => (id, Work::Reach, self.rng.millis(1, 300)),
             Action::Remove(id) => (id, Work::Remove, self.rng.millis(5, 50)),
         };
         // Later actions do not wait for a prepare, because a stop cancels it.
         let free = self.hosts[host].busy.get(&task).copied();
         let at = free.map_or(self.now, |free| free.max(self.now)) + time;
-        if what != Work::Prepare {
+        if !matches!(what, Work::Prepare | Work::Reach) {
             self.hosts[host].busy.insert(task.clone(), at);
         }
         let (boot, life) = (self.hosts[host].boot, self.hosts[host].life);
@@ -101,6 +102,7 @@ impl World {
         let outcomes = match what {
             Work::Prepare => self.prepared(host, life, &task),
             Work::Start => self.started(host, life, &task),
+            Work::Reach => vec![Outcome::Reached],
             Work::Stop => self.stopped(host, &task),
             Work::Remove => self.removed(host, &task),
         };

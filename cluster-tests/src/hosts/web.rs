@@ -16,7 +16,7 @@ use super::{Cluster, Host, Process, eventually};
 /// A service that runs `starling-hosts echo` on port 8000, with these labels.
 pub fn echo(name: &str, labels: Value) -> Result<Service> {
     let mount = json!({"Type": "bind", "Source": helper()?, "Target": "/echo", "ReadOnly": true});
-    let check = "test ! -e /tmp/sick && wget -q -O /dev/null http://127.0.0.1:8000";
+    let check = "test ! -e /tmp/sick && wget -q -O /dev/null http://127.0.0.1:${PORT:-8000}";
     let check = json!({"Test": ["CMD-SHELL", check], "Interval": 500_000_000, "Retries": 6});
     Ok(Service::named(name)
         .runs("exec /echo echo")

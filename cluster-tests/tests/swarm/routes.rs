@@ -3,6 +3,7 @@
 mod acme;
 mod failover;
 mod maintenance;
+mod releases;
 mod serving;
 
 use std::net::Ipv4Addr;

@@ -21,8 +21,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 const RECENTLY: Duration = Duration::from_secs(2);
 
 fn has_routes(view: &Store) -> bool {
-    view.services()
-        .any(|it| !it.serving_spec().routes.is_empty())
+    view.services().any(|it| !it.routes_in_force().is_empty())
 }
 
 fn is_router(view: &Store, node: &Node) -> bool {
@@ -46,7 +45,7 @@ fn keys_for(view: &Store, node: &NodeId) -> BTreeSet<RoutingKey> {
     }
     keys.insert(RoutingKey::Router);
     for service in view.services() {
-        for route in &service.serving_spec().routes {
+        for route in service.routes_in_force().iter() {
             keys.insert(RoutingKey::Service(service.id.clone()));
             let secret = route.auth.as_ref().and_then(|it| it.id.clone());
             let secret = secret.filter(|id| view.secret_or_config(id).is_some());
@@ -67,7 +66,7 @@ fn is_current(view: &Store, item: &RoutingItem) -> bool {
             let tasks = view.tasks_of_service(&service.id);
             let canaries = tasks.filter(|it| it.spec_version >= since && it.may_run());
             BTreeSet::from_iter(canaries.map(|it| &it.id)) == BTreeSet::from_iter(&routed.canaries)
-                && routed.routes == service.serving_spec().routes
+                && routed.routes == *service.routes_in_force()
         }),
         RoutingItem::Certificate(served) => {
             let issued = view.site_certificate(&served.host);

@@ -1,4 +1,4 @@
-//! The web server behind routes in tests. It speaks HTTP/1.1 and HTTP/2 on port 8000, and finishes its requests on SIGTERM.
+//! The web server behind routes in tests. It speaks HTTP/1.1 and HTTP/2 on port 8000 or `$PORT`, and finishes its requests on SIGTERM.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ pub(crate) fn serve() -> Result<()> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_all().build()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
-        let listener = TcpListener::bind("0.0.0.0:8000").await?;
+        let port = std::env::var("PORT").unwrap_or_else(|_| "8000".into());
+        let listener = TcpListener::bind(format!("0.0.0.0:{port}")).await?;
         let connections = GracefulShutdown::new();
         let server = auto::Builder::new(TokioExecutor::new());
         loop {
@@ -42,7 +43,7 @@ pub(crate) fn serve() -> Result<()> {
     })
 }
 
-/// Echoes a websocket's messages or a gRPC stream. Any other request gets its own description as JSON.
+/// Echoes a websocket's messages or a gRPC stream. `/broken` fails, and any other request gets its own description as JSON.
 async fn answer(request: Request<Incoming>) -> Result<Response<Either<Full<Bytes>, Incoming>>> {
     let response = Response::builder();
     if request.headers().contains_key("upgrade") {
@@ -58,6 +59,9 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Either<Full<Bytes
     {
         let response = response.header("content-type", "application/grpc");
         return Ok(response.body(Either::Right(request.into_body()))?);
+    }
+    if request.uri().path() == "/broken" {
+        return Ok(response.status(500).body(Either::Left(Full::default()))?);
     }
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();

@@ -298,6 +298,11 @@ fn a_canary_gets_its_share_over_an_encrypted_network() -> Result<()> {
     manager.cli_words(update, &[])?;
     answered_by(&browser, 1)?;
     ensure!(browser.get(SHOP_URL, &[])?.echoed()?["version"] == "2");
+    let restrict = "service update -d shop --route-add";
+    let route = format!("{SHOP_ROUTE},canary=100%");
+    manager.cli_words(restrict, &[&format!("{route},allow=192.0.2.0/24")])?;
+    browser.soon(SHOP_URL, &[], 403)?;
+    manager.cli_words(restrict, &[&route])?;
     manager.cli_words("service promote -d shop", &[])?;
     answered_by(&browser, 2)?;
     cluster.take_down()

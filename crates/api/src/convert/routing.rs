@@ -55,6 +55,8 @@ pub(crate) fn route(status: RouteStatus) -> json::Route {
             issuer: if route.internal { "internal" } else { "" }.into(),
             headers: route.headers,
             canary: route.canary,
+            ready: route.ready.unwrap_or_default(),
+            ready_seconds: route.ready_seconds,
         },
         ready: status.ready,
         certificate: status.certificate.map(|it| json::RouteCertificate {

@@ -20,6 +20,7 @@ mod gzip;
 mod limits;
 mod outbound;
 mod page;
+mod reach;
 mod server;
 mod service;
 mod stall;
@@ -30,4 +31,5 @@ mod upstream;
 mod worker;
 
 pub use limits::Limits;
+pub use reach::reach;
 pub use server::Server;

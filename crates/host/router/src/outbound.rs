@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::decide::FORWARDED_FOR;
 use crate::page::Failure;
 use crate::service::Served;
-use crate::upstream::{Http1Request, Http2Request};
+use crate::upstream::{Http1Request, Http2Request, Task};
 use http::header::{
     AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, TE, UPGRADE,
 };
@@ -48,6 +48,10 @@ pub(crate) struct Outbound {
     /// Whether it is idempotent and has no body.
     pub(crate) is_repeatable: bool,
     pub(crate) message: Message,
+    /// The task that has decided the protocol, while tasks differ in that.
+    pub(crate) first: Option<Rc<Task>>,
+    /// Whether the request is for the tasks whose route has `protocol=h2c`.
+    pub(crate) h2c: bool,
 }
 
 /// The head of a request, from which that for either protocol is written.
@@ -131,13 +135,15 @@ impl Outbound {
             .cookie
             .as_ref()
             .and_then(|name| values(&headers, &COOKIE).find_map(|it| fields::cookie(it, name)));
+        let first = served.choose_protocol(sticky);
+        let h2c = first.as_ref().map_or(route.h2c, |it| served.target(it).h2c);
         let sticky = sticky.map(Box::from);
-        let is_grpc = route.h2c
+        let is_grpc = h2c
             && values(&headers, &CONTENT_TYPE)
                 .any(|it| fields::begins_with(it, "application/grpc"));
         let limit = (!is_grpc).then_some(client.limits().stall);
         let upload = has_body.then(|| Upload::new(body, limit, client.is_http2));
-        let message = if route.h2c && !head.is_websocket {
+        let message = if h2c && !head.is_websocket {
             Message::Http2(Box::new(
                 Http2Request::new(&head, upload).ok_or(Failure::Ambiguous)?,
             ))
@@ -153,6 +159,8 @@ impl Outbound {
             sticky,
             is_repeatable: !has_body && method.is_idempotent(),
             message,
+            first,
+            h2c,
         })
     }
 }

@@ -4,7 +4,7 @@ use crate::upstream::Task;
 use http::header::STRICT_TRANSPORT_SECURITY;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use model::TaskId;
-use model::route::Route;
+use model::route::{Route, Target};
 use model::routing::{LATENCY_BOUNDS_MS, RouteCounters, RoutedService};
 use routes::balance::{Load, Rotation};
 use std::cell::{Cell, RefCell};
@@ -58,6 +58,9 @@ pub(crate) struct Served {
     pub(crate) service: Arc<RoutedService>,
     index: usize,
     tasks: Rc<RefCell<Tasks>>,
+    /// The tasks whose own spec has another target.
+    targets: BTreeMap<TaskId, Target>,
+    has_two_protocols: bool,
     rotation: Cell<Rotation>,
     /// The response headers to set, or to remove.
     headers: Vec<(HeaderName, Option<HeaderValue>)>,
@@ -86,7 +89,17 @@ impl Served {
             let value = HeaderValue::try_from(value).ok()?;
             Some((name.parse().ok()?, Some(value).filter(|it| !it.is_empty())))
         });
+        let targets = service.targets.iter().flat_map(|it| {
+            let target = it.targets.get(index).copied().unwrap_or_default();
+            let tasks = it.tasks.iter().filter(move |_| target != route.target());
+            tasks.map(move |task| (task.clone(), target))
+        });
+        let targets = BTreeMap::from_iter(targets);
         Served {
+            has_two_protocols: targets
+                .values()
+                .any(|it| it.port != 0 && it.h2c != route.h2c),
+            targets,
             service: service.clone(),
             index,
             tasks: tasks.clone(),
@@ -103,15 +116,30 @@ impl Served {
         &self.service.routes[self.index]
     }
 
-    /// The task for a request, which prefers the one that its cookie names.
+    /// Where the task takes this route's requests.
+    pub(crate) fn target(&self, task: &Task) -> Target {
+        let own = self.targets.get(&task.id).copied();
+        own.unwrap_or_else(|| self.route().target())
+    }
+
+    /// The first task for a request, if that decides its protocol.
+    pub(crate) fn choose_protocol(&self, sticky: Option<&[u8]>) -> Option<Rc<Task>> {
+        let choose = || self.choose(sticky, &[], None, Instant::now());
+        self.has_two_protocols.then(choose)?
+    }
+
+    /// The task for a request, which prefers the one that its cookie names. `h2c` is the request's protocol, if it has one.
     pub(crate) fn choose(
         &self,
         sticky: Option<&[u8]>,
         tried: &[Rc<Task>],
+        h2c: Option<bool>,
         now: Instant,
     ) -> Option<Rc<Task>> {
         let Tasks { ready, canaries } = &*self.tasks.borrow();
+        let takes = |it: Target| it.port != 0 && h2c.is_none_or(|h2c| h2c == it.h2c);
         let load = |index: usize| match &ready[index] {
+            task if !takes(self.target(task)) => Load::Tried,
             task if tried.iter().any(|it| Rc::ptr_eq(it, task)) => Load::Tried,
             task => task.load(now),
         };

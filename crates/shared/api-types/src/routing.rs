@@ -59,6 +59,10 @@ go_json! {
         headers: StringMap = "Headers" omitempty,
         /// The percentage of requests that an update's canaries get.
         canary: Option<u32> = "Canary" omitempty,
+        /// The path that a new task must answer before it gets requests.
+        ready: String = "Ready" omitempty,
+        /// The seconds after which a new task that routers cannot reach fails its update; 60 when absent.
+        ready_seconds: Option<u32> = "ReadySeconds" omitempty,
     }
 
     /// The state of a host name's certificate.

@@ -2,13 +2,16 @@
 
 pub mod htpasswd;
 mod parse;
+mod targets;
 
 pub use parse::{is_route_label, of_labels};
+pub use targets::{Target, while_waiting};
 
 use crate::{Feature, Features, Labels, SecretOrConfigId, ServiceSpec};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 /// The service label that sets a route, and the prefix of those that set more. Docker's client keeps labels, and drops
 /// unknown fields.
@@ -23,10 +26,15 @@ pub const RESTART: &str = "restart";
 pub const ROUTER_UID: u32 = 65_521;
 /// The maximum routes of one service. Every revision of the service stores them.
 pub const MAX_ROUTES_PER_SERVICE: usize = 256;
+/// No valid [`Route::key`] has more bytes.
+pub const MAX_KEY_BYTES: usize = 1300;
 /// The maximum routes of a swarm. Every router keeps all of them in memory, with their certificates.
 pub const MAX_ROUTES: usize = 10_000;
 /// The allowed costs of a password's hash. At 14 one check takes about a second, and anybody can request one.
 pub const BCRYPT_COSTS: RangeInclusive<u32> = 4..=14;
+/// How long a new task may be out of the routers' reach before its update fails, unless the route says otherwise. It
+/// counts from the first good health check. Large applications on a busy host listen within half of it.
+const READY_SECONDS: u32 = 60;
 /// The top-level domains that are reserved or commonly used in private, for which no public CA issues certificates.
 const PRIVATE_DOMAINS: [&str; 15] = [
     "alt",
@@ -89,6 +97,10 @@ pub struct Route {
     pub headers: Labels,
     /// The percentage of requests that an update's canaries get; their share of the tasks when absent.
     pub canary: Option<u32>,
+    /// The path that a new task must answer with a status below 400 before it gets requests.
+    pub ready: Option<String>,
+    /// See [`Route::ready_timeout`].
+    pub ready_seconds: Option<u32>,
 }
 
 /// A secret that a route uses.
@@ -118,6 +130,15 @@ impl Route {
     pub fn url(&self) -> String {
         let scheme = if self.https { "https" } else { "http" };
         format!("{scheme}://{}", self.key())
+    }
+
+    /// How long a new task may be out of the routers' reach before its update fails.
+    pub fn ready_timeout(&self) -> Duration {
+        Duration::from_secs(self.ready_seconds.unwrap_or(READY_SECONDS).into())
+    }
+
+    fn has_ready_options(&self) -> bool {
+        self.ready.is_some() || self.ready_seconds.is_some()
     }
 
     /// The secrets that it names.
@@ -152,7 +173,9 @@ impl ServiceSpec {
     /// The features that it uses, with those of its template.
     pub fn features(&self) -> Features {
         let stays = stays_when_unhealthy(&self.labels, &self.task.container.labels);
+        let has_options = self.routes.iter().any(Route::has_ready_options);
         (self.task.features())
+            .with(Feature::Readiness, has_options)
             .with(Feature::Routes, !self.routes.is_empty())
             .with(Feature::Unready, stays)
     }
@@ -176,6 +199,28 @@ pub fn stays_when_unhealthy(service: &Labels, container: &Labels) -> bool {
     let own = container.get(UNHEALTHY_LABEL);
     own.or(service.get(UNHEALTHY_LABEL))
         .is_some_and(|value| value == UNREADY)
+}
+
+/// The routes by which a task with these labels of its service is checked before it counts as running: one for each
+/// path that must answer, and for each other target.
+pub fn to_check(labels: &Labels) -> Vec<Route> {
+    // Versions without routes stored any value.
+    let mut routes = of_labels(labels).unwrap_or_default();
+    routes.sort_by_key(|it| (it.ready.is_none(), it.ready_seconds.is_none()));
+    let mut seen = BTreeSet::new();
+    routes.retain(|it| {
+        let is_first = seen.insert((it.target(), None));
+        it.forwards() && (seen.insert((it.target(), it.ready.clone())) || is_first)
+    });
+    routes
+}
+
+/// Whether a route in these labels has an option that only nodes with [`Feature::Readiness`] obey.
+pub fn needs_readiness(labels: &Labels) -> bool {
+    let may_have = |(key, text): (&String, &String)| {
+        is_route_label(key) && text.to_ascii_lowercase().contains("ready")
+    };
+    labels.iter().any(may_have) && to_check(labels).iter().any(Route::has_ready_options)
 }
 
 /// A host name as routes have it: in lower case, without a final dot.

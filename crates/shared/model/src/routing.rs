@@ -2,7 +2,7 @@
 
 use crate::address::{AddressSpec, FloatingAddress, HeldAddress};
 use crate::cluster::RootCa;
-use crate::route::Route;
+use crate::route::{Route, Target};
 use crate::site_certificate::{AcmeAccount, CertificateChange, CertificateStatus, PrivateKey};
 use crate::{Node, NodeId, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, constraint};
 use ipnet::IpNet;
@@ -196,6 +196,17 @@ pub struct RoutedService {
     pub routes: Vec<Route>,
     /// The tasks that are canaries of an update that waits for its promotion.
     pub canaries: Vec<TaskId>,
+    /// The tasks whose own spec has other ports or protocols than `routes`.
+    pub targets: Vec<TaskTargets>,
+}
+
+/// Tasks of one service that take requests at the same targets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TaskTargets {
+    /// The tasks.
+    pub tasks: Vec<TaskId>,
+    /// One for each of the service's routes.
+    pub targets: Vec<Target>,
 }
 
 /// A certificate for routers.
@@ -218,7 +229,12 @@ pub struct RouterStatus {
     pub failing: bool,
     /// The floating addresses that it was told to hold and cannot.
     pub refused: Vec<IpAddr>,
+    /// The keys of up to [`MAX_FAILING_ROUTES`] routes that keep answering with a status of 5xx.
+    pub failing_routes: Vec<String>,
 }
+
+/// The failing routes that one node names. The leader keeps them for every node.
+pub const MAX_FAILING_ROUTES: usize = 64;
 
 /// What a daemon tells its router.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

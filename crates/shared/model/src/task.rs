@@ -494,6 +494,11 @@ impl Task {
     pub fn is_stop_delayed(&self) -> bool {
         self.stop_delayed_at.is_some() && self.may_run()
     }
+    /// Whether routers could not reach it within [`Route::ready_timeout`](crate::route::Route::ready_timeout). Its process
+    /// stays, since it may only be slow.
+    pub fn is_out_of_reach(&self) -> bool {
+        self.status.state == TaskState::Starting && self.status.unready
+    }
     /// Whether it has, or may yet have, a process on its node.
     pub fn may_run(&self) -> bool {
         !self.status.state.is_terminal()
@@ -552,7 +557,8 @@ pub struct TaskStatus {
     pub error: String,
     /// The container, once there is one.
     pub container: Option<ContainerStatus>,
-    /// Whether it runs but fails its health check, and so gets no new connections; see [`crate::route::UNREADY`].
+    /// Whether it runs but fails its health check, and so gets no new connections; see [`crate::route::UNREADY`]. For a task
+    /// that is starting, see [`Task::is_out_of_reach`].
     pub unready: bool,
 }
 

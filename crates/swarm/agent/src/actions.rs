@@ -2,6 +2,7 @@
 
 use crate::driver::Event;
 use crate::executor::{ExecError, Executor, ProgressFn, Started};
+use crate::reach::until_reached;
 use crate::worker::{Action, Exit, Outcome};
 use futures_util::future::maybe_done;
 use futures_util::{FutureExt, StreamExt};
@@ -51,6 +52,7 @@ struct Busy {
     stop_requested: CancellationToken,
     waiter: Option<JoinHandle<()>>,
     health: Option<JoinHandle<()>>,
+    reach: Option<JoinHandle<()>>,
 }
 
 impl Actions {
@@ -79,7 +81,15 @@ impl Actions {
         let id = match &action {
             Action::Prepare(task, _) => task.id.clone(),
             Action::Start(id) | Action::Stop(id) | Action::Remove(id) => id.clone(),
+            Action::Reach(id, routes) => {
+                let (executor, events) = (Arc::clone(&self.executor), self.events.clone());
+                let work = until_reached(executor, events, id.clone(), routes.clone());
+                self.tasks.entry(id.clone()).or_default().reach =
+                    Some(isolation::plain::spawn(work));
+                return;
+            }
         };
+        self.end_reach(&id);
         let busy = self.tasks.entry(id.clone()).or_default();
         let before = busy.last.take();
         let stops = matches!(action, Action::Stop(_));
@@ -97,7 +107,7 @@ impl Actions {
         let slots = match action {
             Action::Prepare(..) => Some(Arc::clone(&self.preparations)),
             Action::Start(_) => Some(Arc::clone(&self.starts)),
-            Action::Stop(_) | Action::Remove(_) => None,
+            Action::Stop(_) | Action::Remove(_) | Action::Reach(..) => None,
         };
         let work = async move {
             if let Some(before) = before {
@@ -139,6 +149,13 @@ impl Actions {
             let _ = events.send(Event::Outcome(id, outcome)).await;
         };
         busy.last = Some(isolation::plain::spawn(work));
+    }
+
+    /// Ends the checks of [`Action::Reach`].
+    pub(crate) fn end_reach(&mut self, id: &TaskId) {
+        if let Some(reach) = self.tasks.get_mut(id).and_then(|busy| busy.reach.take()) {
+            reach.abort();
+        }
     }
 
     /// Watches a running container until it exits.
@@ -188,7 +205,7 @@ impl Actions {
     pub(crate) async fn end(&mut self) {
         let all = std::mem::take(&mut self.tasks).into_values();
         let work: Vec<_> = all
-            .flat_map(|busy| [busy.last, busy.waiter, busy.health])
+            .flat_map(|busy| [busy.last, busy.waiter, busy.health, busy.reach])
             .flatten()
             .collect();
         work.iter().for_each(JoinHandle::abort);
@@ -263,6 +280,7 @@ async fn execute(
             }
             Err(ExecError { message, .. }) => Outcome::StopFailed(message),
         },
+        Action::Reach(..) => unreachable!("it runs beside the other actions"),
         Action::Remove(id) => match isolated(executor.remove(&id)).await {
             Ok(()) => Outcome::Removed,
             Err(ExecError { message, .. }) => Outcome::RemoveFailed(message),

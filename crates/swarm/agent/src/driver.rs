@@ -291,6 +291,7 @@ impl Driver {
                         self.actions.watch(&id);
                         self.actions.watch_health(&id);
                     }
+                    Outcome::Exited(_) => self.actions.end_reach(&id),
                     Outcome::Removed => self.actions.forget(&id),
                     _ => {}
                 }

@@ -7,6 +7,7 @@ use model::assignment::AssignedTask;
 use model::doctor::{Examination, Problem, Symptoms};
 use model::logs::{KeptLog, LogOptions, LogStream};
 use model::network::Facts;
+use model::route::Route;
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::task::ContainerStatus;
 use model::{NodeDescription, ServiceId, TaskId, Timestamp};
@@ -86,6 +87,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Returns false if it exits first. May be dropped at any time.
     async fn reachable(&self, _task: &TaskId) -> bool {
         true
+    }
+    /// Checks once that a running container answers as the route expects. The error is for the user. May be dropped at
+    /// any time.
+    async fn reach(&self, _task: &TaskId, _route: &Route) -> Result<(), String> {
+        Ok(())
     }
     /// Streams a running container's current health and every change until it exits. `None` without a health check.
     fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>>;

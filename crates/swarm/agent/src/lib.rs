@@ -20,6 +20,7 @@ mod heartbeats;
 mod journal;
 mod link;
 mod logs;
+mod reach;
 mod routing;
 pub mod search;
 mod session;

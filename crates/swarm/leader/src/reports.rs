@@ -94,7 +94,8 @@ impl Leader {
             let known = self.reports.waiting.get(&id).unwrap_or(&task.status);
             shorten(&mut status.error);
             // Older managers would drop the mark, and their state would differ.
-            status.unready &= status.state == TaskState::Running && step.view.has(Feature::Unready);
+            status.unready &= matches!(status.state, TaskState::Starting | TaskState::Running)
+                && step.view.has(Feature::Unready);
             keep_reason(task, known, &mut status);
             if task.node.as_ref() != Some(&node) || !is_new_status(known, &status) {
                 continue;

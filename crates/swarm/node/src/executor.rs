@@ -173,6 +173,10 @@ impl Executor for EngineExecutor {
         }
     }
 
+    async fn reach(&self, task: &TaskId, route: &model::route::Route) -> Result<(), String> {
+        self.networks.reach(task, route).await
+    }
+
     fn health(&self, task: &TaskId) -> Option<BoxStream<'static, Health>> {
         self.tasks.health(task)
     }

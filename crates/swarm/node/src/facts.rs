@@ -2,10 +2,11 @@
 //! use them before it has found a manager.
 
 use model::network::{Fact, FactKey, Facts, Protocol};
-use model::{Network, NetworkId, ServiceId};
+use model::{Network, NetworkId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::net::IpAddr;
 use std::path::Path;
 
 /// The name of the file, which is stored next to the containers' network state.
@@ -70,7 +71,7 @@ impl KnownFacts {
             .is_some_and(|network| network.spec.internal)
     }
 
-    /// The target TCP ports of a service's published ports and of its routes.
+    /// The target TCP ports of a service's published ports.
     pub(super) fn published(&self, service: &ServiceId) -> BTreeSet<u16> {
         // Keys of networks come first.
         let keys = self.facts.keys().map_while(|key| match key {
@@ -86,10 +87,28 @@ impl KnownFacts {
                 .ports
                 .iter()
                 .filter(|it| it.protocol == Protocol::Tcp);
-            let routed = service.routed_ports.iter().copied();
-            tcp.map(|port| port.target).chain(routed)
+            tcp.map(|port| port.target)
         });
         ports.collect()
+    }
+
+    /// The task's address on the ingress network, if it admits routers on this port.
+    pub(super) fn routed_address(&self, task: &TaskId, port: u16) -> Option<IpAddr> {
+        let mut networks = self.facts.values().map_while(|fact| match fact {
+            Fact::Network(network) => Some(network),
+            _ => None,
+        });
+        let ingress = networks.find(|it| it.spec.ingress)?.id.clone();
+        let key = FactKey::Member(ingress.clone(), task.clone());
+        let Fact::Member(member) = self.facts.get(&key)? else {
+            return None;
+        };
+        let key = FactKey::Service(ingress, member.service.clone());
+        let Fact::Service(service) = self.facts.get(&key)? else {
+            return None;
+        };
+        let address = member.addresses.iter().min_by_key(|it| it.is_ipv6())?;
+        service.routed_ports.contains(&port).then_some(*address)
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod examining;
 mod facts_view;
+mod reach;
 
 pub(crate) use facts_view::FactsView;
 
@@ -32,7 +33,7 @@ use tokio::time::{Instant, error::Elapsed, timeout};
 
 /// A task that has waited this long for its networks reports that. It takes milliseconds on a host that is not busy.
 const REPORT_WAIT_AFTER: Duration = Duration::from_secs(2);
-/// A task with published or routed ports counts as running once it listens on them, or at the latest this long after its start,
+/// A task with published ports counts as running once it listens on them, or at the latest this long after its start,
 /// since it may open them only on demand. A health check can wait longer.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a stopping task may finish in-flight requests before its stop signal, unless its service overrides this. It
@@ -281,7 +282,7 @@ impl Networks {
             .map_err(|error| ExecError::transient(format!("cannot join its networks: {error}")))
     }
 
-    /// Waits until a task that has just started accepts connections on its published and routed ports, or the wait
+    /// Waits until a task that has just started accepts connections on its published ports, or the wait
     /// times out.
     pub(crate) async fn reachable(&self, task: &TaskId) {
         let Some(networking) = self.networking(task) else {

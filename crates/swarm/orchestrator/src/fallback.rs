@@ -19,11 +19,8 @@ pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
     let older = older
         .find(|r| !r.is_unpromoted)
         .filter(|r| differs(&r.spec))?;
-    let mut spec = service.spec.back_to(&older.spec);
-    if !service.spec.replaces_tasks_of(&spec) {
-        // The update that failed added the first route.
-        spec = spec.with_routes_of(&older.spec);
-    }
+    let spec = service.spec.back_to(&older.spec);
+    let spec = spec.with_targets_of(&older.spec);
     Some(Arc::new(ServiceSpec {
         // The current credentials may be for another registry.
         registry_auth: older.spec.registry_auth.clone(),

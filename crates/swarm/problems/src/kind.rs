@@ -70,6 +70,7 @@ kinds! {
     JobOverdue "job-overdue" "jobs" "a run succeeds, or the job is updated";
     RouterMissing "router-missing" "routes" "a ready node may run a router";
     RouteWithoutTasks "route-without-tasks" "routes" "a task is ready, or the service wants none";
+    RouteFailing "route-failing" "routes" "three quarters of its responses have a status below 500, or it has had no requests for two minutes";
     RouteCertificate "route-certificate" "certificates" "the name has the certificate that it needs";
     AddressUnheld "address-unheld" "addresses" "a node holds it";
     RoutesSuspended "routes-suspended" "routes" "the clone's routes are resumed";
@@ -112,6 +113,7 @@ impl Kind {
             // The doctor's probes have their own finding for clocks.
             Kind::ClockSkew
                 | Kind::RouteWithoutTasks
+                | Kind::RouteFailing
                 | Kind::RootCertificate
                 | Kind::UserCertificate
                 | Kind::BackupOverdue

@@ -11,6 +11,7 @@ mod jobs;
 mod kind;
 mod labels;
 mod reports;
+mod route_errors;
 mod routes;
 mod services;
 mod slots;
@@ -56,6 +57,8 @@ pub struct Facts {
     pub standbys: Vec<model::standby::Status>,
     /// The routes in force.
     pub routes: Vec<RouteStatus>,
+    /// The keys of the routes that each node's router keeps answering with errors.
+    pub failing_routes: BTreeMap<NodeId, Vec<String>>,
     /// What nodes say about their own hosts.
     pub hosts: BTreeMap<NodeId, Arc<HostReport>>,
     /// The [`skew`] of each node that has one.
@@ -83,6 +86,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     all.extend(upkeep::of_swarm(view, cluster, now));
     all.extend(stacks::of_swarm(view));
     all.extend(routes::of_swarm(view, cluster, &facts.routes, now));
+    all.extend(route_errors::of_swarm(view, facts));
     all.extend(labels::of_swarm(view));
     all.extend(volumes::of_swarm(view, cluster, &facts.standbys, now));
     all

@@ -79,7 +79,7 @@ impl Routing<'_> {
         all
     }
 
-    /// One problem for each service, whose routes all have the same tasks.
+    /// One problem for each service.
     fn of_tasks(&self) -> Vec<Problem> {
         let mut seen = BTreeSet::new();
         let routes = self.routes.iter();

@@ -414,6 +414,10 @@ fn service_features(is_routed: bool, labels: &model::Labels, spec: &TaskSpec) ->
     let stays = route::stays_when_unhealthy(labels, &spec.container.labels);
     Features::default()
         .with(Feature::Routes, is_routed)
+        .with(
+            Feature::Readiness,
+            is_routed && route::needs_readiness(labels),
+        )
         .with(Feature::Unready, stays)
 }
 

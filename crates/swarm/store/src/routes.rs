@@ -70,12 +70,12 @@ impl RouteIndex {
 }
 
 impl Store {
-    /// The services with routes in force, which are those of [`Service::serving_spec`], by ID.
+    /// The services with routes in force, which are those of [`Service::routes_in_force`], by ID.
     pub fn routed_services(&self) -> impl Iterator<Item = &Arc<Service>> {
         let all = self
             .tables
             .others(&self.tables.indexes.routes.services, None);
-        all.filter(|service| !service.serving_spec().routes.is_empty())
+        all.filter(|service| !service.routes_in_force().is_empty())
     }
 
     /// Whether any route is in force.

@@ -9,9 +9,11 @@ use crate::pb::objects::Nothing;
 use crate::pb::routing as pb;
 use model::TaskId;
 use model::address::HeldAddress;
+use model::route::Target;
 use model::routing::{
     Backends, Egress, RouteCounters, RouteStatus, RoutedService, RouterSettings, RouterStatus,
     RouterUpdate, RoutingItem, RoutingKey, RoutingUpdate, RoutingWrite, ServedCertificate,
+    TaskTargets,
 };
 use model::site_certificate::CertificateStatus;
 use prost::Message as _;
@@ -108,10 +110,12 @@ messages! {
     RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate }
     CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at }
     RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint }
-    RoutedService = pb::RoutedService { id, name, routes, canaries }
+    RoutedService = pb::RoutedService { id, name, routes, canaries, targets }
+    TaskTargets = pb::TaskTargets { tasks, targets }
+    Target = pb::Target { port, h2c }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
     HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation }
-    RouterStatus = pb::RouterStatus { index, failing, refused: Refused }
+    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, failing_routes }
     RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault }
     Backends = pb::Backends { service, tasks }
     Egress = pb::Egress { device, source: ADDRESS }

@@ -7,4 +7,5 @@ mod panics;
 mod requests;
 mod slow;
 mod support;
+mod targets;
 mod updates;

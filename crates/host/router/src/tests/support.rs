@@ -201,6 +201,7 @@ pub(super) fn web(routes: &[&str], tasks: &[&Task], canaries: &[&Task]) -> Route
             name: "web".into(),
             routes,
             canaries,
+            targets: Vec::new(),
         })));
     let tasks = tasks
         .iter()

@@ -29,7 +29,7 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
     .with_interval(Duration::from_secs(5));
 
-fn socket(egress: &Egress, to: SocketAddr) -> io::Result<TcpSocket> {
+pub(crate) fn socket(egress: &Egress, to: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if to.is_ipv4() {
         TcpSocket::new_v4()
     } else {
@@ -67,6 +67,8 @@ pub(super) fn is_silence(error: &io::Error) -> bool {
 pub(super) struct Search<'a> {
     pub(super) served: &'a Served,
     pub(super) sticky: Option<&'a [u8]>,
+    /// The protocol for which the request was written.
+    pub(super) h2c: bool,
     pub(super) tried: Vec<Rc<Task>>,
     /// The answer if no task is left.
     pub(super) failure: Failure,
@@ -78,7 +80,7 @@ impl Search<'_> {
             return None;
         }
         self.served
-            .choose(self.sticky, &self.tried, now)
+            .choose(self.sticky, &self.tried, Some(self.h2c), now)
             .map(Lease::new)
     }
 
@@ -98,14 +100,17 @@ impl Search<'_> {
         worker: &Worker,
         first: Lease,
     ) -> Result<(Lease, Socket), Failure> {
-        let (limits, port) = (&worker.shared.limits, self.served.route().port);
+        let (limits, served) = (&worker.shared.limits, self.served);
         let (mut next, mut pending) = (Some(first), Vec::new());
         let mut hedge = pin!(sleep(limits.hedge));
         loop {
             if let Some(lease) = next {
                 self.tried.push(Rc::clone(&lease));
                 pending.push((
-                    Box::pin(dial(worker, SocketAddr::new(lease.address, port))),
+                    Box::pin(dial(
+                        worker,
+                        SocketAddr::new(lease.address, served.target(&lease).port),
+                    )),
                     lease,
                 ));
             }
@@ -136,7 +141,7 @@ impl Search<'_> {
                             .iter()
                             .for_each(|(_, slower)| slower.avoid(limits.avoid));
                         self.tried.retain(|it| !Rc::ptr_eq(it, &lease));
-                        let socket = lease.adopt(stream, port);
+                        let socket = lease.adopt(stream, served.target(&lease).port);
                         return Ok((lease, socket));
                     }
                     Err(error) => {

@@ -10,6 +10,7 @@ mod response;
 mod task;
 mod tunnel;
 
+pub(crate) use dial::socket;
 pub(crate) use http1::{Http1Body, Http1Request};
 pub(crate) use http2::{Http2Body, Http2Request};
 pub(crate) use task::{Task, retire};
@@ -47,18 +48,23 @@ pub(crate) async fn forward(
         sticky,
         is_repeatable,
         message,
+        first,
+        h2c,
     } = outbound;
     let client = exchange.client.clone();
-    let (limits, port) = (client.limits(), served.route().port);
+    let limits = client.limits();
     let mut search = Search {
         served,
         sticky: sticky.as_deref(),
+        h2c: *h2c,
         tried: Vec::new(),
         failure: Failure::NoTask,
     };
     for attempt in 0..MAX_ATTEMPTS {
         let now = Instant::now();
-        let mut lease = search.next(now).ok_or(search.failure)?;
+        let chosen = first.take().map(task::Lease::new);
+        let mut lease = chosen.or_else(|| search.next(now)).ok_or(search.failure)?;
+        let port = served.target(&lease).port;
         // After one idle connection has failed, the others probably would too.
         let max_idle = (attempt == 0).then_some(if *is_repeatable {
             task::MAX_IDLE

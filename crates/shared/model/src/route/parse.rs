@@ -9,7 +9,7 @@ use std::net::IpAddr;
 
 /// The maximum bytes of a label's value. It fits a long content security policy beside the other options.
 const MAX_TEXT_BYTES: usize = 8 << 10;
-const OPTIONS: &str = "port, protocol, redirect, strip, sticky, hsts, compress, log, allow, auth, cert, issuer, header and canary";
+const OPTIONS: &str = "port, protocol, redirect, strip, sticky, hsts, compress, log, allow, auth, cert, issuer, header, canary, ready and ready-timeout";
 
 /// Whether the label with this key sets a route.
 pub fn is_route_label(key: &str) -> bool {
@@ -48,6 +48,37 @@ impl Route {
         read(&mut route, text).map_err(|why| validate::invalid_route(&route, &why))?;
         validate::route(&route)?;
         Ok(route)
+    }
+
+    /// The value of a label that sets this route.
+    pub fn text(&self) -> String {
+        let flags = [
+            ("protocol=h2c", self.h2c),
+            ("strip", self.strip),
+            ("sticky", self.sticky),
+            ("hsts", self.hsts),
+            ("compress", self.compress),
+            ("log", self.log),
+            ("issuer=internal", self.internal),
+        ];
+        let target = match &self.redirect {
+            Some(url) => format!("redirect={url}"),
+            None => format!("port={}", self.port),
+        };
+        let mut all = vec![self.url(), target];
+        all.extend(flags.into_iter().filter(|it| it.1).map(|it| it.0.into()));
+        all.extend(self.allow.iter().map(|it| format!("allow={it}")));
+        all.extend(self.auth.iter().map(|it| format!("auth={}", it.name)));
+        all.extend(self.cert.iter().map(|it| format!("cert={}", it.name)));
+        all.extend((self.headers.iter()).map(|(name, value)| format!("header={name}:{value}")));
+        all.extend(self.canary.map(|it| format!("canary={it}%")));
+        all.extend(self.ready.iter().map(|it| format!("ready={it}")));
+        all.extend(self.ready_seconds.map(|it| format!("ready-timeout={it}s")));
+        let quoted = all.into_iter().map(|it| match it.contains([',', '"']) {
+            true => format!("\"{}\"", it.replace('"', "\"\"")),
+            false => it,
+        });
+        Vec::from_iter(quoted).join(",")
     }
 }
 
@@ -182,6 +213,12 @@ fn read_option(route: &mut Route, key: &str, given: Option<&str>) -> Result<(), 
         "canary" => {
             let share = value.strip_suffix('%').and_then(|it| it.parse().ok());
             route.canary = Some(share.ok_or_else(|| expected("N%, from 0% to 100%"))?);
+        }
+        "ready" => route.ready = Some(value.into()),
+        "ready-timeout" => {
+            let nanos = notation::units::parse_positive_duration(value).ok();
+            let seconds = nanos.and_then(|it| u32::try_from(it / 1_000_000_000).ok());
+            route.ready_seconds = Some(seconds.ok_or_else(|| expected("DURATION, such as 5m"))?);
         }
         _ => return Err(format!("unknown option {key:?}: the options are {OPTIONS}")),
     }

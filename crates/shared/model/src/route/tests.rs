@@ -38,6 +38,8 @@ fn every_option_is_read() {
         })
     };
     let expected = Route {
+        ready: None,
+        ready_seconds: None,
         name: "api".into(),
         https: true,
         host: "shop.example.com".into(),

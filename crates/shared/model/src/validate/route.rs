@@ -98,6 +98,7 @@ pub(crate) fn route(route: &Route) -> Result<(), Invalid> {
         path(&route.path)?;
         target(route)?;
         options(route)?;
+        readiness(route)?;
         headers(route)
     };
     check().map_err(|why: String| invalid_route(route, &why))
@@ -199,6 +200,26 @@ fn target(route: &Route) -> Result<(), String> {
     ensure(
         !url.eq_ignore_ascii_case(&route.url()),
         "it redirects to itself: name another URL",
+    )
+}
+
+fn readiness(route: &Route) -> Result<(), String> {
+    ensure(
+        route.forwards() || (route.ready.is_none() && route.ready_seconds.is_none()),
+        "a redirect reaches no task: remove ready and ready-timeout",
+    )?;
+    let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%?".contains(&b);
+    ensure(
+        route.ready.as_ref().is_none_or(|path| {
+            path.starts_with('/') && path.len() <= MAX_URL_BYTES && path.bytes().all(is_plain)
+        }),
+        format!(
+            "ready needs a path as the task gets it, such as /health, URL-encoded and of at most {MAX_URL_BYTES} bytes"
+        ),
+    )?;
+    ensure(
+        route.ready_seconds != Some(0),
+        "ready-timeout must be at least 1s",
     )
 }
 

@@ -75,7 +75,7 @@ impl PendingWork {
     pub(super) fn tasks(&self) -> BTreeSet<&TaskId> {
         let acted = self.actions.iter().map(|action| match action {
             Action::Prepare(task, _) => &task.id,
-            Action::Start(id) | Action::Stop(id) | Action::Remove(id) => id,
+            Action::Start(id) | Action::Stop(id) | Action::Remove(id) | Action::Reach(id, _) => id,
         });
         let written = self.writes.tasks.keys();
         written.chain(acted).chain(self.statuses.keys()).collect()

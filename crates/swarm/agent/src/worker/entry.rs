@@ -4,7 +4,7 @@ use super::types::{
     Action, Existing, Exit, Failure, Health, Outcome, SecretsAndConfigs, TaskRecord,
 };
 use model::assignment::AssignedTask;
-use model::route::stays_when_unhealthy;
+use model::route::{self, Route, stays_when_unhealthy};
 use model::secret_or_config::{self, SecretOrConfigKind};
 use model::task::ContainerStatus;
 use model::{DesiredState, SecretOrConfigId, TaskState, TaskStatus, Timestamp};
@@ -25,6 +25,8 @@ const OOM_CAUSE: &str = "killed by the kernel: out of memory";
 
 /// A task's message until its health check passes.
 const CHECKING: &str = "starting: waiting for the health check to succeed";
+/// A task's message until it answers on its routes.
+const REACHING: &str = "starting: waiting until routers can reach it";
 /// Maximum transient errors (failing probes, retried actions) reported per state. Each may have a different text and
 /// costs a Raft log write. After that, only the next state is reported. This covers the first failing probe in the
 /// start period and, as reports come at doubling counts, more than a hundred after it.
@@ -54,6 +56,14 @@ pub(super) enum Busy {
     Start,
     Stop,
     Remove,
+}
+
+/// How far the check has come that routers can reach the container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Reach {
+    NotYet,
+    Due(Vec<Route>),
+    UnderWay,
 }
 
 /// Whether the manager has received the status.
@@ -89,6 +99,7 @@ pub(super) struct Entry {
     pub(super) container: Container,
     /// Whether the health check has failed too often. The container is then stopped regardless of later results.
     unhealthy: bool,
+    reach: Reach,
     /// The number of transient errors reported in the current state.
     transient_errors: u32,
     /// The number of failed attempts in the current state.
@@ -111,6 +122,7 @@ impl Entry {
             status: TaskStatus::new(TaskState::Accepted, now, "accepted"),
             container: Container::None,
             unhealthy: false,
+            reach: Reach::NotYet,
             transient_errors: 0,
             tries: 0,
             lacks_secret_or_config: false,
@@ -129,6 +141,7 @@ impl Entry {
             status: record.status,
             container: Container::None,
             unhealthy: false,
+            reach: Reach::NotYet,
             transient_errors: 0,
             tries: 0,
             lacks_secret_or_config: false,
@@ -228,7 +241,7 @@ impl Entry {
             Some(Existing::Running(container)) => {
                 self.container = Container::Running;
                 if !over {
-                    self.running(container, now);
+                    self.passed(container, now);
                 }
             }
             Some(Existing::Exited(container, exit)) => {
@@ -250,6 +263,39 @@ impl Entry {
     /// Resets the state to match the container after a restart. It may be lower than the last reported state.
     fn back_to(&mut self, state: TaskState, now: Timestamp, message: &str) {
         self.status = TaskStatus::new(state, now, message);
+    }
+
+    /// The container is up, and healthy if it has a check. A task with routes must also be reached before it first runs.
+    fn passed(&mut self, container: ContainerStatus, now: Timestamp) {
+        if self.status.state < TaskState::Running && self.reach != Reach::NotYet {
+            return;
+        }
+        let routes = match self.status.state {
+            TaskState::Running => Vec::new(),
+            _ => route::to_check(&self.task.service_labels),
+        };
+        if routes.is_empty() {
+            return self.running(container, now);
+        }
+        self.status.container = Some(container);
+        self.settle(TaskState::Starting, now, REACHING);
+        self.reach = Reach::Due(routes);
+    }
+
+    fn awaits_reach(&self) -> bool {
+        self.status.state == TaskState::Starting
+            && self.container == Container::Running
+            && !self.unhealthy
+            && !self.given_up()
+    }
+
+    fn unreached(&mut self, why: String, is_late: bool) {
+        if is_late && !self.status.unready {
+            (self.status.unready, self.report_state) = (true, ReportState::Due);
+            self.set_error(why);
+        } else {
+            self.transient_error(why);
+        }
     }
 
     fn running(&mut self, container: ContainerStatus, now: Timestamp) {
@@ -300,6 +346,13 @@ impl Entry {
             Outcome::Started(container) => self.started(container, now),
             Outcome::Checked(container) => self.checked(container),
             Outcome::Health(health) => self.health(health, now),
+            Outcome::Reached if self.awaits_reach() => {
+                let container = self.status.container.clone().unwrap_or_default();
+                self.running(container, now);
+            }
+            Outcome::Unreached { why, is_late } if self.awaits_reach() => {
+                self.unreached(why, is_late);
+            }
             Outcome::StartFailed(failure) if self.finish(Busy::Start) => {
                 self.action_failed(TaskState::Failed, failure, now);
             }
@@ -332,7 +385,7 @@ impl Entry {
         }
         self.container = Container::Running;
         if awaited && !self.status.state.is_terminal() {
-            self.running(container, now);
+            self.passed(container, now);
         } else {
             self.status.container = Some(container);
         }
@@ -361,7 +414,7 @@ impl Entry {
             Health::Starting(why) if starting && !why.is_empty() => self.transient_error(why),
             Health::Healthy if starting || self.status.unready => {
                 let container = self.status.container.clone().unwrap_or_default();
-                self.running(container, now);
+                self.passed(container, now);
             }
             Health::Unhealthy(why) => {
                 let why = match why.as_str() {
@@ -483,7 +536,14 @@ impl Entry {
             return self.clean_up();
         }
         if self.container == Container::Running {
-            // The task is running, or its health check has yet to pass.
+            if let Reach::Due(routes) = &mut self.reach {
+                let action = Action::Reach(self.task.id.clone(), std::mem::take(routes));
+                self.reach = Reach::UnderWay;
+                if !self.unhealthy {
+                    return Next::Do(action);
+                }
+            }
+            // The task is running, or its checks have yet to pass.
             return match self.unhealthy {
                 true => self.ask(Busy::Stop, Action::Stop(self.task.id.clone())),
                 false => Next::Wait,

@@ -1,6 +1,7 @@
 pub(crate) mod fixture;
 mod health;
 mod random;
+mod reach;
 mod restart;
 mod secrets_and_configs;
 mod states;

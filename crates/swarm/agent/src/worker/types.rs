@@ -1,6 +1,7 @@
 //! Inputs and outputs of the worker state machine.
 
 use model::assignment::{AssignedTask, Assignments};
+use model::route::Route;
 use model::task::ContainerStatus;
 use model::{NodeId, SecretOrConfig, SecretOrConfigId, TaskId, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
@@ -91,6 +92,9 @@ pub enum Action {
     Prepare(Box<AssignedTask>, SecretsAndConfigs),
     /// Start the prepared container. Answered by `Started`, `Checked`, `StartFailed` or `CannotRun`; later by `Exited`.
     Start(TaskId),
+    /// Check these routes of the running container until they pass, beside the task's other actions. Answered by
+    /// `Reached`, possibly after `Unreached`, unless the container exits or is stopped.
+    Reach(TaskId, Vec<Route>),
     /// Signal, grace period, kill; nothing to do when nothing runs. Answered by `Stopped` or `StopFailed`.
     Stop(TaskId),
     /// Remove the container and all that belongs to it. Answered by `Removed` or `RemoveFailed`.
@@ -121,6 +125,15 @@ pub enum Outcome {
     CannotRun(ContainerStatus, String),
     /// The current result of the health check.
     Health(Health),
+    /// Routers can reach the container.
+    Reached,
+    /// They cannot yet.
+    Unreached {
+        /// What the container does instead, for the user.
+        why: String,
+        /// Whether the route's time for that has passed.
+        is_late: bool,
+    },
     /// The process exited, by itself or because it was stopped.
     Exited(Exit),
     /// The container has no processes left.

@@ -340,8 +340,11 @@ pub fn matters(event: &Event) -> bool {
     match event {
         Event::SiteCertificate(_) => true,
         Event::Service(changed) => {
-            let [old, new] = [&changed.old, &changed.new]
-                .map(|it| it.as_ref().map_or(&[][..], |it| &it.serving_spec().routes));
+            let [old, new] = [&changed.old, &changed.new].map(|it| {
+                it.as_ref()
+                    .map(|it| it.routes_in_force())
+                    .unwrap_or_default()
+            });
             old != new
         }
         Event::Cluster(changed) => {

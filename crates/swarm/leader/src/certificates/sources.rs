@@ -34,7 +34,7 @@ pub fn sources(view: &Store) -> BTreeMap<&str, Source<'_>> {
     let Some(cluster) = view.cluster() else {
         return sources;
     };
-    let routes = (view.routed_services()).flat_map(|service| &service.serving_spec().routes);
+    let routes = (view.routed_services()).flat_map(|service| service.certified_routes());
     for route in routes.filter(|route| route.https) {
         let host = route.host.as_str();
         let source = (sources.entry(host)).or_insert_with(|| by_name(&cluster.spec.routing, host));

@@ -10,7 +10,8 @@ use notation::pem::{self, MAX_CHAIN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A client's spec, with the IDs of its routes' secrets.
+/// A client's spec, with the IDs of its routes' secrets. A route to another port or protocol replaces the tasks, since
+/// only a new task shows that it answers there.
 pub(super) fn resolve(
     context: &RequestContext<'_>,
     old: Option<&Service>,
@@ -19,6 +20,19 @@ pub(super) fn resolve(
     let routes = access::resolve_routes(context.view, context.grant, old, &spec);
     if routes != spec.routes {
         Arc::make_mut(&mut spec).routes = routes;
+    }
+    // Tasks that are not on the ingress network are replaced anyway.
+    let is_on_ingress = |old: &&Service| {
+        let mut tasks = context.view.tasks_of_service(&old.id);
+        old.spec.joins_ingress()
+            || tasks
+                .any(|it| it.may_run() && it.attachments.len() > it.spec.joined_networks().count())
+    };
+    let force_update = old
+        .filter(is_on_ingress)
+        .map(|old| old.force_update_for(&spec));
+    if let Some(raised) = force_update.filter(|it| *it != spec.task.force_update) {
+        Arc::make_mut(&mut Arc::make_mut(&mut spec).task).force_update = raised;
     }
     spec
 }
@@ -32,7 +46,7 @@ pub(super) fn check(
     let view = context.view;
     // An earlier version stored the label for unhealthy tasks like any other.
     let had = old.map(|old| old.spec.features()).unwrap_or_default();
-    for feature in [Feature::Routes, Feature::Unready] {
+    for feature in [Feature::Routes, Feature::Unready, Feature::Readiness] {
         if spec.features().has(feature) && !had.has(feature) {
             ensure_managers_have(view, feature)?;
         }

@@ -144,7 +144,7 @@ fn unsuited(view: &Store, address: &FloatingAddress, node: &Node) -> Option<Stri
 
 fn renew(view: &Store, host: &str) -> Changes {
     let services = view.services_at(host);
-    let mut routes = services.flat_map(|it| &it.serving_spec().routes);
+    let mut routes = services.flat_map(|it| it.routes_in_force().into_owned());
     let Some(route) = routes.find(|it| it.https && it.host == host) else {
         return not_found("https route for", host);
     };

@@ -5,11 +5,14 @@
 
 mod routers;
 mod table;
+pub(crate) mod targets;
+
+pub use targets::ready_tasks;
 
 use super::{Leader, Output, SessionId, Step};
 use model::address::HeldAddress;
 use model::routing::{RouterStatus, RoutingItem, RoutingKey, RoutingUpdate};
-use model::{Cluster, Feature, Node, NodeId, NodeState, Service};
+use model::{Cluster, Feature, Node, NodeId, NodeState};
 use routers::Routers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,18 +35,6 @@ pub(super) struct Routing {
 pub(super) struct Sent {
     has_table: bool,
     addresses: Vec<HeldAddress>,
-}
-
-/// The number of tasks of a service that get requests, as far as the replicated state tells.
-pub fn ready_tasks(view: &Store, service: &Service) -> u64 {
-    let tasks = view.tasks_of_service(&service.id);
-    let ready = tasks.filter(|task| {
-        let mut networks = task.attachments.iter();
-        let node = task.placed_on().and_then(|id| view.node(id));
-        node.is_some_and(|node| crate::facts::serves(task, node))
-            && networks.any(|on| view.network(&on.network).is_some_and(|it| it.spec.ingress))
-    });
-    ready.count() as u64
 }
 
 /// Whether the node is to run a router. Its availability does not matter: DNS may still name a drained node.

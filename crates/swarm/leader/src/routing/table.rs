@@ -1,5 +1,6 @@
 //! The items that all routers get. A certificate or a secret is among them only while a route in force uses it.
 
+use super::targets;
 use model::routing::{
     RoutedService, RouterSettings, RoutingItem, RoutingKey, RoutingUpdate, ServedCertificate,
 };
@@ -51,6 +52,8 @@ impl Table {
                         is_canary(service, task).then(|| service.id.clone())
                     };
                     services.extend(listed(old).xor(listed(new)).map(RoutingKey::Service));
+                    let with_targets = targets::changed(view, old.as_deref(), new.as_deref());
+                    services.extend(with_targets.map(|it| RoutingKey::Service(it.id.clone())));
                 }
                 Event::Cluster(_) => _ = others.insert(RoutingKey::Router),
                 Event::SecretOrConfig(Changed { id, .. }) => {
@@ -149,7 +152,7 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
         }
         RoutingKey::Service(id) => {
             let service = view.service(id)?;
-            let routes = Some(&service.serving_spec().routes).filter(|it| !it.is_empty())?;
+            let routes = Some(service.routes_in_force()).filter(|it| !it.is_empty())?;
             let tasks = service
                 .canary
                 .iter()
@@ -158,7 +161,8 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
             RoutingItem::Service(Arc::new(RoutedService {
                 id: id.clone(),
                 name: service.spec.name.clone(),
-                routes: routes.clone(),
+                targets: targets::of_service(view, service, &routes),
+                routes: routes.into_owned(),
                 canaries: canaries.map(|task| task.id.clone()).collect(),
             }))
         }

@@ -34,6 +34,7 @@ mod slow;
 mod stacks;
 mod standbys;
 mod successors;
+mod targets;
 mod users;
 
 use super::{Input, Leader, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
@@ -180,6 +181,7 @@ impl Agent {
             index: self.updates.last().map_or(0, |it| it.index),
             failing: self.router_fails,
             refused: held.filter(|_| self.refuses).collect(),
+            ..RouterStatus::default()
         }
     }
 
@@ -187,6 +189,8 @@ impl Agent {
     fn work(&mut self, now: Timestamp) -> Vec<(TaskId, TaskStatus)> {
         let mut statuses = Vec::new();
         for (id, task) in &self.tasks {
+            let mut labels = task.service_labels.values();
+            let is_out_of_reach = labels.any(|it| it.ends_with("ready=/never"));
             let state = self.states.get(id).copied().unwrap_or(TaskState::Assigned);
             if state.is_terminal() {
                 continue;
@@ -204,6 +208,7 @@ impl Agent {
                 {
                     TaskState::Complete
                 }
+                DesiredState::Running if is_out_of_reach => TaskState::Starting,
                 DesiredState::Running if self.fails => TaskState::Failed,
                 DesiredState::Running => TaskState::Running,
                 DesiredState::Complete if state == TaskState::Running => TaskState::Complete,
@@ -211,7 +216,11 @@ impl Agent {
                 DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,
             };
             if next > state {
-                statuses.push((id.clone(), TaskStatus::new(next, now, next.name())));
+                let mut status = TaskStatus::new(next, now, next.name());
+                if next == TaskState::Starting {
+                    (status.unready, status.error) = (true, "/never answers 404".into());
+                }
+                statuses.push((id.clone(), status));
             }
         }
         for (id, status) in &statuses {

@@ -102,7 +102,7 @@ fn on_ingress(h: &Harness, service: &ServiceId) -> usize {
 }
 
 #[test]
-fn only_the_first_route_to_tasks_replaces_them() {
+fn only_a_route_to_a_new_port_replaces_tasks() {
     let mut h = swarm();
     let id = h.create(web(&[]));
     h.settle();
@@ -132,12 +132,13 @@ fn only_the_first_route_to_tasks_replaces_them() {
         "depends on it",
     );
     for routes in [
-        &["http://a.b,port=81", "http://c.d,port=82"][..],
-        &[],
+        &["http://a.b,port=80", "http://c.d,port=80"][..],
         &["http://e.f,port=80"],
+        &[],
     ] {
         assert_eq!(updated(&mut h, &id, web(routes)), second, "{routes:?}");
     }
+    assert!(updated(&mut h, &id, web(&["http://a.b,port=81"])).is_disjoint(&second));
 }
 
 #[test]
@@ -150,7 +151,9 @@ fn with_a_published_port_only_tasks_on_older_nodes_are_replaced() {
     let id = h.create(spec());
     h.settle();
     let before = h.running(&id);
-    let after = updated(&mut h, &id, with_routes(spec(), &["http://a.b,port=81"]));
+    let port = spec().endpoint.unwrap().ports[0].target;
+    let route = format!("http://a.b,port={port}");
+    let after = updated(&mut h, &id, with_routes(spec(), &[&route]));
     assert_eq!((after.len(), after.intersection(&before).count()), (3, 2));
     assert!(!h.spread(&id).contains_key("old"));
 }
@@ -261,7 +264,7 @@ fn conflicts_name_the_other_service_and_dry_runs_list_routes() {
     assert!(said(UserRole::Deployer).contains("outside of your stacks"));
     let spec = Arc::new(web(&[
         "http://b.b,port=80",
-        "http://c.b,port=81",
+        "http://c.b,port=80,log",
         "https://d.b,port=80",
     ]));
     let version = h.service(&id).meta.version;

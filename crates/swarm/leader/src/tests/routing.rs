@@ -250,6 +250,8 @@ fn facts_precede_routes_and_a_router_without_tasks_gets_them() {
     }
     h.update(&web, routed("web", 1, "https://shop.test,port=9000"))
         .unwrap();
+    assert_eq!(service_facts(&h, "b")[0].routed_ports, [8000, 9000]);
+    h.advance(30 * SECOND);
     assert_eq!(service_facts(&h, "b")[0].routed_ports, [9000]);
 
     let opened = Input::SessionOpened {
@@ -373,7 +375,7 @@ fn an_unready_task_is_not_picked_and_keeps_running() {
         report_unready(&mut h, tasks.first().unwrap(), unready);
         assert_eq!(picked(&h, "a").len() as u64, ready);
         assert_eq!(
-            crate::routing::ready_tasks(&h.store, h.service(&web)),
+            crate::routing::ready_tasks(&h.store, h.service(&web))["shop.test"],
             ready
         );
         assert_eq!(h.running(&web), tasks);

@@ -24,8 +24,8 @@ pub(crate) struct Survey {
     index: u64,
     tasks: u32,
     problems: Vec<Problem>,
-    /// The ready tasks of each service with routes.
-    ready: BTreeMap<ServiceId, u64>,
+    /// The ready tasks of each route of each service.
+    ready: BTreeMap<ServiceId, BTreeMap<String, u64>>,
 }
 
 impl Survey {
@@ -58,14 +58,14 @@ impl LocalControl {
         let (now, members, mut voters) = (wall(), self.raft.members(), self.raft.reachability());
         voters.retain(|(id, _)| members.iter().any(|it| it.voter && it.raft_id == *id));
         let standbys = self.standby_status();
-        // A service that is newer than the survey is not known to lack tasks.
-        let ready = |it: &Service| survey.ready.get(&it.id).copied().unwrap_or(1);
+        let ready = |it: &Service| survey.ready.get(&it.id).cloned().unwrap_or_default();
         let routes = super::routes::with_counts(&self.machine.view(), now, &ready);
         let facts = Facts {
             voters,
             standbys,
             routes,
             hosts: self.doctor.reports(),
+            failing_routes: self.doctor.failing_routes(),
             skews: self.doctor.skews(),
             root_expiry: self.root_expiry(),
         };
@@ -92,7 +92,7 @@ impl LocalControl {
             survey
                 .problems
                 .extend(problems::of_service(&view, service, now));
-            if !service.serving_spec().routes.is_empty() {
+            if !service.routes_in_force().is_empty() {
                 survey
                     .ready
                     .insert(id, leader::routing::ready_tasks(&view, service));

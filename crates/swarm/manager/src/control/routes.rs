@@ -3,6 +3,7 @@
 use crate::certificates::Statuses;
 use model::routing::RouteStatus;
 use model::{Service, Timestamp};
+use std::collections::BTreeMap;
 use store::Store;
 
 /// All routes, by host and path.
@@ -14,27 +15,22 @@ pub(crate) fn list(view: &Store, now: Timestamp) -> Vec<RouteStatus> {
 pub(super) fn with_counts(
     view: &Store,
     now: Timestamp,
-    count: &dyn Fn(&Service) -> u64,
+    count: &dyn Fn(&Service) -> BTreeMap<String, u64>,
 ) -> Vec<RouteStatus> {
     let certificates = Statuses::new(view, now);
     let mut all = Vec::new();
     for service in view.routed_services() {
         let ready = count(service);
         let stack = model::stack::of(&service.spec.labels);
-        all.extend(
-            service
-                .serving_spec()
-                .routes
-                .iter()
-                .map(|route| RouteStatus {
-                    service: service.id.clone(),
-                    service_name: service.spec.name.clone(),
-                    stack: stack.unwrap_or_default().into(),
-                    route: route.clone(),
-                    ready,
-                    certificate: certificates.of(route),
-                }),
-        );
+        all.extend(service.routes_in_force().iter().map(|route| RouteStatus {
+            service: service.id.clone(),
+            service_name: service.spec.name.clone(),
+            stack: stack.unwrap_or_default().into(),
+            route: route.clone(),
+            // A route that is newer than the count is not known to lack tasks.
+            ready: ready.get(&route.key()).copied().unwrap_or(1),
+            certificate: certificates.of(route),
+        }));
     }
     all.sort_by(|a, b| (&a.route.host, &a.route.path).cmp(&(&b.route.host, &b.route.path)));
     all

@@ -309,6 +309,7 @@ impl DispatcherService {
         self.logs.kept.forget(&node, session);
         self.doctor.hear(session, &node, Vec::new());
         self.doctor.hear_skew(session, &node, None);
+        self.doctor.hear_routes(session, &node, Vec::new());
     }
 
     async fn read(
@@ -367,14 +368,18 @@ impl DispatcherService {
                     session,
                     index: follows.index,
                 },
-                Some(Message::RouterStatus(status)) => match status.try_into() {
-                    Ok(status) => Input::RouterStatus {
-                        node,
-                        session,
-                        status,
-                    },
-                    Err(error) => return format!("invalid status of a router: {error}"),
-                },
+                Some(Message::RouterStatus(mut status)) => {
+                    let failing = std::mem::take(&mut status.failing_routes);
+                    self.doctor.hear_routes(session, &node, failing);
+                    match status.try_into() {
+                        Ok(status) => Input::RouterStatus {
+                            node,
+                            session,
+                            status,
+                        },
+                        Err(error) => return format!("invalid status of a router: {error}"),
+                    }
+                }
                 Some(Message::Examined(examined)) => {
                     self.doctor.take(&node, examined);
                     continue;

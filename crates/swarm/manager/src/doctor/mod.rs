@@ -54,6 +54,8 @@ struct Inner {
     reports: BTreeMap<SessionId, (NodeId, Arc<HostReport>)>,
     /// The sessions whose nodes' clocks are skewed, each with the nanoseconds by which it is ahead.
     clocks: BTreeMap<SessionId, (NodeId, i64)>,
+    /// The keys of the routes that the routers of these sessions' nodes keep answering with errors.
+    failing_routes: BTreeMap<SessionId, (NodeId, Vec<String>)>,
 }
 
 impl Doctor {
@@ -148,6 +150,22 @@ impl Doctor {
     /// See [`problems::Facts::skews`].
     pub(crate) fn skews(&self) -> BTreeMap<NodeId, i64> {
         self.lock().clocks.values().cloned().collect()
+    }
+
+    /// Replaces the failing routes that a node has named in this session.
+    pub(crate) fn hear_routes(&self, session: SessionId, node: &NodeId, mut keys: Vec<String>) {
+        keys.retain(|key| key.len() <= model::route::MAX_KEY_BYTES);
+        keys.truncate(model::routing::MAX_FAILING_ROUTES);
+        let all = &mut self.lock().failing_routes;
+        match keys.is_empty() {
+            true => all.remove(&session),
+            false => all.insert(session, (node.clone(), keys)),
+        };
+    }
+
+    /// See [`problems::Facts::failing_routes`].
+    pub(crate) fn failing_routes(&self) -> BTreeMap<NodeId, Vec<String>> {
+        self.lock().failing_routes.values().cloned().collect()
     }
 
     /// Accepts a node's response.

@@ -3,6 +3,7 @@
 //! The router, the addresses and the status each have a task, so that none waits for the slow work of another.
 
 mod addresses;
+mod failures;
 mod metrics;
 mod routers;
 mod status;
@@ -76,6 +77,7 @@ impl Routing {
     pub(crate) fn start(&self, engine: &Engine) {
         isolation::plain::spawn(routers::run(Arc::clone(&self.0), engine.clone()));
         isolation::plain::spawn(addresses::run(Arc::clone(&self.0), engine.clone()));
+        isolation::plain::spawn(failures::run(self.clone()));
         isolation::plain::spawn(status::run(Arc::clone(&self.0)));
     }
 

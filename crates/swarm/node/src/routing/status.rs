@@ -35,6 +35,8 @@ pub(super) struct Progress {
     pub(super) addresses: Asked,
     /// The addresses that cannot be held, with the causes.
     pub(super) refused: BTreeMap<IpAddr, String>,
+    /// See [`RouterStatus::failing_routes`].
+    pub(super) failing_routes: Vec<String>,
 }
 
 /// Decides when a status is sent.
@@ -55,6 +57,7 @@ impl Reporter {
         let mut status = RouterStatus {
             index: self.last.index,
             failing,
+            failing_routes: progress.failing_routes.clone(),
             refused: progress.refused.keys().copied().collect(),
         };
         let mut is_news = false;

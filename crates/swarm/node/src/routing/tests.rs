@@ -58,6 +58,7 @@ fn items(services: &[&str]) -> RoutingUpdate {
             name: (*name).into(),
             routes: Vec::new(),
             canaries: Vec::new(),
+            targets: Vec::new(),
         }))
     };
     let address = RoutingItem::Address(HeldAddress::default());

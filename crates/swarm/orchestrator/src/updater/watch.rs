@@ -41,12 +41,22 @@ pub(crate) fn watch(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) -> Monito
     let cause = failed
         .or_else(given_up)
         .map(|(task, why)| Cause::Failure(task, why))
+        .or_else(|| out_of_reach(plan))
         .or_else(|| overdue(ctx, plan, &config, &status).map(Cause::Overdue));
     if let Some(cause) = cause {
         return fail(ctx, plan, &config, status, cause);
     }
     plan.set_status(status);
     MonitorOutcome::Continues
+}
+
+/// A task that routers cannot reach holds up its slot for good, so the update fails whatever failures it tolerates.
+fn out_of_reach(plan: &ServicePlan<'_>) -> Option<Cause> {
+    let members = plan.slots.values().flatten();
+    let new = members.filter(|it| it.current && it.is_wanted());
+    let task = (new.filter_map(|it| it.task.as_ref())).find(|it| it.is_out_of_reach())?;
+    let why = task.status.error.clone();
+    Some(Cause::OutOfReach(task.id.clone(), why))
 }
 
 /// The tasks that were created from the current spec.
@@ -213,6 +223,7 @@ fn waits_since<'p>(
 enum Cause {
     /// A task failed with this error.
     Failure(TaskId, String),
+    OutOfReach(TaskId, String),
     Overdue(String),
 }
 
@@ -226,6 +237,9 @@ impl Cause {
                     why => format!(": {why}"),
                 };
                 format!("{what} due to failure or early termination of task {task}{why}")
+            }
+            Cause::OutOfReach(task, why) => {
+                format!("{what} because routers cannot reach task {task}: {why}")
             }
             Cause::Overdue(text) => text,
         }

@@ -98,7 +98,7 @@ fn about(service: &Service, problem: Problem) -> Problem {
 }
 
 /// The sorted names of the first hosts.
-fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
+pub(crate) fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
     let mut names = Vec::from_iter(nodes.into_iter().map(Node::hostname));
     names.sort_unstable();
     let more = names.split_off(names.len().min(MAX_HOSTS)).len();

@@ -187,7 +187,14 @@ impl Run<'_> {
                 let mut previous = current.back_to(serving);
                 // Routes that never were in force may name ports on which the serving tasks do not listen.
                 if previous.routes != serving.routes {
-                    previous = previous.with_routes_of(serving);
+                    previous = match Feature::Readiness.is_in(self.format) {
+                        // A restriction that was added meanwhile outlasts the rollback.
+                        true => previous.with_routes(model::route::while_waiting(
+                            &current.routes,
+                            &serving.routes,
+                        )),
+                        false => previous.with_routes_of(serving),
+                    };
                 }
                 // The held credentials may be for another registry. Older managers keep them, and all must agree.
                 if Feature::Users.is_in(self.format) {

@@ -15,7 +15,7 @@ pub(crate) const KEY: Required = Required("a private key");
 messages! {
     Route = pb::Route {
         name, https, host, path, port, h2c, redirect, strip, sticky, hsts, compress, log, allow: SUBNET, auth, cert,
-        internal, headers, canary,
+        internal, headers, canary, ready, ready_seconds,
     }
     RouteSecret = pb::RouteSecret { name, id }
     RoutingSettings = pb::RoutingSettings {

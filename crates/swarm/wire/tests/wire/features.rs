@@ -54,6 +54,7 @@ fn evidence(feature: Feature) -> &'static str {
         ClampedTimes | BucketHosts => "Change.clamp_times ",
         FormerTargets => "Backups.predates_target ",
         LabelAuthors => "ServiceSpec.labels_of ",
+        Readiness => "Route.ready ",
     }
 }
 

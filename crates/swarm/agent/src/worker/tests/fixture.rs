@@ -149,6 +149,7 @@ fn text(output: &Output, now: Timestamp) -> String {
             format!("prepare {}{with}", task.id)
         }
         Output::Do(Action::Start(id)) => format!("start {id}"),
+        Output::Do(Action::Reach(id, _)) => format!("reach {id}"),
         Output::Do(Action::Stop(id)) => format!("stop {id}"),
         Output::Do(Action::Remove(id)) => format!("remove {id}"),
         Output::Report { statuses, .. } => {

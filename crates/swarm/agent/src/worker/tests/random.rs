@@ -172,6 +172,7 @@ impl World {
                 task.id.clone()
             }
             Action::Start(id) | Action::Stop(id) | Action::Remove(id) => id.clone(),
+            Action::Reach(..) => unreachable!("no task has routes"),
         };
         if matches!(action, Action::Prepare(..) | Action::Start(_)) {
             assert!(
@@ -360,6 +361,7 @@ impl World {
                 host.runs = false;
                 Outcome::Stopped
             }
+            Action::Reach(..) => Outcome::Reached,
             Action::Remove(_) if fails => Outcome::RemoveFailed("no".into()),
             Action::Remove(_) => {
                 assert!(!host.runs, "{id} was removed while running");

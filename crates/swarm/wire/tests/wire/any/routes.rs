@@ -3,7 +3,7 @@
 use super::networks::address;
 use super::{id, labels, meta, root_ca, secret_or_config, subnet, text, texts, time};
 use model::address::{AddressSpec, FloatingAddress, HeldAddress};
-use model::route::{Route, RouteSecret};
+use model::route::{Route, RouteSecret, Target};
 use model::routing::*;
 use model::site_certificate::*;
 use proptest::collection::vec;
@@ -32,11 +32,13 @@ pub fn route() -> BoxedStrategy<Route> {
         secret(),
         labels(),
         of(any::<u32>()),
+        of(text()),
+        of(any::<u32>()),
     );
     (target, options, any::<[bool; 8]>())
         .prop_map(|(target, options, flags)| {
             let (name, host, path, port, redirect) = target;
-            let (allow, auth, cert, headers, canary) = options;
+            let (allow, auth, cert, headers, canary, ready, ready_seconds) = options;
             let [https, h2c, strip, sticky, hsts, compress, log, internal] = flags;
             Route {
                 name,
@@ -57,6 +59,8 @@ pub fn route() -> BoxedStrategy<Route> {
                 internal,
                 headers,
                 canary,
+                ready,
+                ready_seconds,
             }
         })
         .boxed()
@@ -218,7 +222,16 @@ fn item() -> BoxedStrategy<RoutingItem> {
         trusted_proxies: vec(subnet(), 0..3),
         acme_thumbprint: text()
     });
+    let target = fields!(Target {
+        port: any::<u16>(),
+        h2c: any::<bool>()
+    });
+    let targets = fields!(TaskTargets {
+        tasks: vec(id(), 0..3),
+        targets: vec(target, 0..3)
+    });
     let service = fields!(RoutedService {
+        targets: vec(targets, 0..2),
         id: id(),
         name: text(),
         routes: vec(route(), 0..3),
@@ -271,6 +284,7 @@ pub fn router_update() -> BoxedStrategy<RouterUpdate> {
 pub fn router_status() -> BoxedStrategy<RouterStatus> {
     fields!(RouterStatus {
         index: any::<u64>(),
+        failing_routes: vec(text(), 0..3),
         failing: any::<bool>(),
         refused: vec(address(), 0..3)
     })

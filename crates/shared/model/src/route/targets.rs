@@ -1,0 +1,295 @@
+//! Which routes are in force while a service has tasks of several specs, and where each task gets their requests.
+//!
+//! A route that gets another port or protocol replaces the tasks, by a higher `ForceUpdate`. So the last spec with a
+//! task's template names the ports on which that task listens.
+
+use super::{Route, is_route_label, of_labels};
+use crate::{Service, ServiceSpec, Task, TaskSpec};
+use std::borrow::Cow;
+
+/// Where a task takes the requests of a route.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Target {
+    /// 0 if it takes none.
+    pub port: u16,
+    /// As in [`Route`].
+    pub h2c: bool,
+}
+
+impl Route {
+    /// Where tasks of its own spec take its requests.
+    pub fn target(&self) -> Target {
+        let (port, h2c) = (self.port, self.h2c);
+        Target { port, h2c }
+    }
+
+    /// Whether its requests go to tasks.
+    pub fn forwards(&self) -> bool {
+        self.redirect.is_none()
+    }
+
+    fn has_key_of(&self, other: &Route) -> bool {
+        self.host == other.host && self.path == other.path
+    }
+
+    /// Whether it lacks a kind of restriction that `other` has.
+    fn is_laxer_than(&self, other: &Route) -> bool {
+        (self.auth.is_none() && other.auth.is_some())
+            || (self.allow.is_empty() && !other.allow.is_empty())
+    }
+
+    /// This route with the options of `other` that depend on the tasks' code.
+    fn with_target_of(&self, other: &Route) -> Route {
+        Route {
+            port: other.port,
+            h2c: other.h2c,
+            strip: other.strip,
+            ready: other.ready.clone(),
+            ready_seconds: other.ready_seconds,
+            ..self.clone()
+        }
+    }
+
+    /// Where a task whose spec has the routes `own` takes this route's requests.
+    pub fn target_among(&self, own: &[Route]) -> Target {
+        let forwarding = || own.iter().filter(|it| it.forwards());
+        let same = forwarding().find(|it| it.has_key_of(self));
+        match same.or_else(|| forwarding().find(|it| it.target() == self.target())) {
+            Some(it) if it.target() == self.target() => it.target(),
+            // What the task has on that port was not meant for everybody.
+            Some(it) if self.forwards() && !self.is_laxer_than(it) => it.target(),
+            _ => Target::default(),
+        }
+    }
+}
+
+/// The routes in force while the tasks of a spec with the routes `serving` wait to be replaced by those of one with
+/// `wanted`. Removals and restrictions apply at once. What needs the new code waits: a target, and a lifted restriction.
+pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
+    let in_force = |new: &Route| {
+        let Some(old) = serving.iter().find(|it| it.has_key_of(new)) else {
+            let takes_it = |old: &Route| old.target() == new.target() && !new.is_laxer_than(old);
+            return (!new.forwards() || serving.iter().any(takes_it)).then(|| new.clone());
+        };
+        let mut route = match new.forwards() && old.forwards() {
+            true => new.with_target_of(old),
+            false => Route {
+                name: new.name.clone(),
+                ..old.clone()
+            },
+        };
+        let secure = if new.https { new } else { old };
+        (route.https, route.hsts, route.internal) = (secure.https, secure.hsts, secure.internal);
+        route.cert.clone_from(&secure.cert);
+        route.auth = new.auth.clone().or_else(|| old.auth.clone());
+        let limited = if new.allow.is_empty() { old } else { new };
+        route.allow.clone_from(&limited.allow);
+        Some(route)
+    };
+    wanted.iter().filter_map(in_force).collect()
+}
+
+/// Whether a task of one template may stay under the other.
+fn runs_like(a: &TaskSpec, b: &TaskSpec) -> bool {
+    let placed_like_a = || TaskSpec {
+        placement: a.placement.clone(),
+        ..b.clone()
+    };
+    a == b || (a.placement != b.placement && *a == placed_like_a())
+}
+
+impl ServiceSpec {
+    /// This spec with other routes, and the labels that set them.
+    #[must_use]
+    pub fn with_routes(&self, routes: Vec<Route>) -> ServiceSpec {
+        let mut labels = self.labels.clone();
+        if !self.routes.is_empty() {
+            labels.retain(|key, _| !is_route_label(key));
+        }
+        for route in &routes {
+            let written = self.labels.get(&route.label());
+            let kept = written.filter(|_| self.routes.contains(route)).cloned();
+            labels.insert(route.label(), kept.unwrap_or_else(|| route.text()));
+        }
+        ServiceSpec {
+            labels,
+            routes,
+            ..self.clone()
+        }
+    }
+
+    /// Whether its tasks are meant to listen on this port.
+    fn listens_on(&self, port: u16) -> bool {
+        let mut published = self.endpoint.iter().flat_map(|it| &it.ports);
+        self.routes.iter().any(|it| it.port == port) || published.any(|it| it.target == port)
+    }
+
+    /// This spec with routes that fit the code of `old`, whose template it has after a rollback. They keep their
+    /// restrictions. A route to a port that `old` did not have is left out, since no task would become ready.
+    #[must_use]
+    pub fn with_targets_of(&self, old: &ServiceSpec) -> ServiceSpec {
+        let fitted = |route: &Route| {
+            let mut former = old.routes.iter();
+            match former.find(|it| it.has_key_of(route) && it.forwards()) {
+                _ if !route.forwards() => Some(route.clone()),
+                Some(it) if it.target() != route.target() && route.is_laxer_than(it) => {
+                    while_waiting(std::slice::from_ref(route), &old.routes).pop()
+                }
+                Some(it) => Some(route.with_target_of(it)),
+                None => old.listens_on(route.port).then(|| route.clone()),
+            }
+        };
+        self.with_routes(self.routes.iter().filter_map(fitted).collect())
+    }
+
+    /// Whether it asks something of tasks that those of `old` have not shown to be true.
+    fn retargets(&self, old: &ServiceSpec) -> bool {
+        let is_new = |route: &Route| {
+            let former = || old.routes.iter().filter(|it| it.forwards());
+            let covers = |it: &Route| {
+                it.target() == route.target() && (route.ready.is_none() || it.ready == route.ready)
+            };
+            match former().find(|it| it.has_key_of(route)) {
+                Some(same) => !covers(same),
+                None if former().any(|it| it.port == route.port) => !former().any(covers),
+                None => route.ready.is_some() || !old.listens_on(route.port),
+            }
+        };
+        self.routes.iter().filter(|it| it.forwards()).any(is_new)
+    }
+}
+
+impl Service {
+    /// The routes that routers have; see [`while_waiting`].
+    pub fn routes_in_force(&self) -> Cow<'_, [Route]> {
+        match &self.serving_spec().routes {
+            same if *same == self.spec.routes => Cow::Borrowed(same),
+            serving => Cow::Owned(while_waiting(&self.spec.routes, serving)),
+        }
+    }
+
+    /// For each route in force, the one in a spec that says whether it has HTTPS, and with which certificate.
+    pub fn certified_routes(&self) -> Vec<&Route> {
+        let origin = |route: &Route| {
+            let mut all = self.specs_in_use().flat_map(|it| &it.routes);
+            all.find(|it| it.has_key_of(route) && it.https == route.https)
+        };
+        match self.routes_in_force() {
+            Cow::Borrowed(all) => all.iter().collect(),
+            Cow::Owned(all) => all.iter().filter_map(origin).collect(),
+        }
+    }
+
+    /// The last spec with this template.
+    fn last_with(&self, template: &TaskSpec) -> Option<&ServiceSpec> {
+        let earlier = self.history.iter().rev().map(|it| &it.spec);
+        let mut all = self.specs_in_use().chain(earlier);
+        all.find(|it| runs_like(&it.task, template)).map(|it| &**it)
+    }
+
+    /// The routes of a task's own spec, unless that is the serving one.
+    pub fn own_routes(&self, task: &Task) -> Option<Cow<'_, [Route]>> {
+        let serving = self.serving_spec();
+        if std::sync::Arc::ptr_eq(&serving.task, &task.spec) || runs_like(&serving.task, &task.spec)
+        {
+            return None;
+        }
+        match self.last_with(&task.spec) {
+            Some(spec) => Some(Cow::Borrowed(&spec.routes)),
+            None => of_labels(&task.service_labels).ok().map(Cow::Owned),
+        }
+    }
+
+    /// The `ForceUpdate` with which `spec` keeps no task that was started for other targets.
+    pub fn force_update_for(&self, spec: &ServiceSpec) -> u64 {
+        let mut template = Cow::Borrowed(&*spec.task);
+        while (self.last_with(&template)).is_some_and(|old| spec.retargets(old)) {
+            template.to_mut().force_update = template.force_update.wrapping_add(1);
+        }
+        template.force_update
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spec(texts: &[&str]) -> ServiceSpec {
+        let label = |(at, text): (usize, &&str)| (format!("starling.route.{at}"), (*text).into());
+        let labels = texts.iter().enumerate().map(label).collect();
+        ServiceSpec {
+            routes: of_labels(&labels).unwrap(),
+            labels,
+            ..ServiceSpec::default()
+        }
+    }
+
+    fn texts(routes: &[Route]) -> String {
+        Vec::from_iter(routes.iter().map(Route::text)).join(" ")
+    }
+
+    #[test]
+    fn restrictions_and_removals_apply_at_once_and_what_needs_new_code_waits() {
+        #[rustfmt::skip]
+        let cases = [
+            ("http://a.b,port=1", "http://a.b,port=2,auth=u", "http://a.b,port=1,auth=u"),
+            ("http://a.b,port=1,auth=u", "https://a.b,port=1,allow=192.0.2.0/24", "https://a.b,port=1,allow=192.0.2.0/24,auth=u"),
+            ("https://a.b,port=1,allow=192.0.2.0/24", "http://a.b,port=1,log", "https://a.b,port=1,log,allow=192.0.2.0/24"),
+            ("http://a.b,redirect=http://c.d", "http://a.b,port=1,auth=u", "http://a.b,redirect=http://c.d,auth=u"),
+            ("http://a.b,port=1", "http://c.d,port=1", "http://c.d,port=1"),
+            ("http://a.b,port=1", "http://c.d,port=2", ""),
+            ("http://a.b,port=1,auth=u", "http://c.d,port=1", ""),
+        ];
+        for (serving, wanted, expected) in cases {
+            let routes = while_waiting(&spec(&[wanted]).routes, &spec(&[serving]).routes);
+            assert_eq!(texts(&routes), expected);
+        }
+        assert_eq!(while_waiting(&[], &spec(&["http://a.b,port=1"]).routes), []);
+    }
+
+    #[test]
+    fn a_task_takes_only_what_its_own_spec_has_a_port_for() {
+        let own = spec(&["http://a.b,port=1", "http://admin.b,port=2,auth=u"]).routes;
+        for (route, port) in [
+            ("http://a.b,port=9,protocol=h2c", 1),
+            ("http://new.b,port=1", 1),
+            ("http://new.b,port=9", 0),
+            ("http://admin.b,port=9,auth=v", 2),
+            ("http://admin.b,port=9", 0),
+            ("http://admin.b,port=2", 2),
+        ] {
+            let target = Route::parse("", route).unwrap().target_among(&own);
+            assert_eq!(target, Target { port, h2c: false }, "{route}");
+        }
+    }
+
+    #[test]
+    fn a_rollback_returns_the_ports_and_keeps_the_restrictions() {
+        let old = spec(&["http://a.b,port=1", "http://admin.b,port=2,auth=u"]);
+        let new = spec(&[
+            "http://a.b,port=8,ready=/up,auth=v",
+            "http://admin.b,port=9",
+            "HTTP://c.d/,port=1",
+            "http://e.f,port=7",
+        ]);
+        let back = new.with_targets_of(&old);
+        let labels = Vec::from_iter(back.labels.values().map(String::as_str));
+        let expected = [
+            "http://a.b,port=1,auth=v",
+            "http://admin.b,port=2,auth=u",
+            "HTTP://c.d/,port=1",
+        ];
+        assert_eq!(labels, expected);
+        assert_eq!(of_labels(&back.labels).unwrap(), back.routes);
+    }
+
+    #[test]
+    fn a_route_is_written_as_it_is_read() {
+        for text in [
+            r#"https://*.a.b/c,port=1,protocol=h2c,strip,sticky,hsts,compress,log,allow=192.0.2.0/24,allow=2001:db8::/32,auth=u,cert=c,"header=vary:a,""b""",header=x:,canary=5%,"ready=/a?b,c",ready-timeout=90s"#,
+            "https://a.b,redirect=https://c.d/e,issuer=internal",
+        ] {
+            assert_eq!(Route::parse("", text).unwrap().text(), text);
+        }
+    }
+}
