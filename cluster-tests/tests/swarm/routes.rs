@@ -5,6 +5,7 @@ mod failover;
 mod maintenance;
 mod releases;
 mod serving;
+mod wagtail;
 
 use std::net::Ipv4Addr;
 
