@@ -3,7 +3,9 @@
 mod acme;
 mod failover;
 mod maintenance;
+mod releases;
 mod serving;
+mod wagtail;
 
 use std::net::Ipv4Addr;
 

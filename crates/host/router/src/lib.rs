@@ -21,6 +21,7 @@ mod input;
 mod limits;
 mod outbound;
 mod page;
+mod reach;
 mod server;
 mod service;
 mod stall;
@@ -31,4 +32,5 @@ mod upstream;
 mod worker;
 
 pub use limits::Limits;
+pub use reach::reach;
 pub use server::Server;

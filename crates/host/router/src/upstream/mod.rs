@@ -13,6 +13,7 @@ mod silence;
 mod task;
 mod tunnel;
 
+pub(crate) use dial::socket;
 pub(crate) use http1::{Http1Body, Http1Request};
 pub(crate) use http2::{Http2Body, Http2Request};
 pub(crate) use login::{Caller, Kept};
@@ -55,21 +56,28 @@ pub(crate) async fn forward(
         is_repeatable,
         caller,
         message,
+        first,
+        h2c,
     } = outbound;
     let client = exchange.client.clone();
-    let (limits, port) = (client.limits(), served.route().port);
+    let limits = client.limits();
     let mut search = Search {
         served,
         sticky: sticky.as_deref(),
+        h2c: *h2c,
         tried: Vec::new(),
         failure: Failure::NoTask,
     };
     for attempt in 0..MAX_ATTEMPTS {
         let now = Instant::now();
-        let fits = |_: &Task, link: &Link| link.fits(message, port);
+        let chosen = first.take().map(Lease::new);
+        let fits = |task: &Task, link: &Link| link.fits(message, served.target(task).port);
         let (mut lease, own) = match login::take(&client, served, *caller, fits) {
             Some((task, link)) => (Lease::new(task), Some(link)),
-            None => (search.next(now).ok_or(search.failure)?, None),
+            None => (
+                chosen.or_else(|| search.next(now)).ok_or(search.failure)?,
+                None,
+            ),
         };
         let owner = (caller.logs_in || own.is_some()).then(|| {
             Box::new(Owner {
@@ -78,6 +86,7 @@ pub(crate) async fn forward(
                 caller: *caller,
             })
         });
+        let port = served.target(&lease).port;
         // After one idle connection has failed, the others probably would too.
         let max_idle = (attempt == 0 && owner.is_none()).then_some(if *is_repeatable {
             task::MAX_IDLE
