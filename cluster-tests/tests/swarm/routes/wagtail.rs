@@ -15,7 +15,7 @@ use crate::standbys::{REPOSITORY, program_directories};
 
 const URL: &str = "https://cms.internal/";
 const ROUTE: &str = "https://cms.internal,ready=/,ready-timeout=20s";
-const PAGE: &str = "site/home/templates/home/home_page.html";
+const PAGE: &str = "$(echo site/*/templates/*/home_page.html)";
 const SETTINGS: &str = "import os
 DEBUG = False
 DATABASES = {'default': {'ENGINE': 'django.db.backends.postgresql', 'HOST': 'db', 'NAME': 'postgres', 'USER': 'postgres',
@@ -210,7 +210,7 @@ fn exit_code_problems_and_answers_agree_after_each_release() -> Result<()> {
 
     code(&site, 2, "")?;
     site.release("new code", build, "", 2)?;
-    let migration = "site/home/migrations/0002_create_homepage.py";
+    let migration = "$(echo site/*/migrations/0002_create_homepage.py)";
     for (what, damage, failure) in [
         ("a crash", "echo crash >>site/cms/wsgi.py".into(), "cms_web"),
         (
