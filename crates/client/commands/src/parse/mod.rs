@@ -9,6 +9,14 @@ pub mod publish;
 
 pub use notation::words;
 
+/// The one line of a file, apart from blank ones. Returns `None` if it has several.
+pub(crate) fn only_line(text: &str) -> Option<&str> {
+    let lines = || text.split(['\r', '\n']);
+    let mut filled = lines().filter(|it| !it.trim().is_empty());
+    let first = filled.next().or_else(|| lines().next());
+    first.filter(|_| filled.next().is_none())
+}
+
 /// Splits a CSV line. A quoted field may contain commas, and two quotes in it stand for one.
 pub fn csv(line: &str) -> Result<Vec<String>, String> {
     let mut fields = Vec::new();

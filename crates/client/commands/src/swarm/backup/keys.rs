@@ -67,11 +67,9 @@ async fn passphrase(session: &mut Session, file: Option<&Path>, question: &str) 
         };
     };
     let text = read_text(file)?;
-    let line = text.trim_end_matches(['\r', '\n']);
-    match line.contains('\n') {
-        true => Err(unusable(file, "a passphrase must be a single line")),
-        false => Ok(line.to_owned()),
-    }
+    let line = crate::parse::only_line(&text);
+    let line = line.ok_or_else(|| unusable(file, "a passphrase must be a single line"))?;
+    Ok(line.to_owned())
 }
 
 /// Reads a new passphrase from `file`, or asks for it twice.

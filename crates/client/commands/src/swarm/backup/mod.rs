@@ -1,5 +1,6 @@
 //! `swarm backup` and `swarm restore`.
 
+mod credentials;
 mod fetch;
 mod keys;
 pub(super) mod restore;

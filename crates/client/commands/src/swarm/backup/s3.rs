@@ -1,5 +1,6 @@
 //! The flags and variables that name an S3 server and its credentials.
 
+use super::credentials::{ACCESS_KEY, Profile};
 use super::keys::read_text;
 use api_types::backup::S3;
 use clap::Args;
@@ -51,43 +52,43 @@ fn account(
     variable: &dyn Fn(&str) -> Option<String>,
     region: Option<String>,
 ) -> Result<S3> {
+    let unusable = |why: String| Error::usage(format!("--s3-credentials-file {why}"));
+    let wanted = variable("AWS_PROFILE").filter(|it| !it.is_empty());
+    let profile = file.map(|text| Profile::of(text, wanted.as_deref()));
+    let profile = profile.transpose().map_err(unusable)?;
     let setting = |name: &str| {
-        let value = file.map_or_else(|| variable(name), |text| only_value(text, name));
-        value.filter(|it| !it.is_empty())
+        let value = match &profile {
+            Some(profile) => profile.get(name).map_err(unusable)?,
+            None => variable(name),
+        };
+        Ok::<_, Error>(value.filter(|it| !it.is_empty()))
     };
     let credential = |name: &str| {
-        setting(name).ok_or_else(|| {
+        setting(name)?.ok_or_else(|| {
             Error::usage(match file {
-                Some(_) => format!("--s3-credentials-file must have one line {name}=..."),
+                Some(_) => format!("--s3-credentials-file must have a line {name}=..."),
                 None => format!("set {name}, or use --s3-credentials-file"),
             })
         })
     };
-    if setting("AWS_SESSION_TOKEN").is_some() {
+    if setting("AWS_SESSION_TOKEN")?.is_some() {
         return Err(Error::usage(
             "credentials with an AWS_SESSION_TOKEN expire, and the schedule would then fail: use a permanent access key, without that token",
         ));
     }
-    let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"];
-    let in_file = || only_value(file?, "region");
-    let region = region.or_else(|| regions.into_iter().find_map(setting).or_else(in_file));
+    let mut regions = ["AWS_REGION", "AWS_DEFAULT_REGION"]
+        .into_iter()
+        .chain(file.map(|_| "region"));
+    let region = region
+        .map(Ok)
+        .or_else(|| regions.find_map(|it| setting(it).transpose()))
+        .transpose()?;
     Ok(S3 {
         region: region.unwrap_or_else(|| DEFAULT_REGION.into()),
-        access_key: credential("AWS_ACCESS_KEY_ID")?,
+        access_key: credential(ACCESS_KEY)?,
         secret_key: credential("AWS_SECRET_ACCESS_KEY")?.into(),
         ..S3::default()
     })
-}
-
-/// The value of `name` in an environment file or a credentials file of AWS, unless several profiles have one.
-fn only_value(text: &str, name: &str) -> Option<String> {
-    let pairs = text.lines().filter_map(|line| line.split_once('='));
-    let mut values = pairs.filter_map(|(key, value)| {
-        let key = key.trim().trim_start_matches("export ");
-        let value = value.trim().trim_matches(['"', '\'']);
-        key.eq_ignore_ascii_case(name).then(|| value.to_owned())
-    });
-    values.next().filter(|_| values.next().is_none())
 }
 
 #[cfg(test)]
@@ -95,24 +96,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_read_from_the_usual_files() {
-        let name = "AWS_ACCESS_KEY_ID";
-        for text in [
-            "[default]\r\naws_access_key_id = a=\r\n",
-            "export AWS_ACCESS_KEY_ID='a='",
-        ] {
-            assert_eq!(only_value(text, name).as_deref(), Some("a="));
-        }
-        let two = "[a]\naws_access_key_id=1\n[b]\naws_access_key_id=2";
-        assert_eq!(only_value(two, name), None);
-    }
-
-    #[test]
     fn the_region_comes_with_the_keys_and_a_session_token_is_refused() {
         let keys = "AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\n";
         let region = |more: &str, flag: Option<&str>| {
             let (text, flag) = (format!("{keys}{more}"), flag.map(String::from));
-            let of_variables = account(None, &|name| only_value(&text, name), flag.clone());
+            let variables = Profile::of(&text, None).unwrap();
+            let of_variables = account(None, &|name| variables.get(name).unwrap(), flag.clone());
             let of_file = account(Some(&text), &|_| Some("other".into()), flag);
             let [first, second] = [of_variables, of_file]
                 .map(|s3| s3.map_or_else(|error| error.to_string(), |s3| s3.region));

@@ -131,10 +131,8 @@ fn passphrase(bytes: &[u8]) -> std::result::Result<String, String> {
         return Err("it is in UTF-16: save the file as UTF-8".into());
     }
     let text = client::text::decode(bytes)?;
-    let line = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
-    match line.unwrap_or(&text) {
+    match crate::parse::only_line(&text).ok_or("it has several lines: write one")? {
         line if line.trim().is_empty() => Err("it is empty: write one".into()),
-        line if line.contains(['\r', '\n']) => Err("it has several lines: write one".into()),
         line if line.trim() != line => {
             Err("it begins or ends with white space, which restic would drop: remove that".into())
         }
@@ -148,13 +146,21 @@ mod tests {
 
     #[test]
     fn a_passphrase_is_one_line_of_utf_8() {
-        for file in ["ä b", "ä b\n", "ä b\r\n", "\u{feff}ä b\r\n"] {
+        for file in [
+            "ä b",
+            "ä b\n",
+            "ä b\r\n",
+            "\u{feff}ä b\r\n",
+            "ä b\n\n",
+            "\nä b\r\n \t\r\n",
+            "ä b\r",
+        ] {
             assert_eq!(passphrase(file.as_bytes()).as_deref(), Ok("ä b"));
         }
         for (file, why) in [
             (&b""[..], "empty"),
             (b"\xEF\xBB\xBF\r\n", "empty"),
-            (b"a\n\n", "several lines"),
+            (b"a\n\nb", "several lines"),
             (b"a \n", "white space"),
             (b"\xFF\xFEa\0", "UTF-16"),
             (b"a\0b\0", "UTF-16"),
