@@ -8,6 +8,7 @@ use api_types::events::Event;
 use http::Response;
 use http_body_util::BodyExt;
 use model::actor::{Actor, UserRole};
+use model::volume_backup::BEFORE_LABEL;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -47,12 +48,15 @@ pub(crate) async fn trim(
     Ok(Response::from_parts(parts, json_bytes(&value)))
 }
 
-/// Removes all but the fields at these dotted paths.
+/// Removes all but the fields at these dotted paths, and the label that holds a command.
 fn keep(value: &mut Value, paths: &[&str]) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| keep(item, paths)),
         Value::Object(fields) => fields.retain(|name, field| {
             if paths.contains(&name.as_str()) {
+                if let ("Labels", Value::Object(labels)) = (name.as_str(), field) {
+                    labels.remove(BEFORE_LABEL);
+                }
                 return true;
             }
             let below = paths
@@ -66,10 +70,13 @@ fn keep(value: &mut Value, paths: &[&str]) {
     }
 }
 
-/// Refuses a monitor the filters of containers that test a hidden field.
+/// Refuses a monitor the filters that test a hidden field.
 pub(crate) fn admit_filters(actor: &Actor, filters: &Filters) -> Result<(), ApiError> {
     let mut hidden = ["volume", "annotation"].into_iter();
-    match hidden.find(|name| filters.contains(name)) {
+    let mut labels = filters.values("label");
+    let tests_command = labels.any(|it| it.split('=').next() == Some(BEFORE_LABEL));
+    let label = tests_command.then_some("label");
+    match hidden.find(|name| filters.contains(name)).or(label) {
         Some(name) if actor.grant.role == UserRole::Monitor => {
             let why = format!("the filter {name} tests a field that this role cannot see: omit it");
             Err(access::denied(actor, &why).into())
@@ -78,7 +85,7 @@ pub(crate) fn admit_filters(actor: &Actor, filters: &Filters) -> Result<(), ApiE
     }
 }
 
-/// An event without the command of an exec and the error of a task. Those of volumes show mounts, and are dropped.
+/// An event without the command of an exec or a label, and the error of a task. Those of volumes show mounts, and are dropped.
 pub(crate) fn event(mut event: Arc<Event>) -> Option<Arc<Event>> {
     if event.action.starts_with("exec_") {
         let event = Arc::make_mut(&mut event);
@@ -89,5 +96,46 @@ pub(crate) fn event(mut event: Arc<Event>) -> Option<Arc<Event>> {
     if event.kind == crate::events::TASK {
         Arc::make_mut(&mut event).actor.attributes.remove("error");
     }
+    if event.actor.attributes.contains_key(BEFORE_LABEL) {
+        let attributes = &mut Arc::make_mut(&mut event).actor.attributes;
+        attributes.remove(BEFORE_LABEL);
+    }
     (event.kind != "volume").then_some(event)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use model::actor::Grant;
+    use serde_json::json;
+
+    #[test]
+    fn the_command_before_a_snapshot_is_neither_shown_nor_testable() {
+        for fields in [SERVICE, TASK, LISTED_CONTAINER, CONTAINER] {
+            let paths = Vec::from_iter(fields.split_whitespace());
+            for path in paths.iter().filter(|it| it.ends_with("Labels")) {
+                let at = |labels| {
+                    path.rsplit('.')
+                        .fold(labels, |it: Value, key| json!({key: it}))
+                };
+                let mut value = at(json!({BEFORE_LABEL: "psql", "a": "b"}));
+                keep(&mut value, &paths);
+                assert_eq!(value, at(json!({"a": "b"})));
+            }
+        }
+        let mut sent = Event::default();
+        (sent.actor.attributes).insert(BEFORE_LABEL.into(), "psql".into());
+        assert!(event(Arc::new(sent)).unwrap().actor.attributes.is_empty());
+
+        let admits = |role, label: &str| {
+            let actor = Actor {
+                name: "ann".into(),
+                grant: Grant::of(role),
+            };
+            admit_filters(&actor, Filters::new().add("label", label)).is_ok()
+        };
+        let guess = format!("{BEFORE_LABEL}=psql");
+        assert!(!admits(UserRole::Monitor, &guess));
+        assert!(admits(UserRole::Monitor, "a=b") && admits(UserRole::Viewer, &guess));
+    }
 }

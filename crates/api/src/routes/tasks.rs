@@ -41,6 +41,7 @@ pub(super) async fn find(api: &Api, reference: &str) -> Result<FoundTask, ApiErr
 
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
+    crate::monitor::admit_filters(&call.api.actor, &filters)?;
     if let Some(state) = filters
         .values("desired-state")
         .find(|s| !is_state(&s.to_ascii_lowercase()))
