@@ -62,6 +62,13 @@ fn a_context_goes_on_with_another_manager() -> Result<()> {
         );
         Ok(())
     })?;
+    story.step("the volumes are listed by another manager", || {
+        m2.cli_words("volume create of-m2", &[])?;
+        m3.cli_words("volume create of-m3", &[])?;
+        let table = clients.ok("starling -c copy volume ls")?;
+        ensure!(table.contains("of-m"), "{table}");
+        Ok(())
+    })?;
     story.step("no other host stands in for m1 itself", || {
         clients.refused(
             "starling -c copy node update --availability drain self",

@@ -272,8 +272,14 @@ fn remove(operator: &Operator<'_>) -> Result<()> {
         ],
     )?;
     operator.says(
-        "starling machine rm -y m2",
-        &["drained", "demoted", "Leaving", "Successfully removed m2"],
+        "starling context use m2 && starling machine rm -y m2",
+        &[
+            "drained",
+            "demoted",
+            "Leaving",
+            "m2 was the current context",
+            "Successfully removed m2",
+        ],
     )?;
     eventually("m2 has no containers", DEADLINE, || {
         let left = on(

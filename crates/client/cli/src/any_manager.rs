@@ -18,6 +18,7 @@ pub(crate) fn serves(command: &TopCommand) -> bool {
         ),
         TopCommand::Volume { command } => match command {
             VolumeCommand::Ls(args) => args.cluster,
+            VolumeCommand::Rm(args) => args.node.is_some(),
             VolumeCommand::Backup { .. }
             | VolumeCommand::Move(_)
             | VolumeCommand::Failover(_)

@@ -11,8 +11,8 @@ pub trait Contexts {
     fn save(&self, name: &str, host: &Host) -> Result<()>;
     /// Notes the machines of its swarm in the context, if it was made for a machine.
     fn link(&self, name: &str, machines: Vec<ManagerEndpoint>) -> Result<()>;
-    /// Removes the context, if it was made for a machine.
-    fn remove(&self, name: &str) -> Result<()>;
+    /// Removes the context, if it was made for a machine. Returns whether `default` has become the current one instead.
+    fn remove(&self, name: &str) -> Result<bool>;
     /// Makes it the current context. Returns false if a flag or a variable overrides that.
     fn choose(&self, name: &str) -> Result<bool>;
 }

@@ -150,7 +150,11 @@ async fn forget(
 ) -> Result<()> {
     // The record may be unreadable, so the driver is not asked.
     qemu::process::kill(&store.root.join(name)).await?;
-    contexts.remove(name)?;
+    if contexts.remove(name)? {
+        session.console.line_err(format!(
+            "WARNING: {name} was the current context, so commands now go to \"default\", which is this computer: choose another with 'starling context use NAME'"
+        ));
+    }
     store.remove(name)?;
     session.console.line(format!("Successfully removed {name}"))
 }
@@ -433,8 +437,8 @@ mod tests {
         fn save(&self, _: &str, _: &client::Host) -> Result<()> {
             Ok(())
         }
-        fn remove(&self, _: &str) -> Result<()> {
-            Ok(())
+        fn remove(&self, _: &str) -> Result<bool> {
+            Ok(false)
         }
         fn choose(&self, _: &str) -> Result<bool> {
             Ok(true)

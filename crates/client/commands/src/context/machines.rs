@@ -1,6 +1,6 @@
 //! The contexts that `machine create` makes.
 
-use super::store::Context;
+use super::store::{Context, ContextOwner};
 use super::{Choice, Contexts, Store, check_name};
 use api_types::managers::ManagerEndpoint;
 use client::{Error, Host, Result};
@@ -58,16 +58,19 @@ impl console::machines::Contexts for Choice<'_> {
         store.write_meta(&context)
     }
 
-    fn remove(&self, name: &str) -> Result<()> {
+    fn remove(&self, name: &str) -> Result<bool> {
         if self.is_of_machine(name)? != Some(true) {
-            return Ok(());
+            return Ok(false);
         }
         let store = Store::new(self.config)?;
+        let owners = [ContextOwner::Starling, ContextOwner::Docker];
+        let was_current = (owners.iter()).any(|by| store.chosen(*by).as_deref() == Some(name));
         Contexts {
             choice: self,
             store,
         }
-        .remove(name, true)
+        .remove(name, true)?;
+        Ok(was_current)
     }
 
     fn choose(&self, name: &str) -> Result<bool> {

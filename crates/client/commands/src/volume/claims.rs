@@ -11,11 +11,14 @@ use console::listing::{Format, Layout, Row, natural_order, row};
 use console::session::{Session, object};
 use notation::units::{human_duration, human_size};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The query parameter with which a manager adds the claims to its volume list. Other daemons ignore it.
 pub(crate) const WITH_CLAIMS: (&str, &str) = ("claims", "1");
 
 const SIZE_DIGITS: usize = 3;
+/// How long the context's own host may take to respond before a manager is asked: enough for a slow SSH login.
+const OWN_HOST_LIMIT: Duration = Duration::from_secs(4);
 
 const CLAIMS: Layout = Layout {
     headings: &[
@@ -69,6 +72,32 @@ const BOTH_WITH_STANDBYS: Layout = Layout {
 /// Whether the default tables have a column for standbys, and with it one for backups.
 pub(super) fn has_standbys(ours: &StarlingVolumeList) -> bool {
     ours.claims.iter().any(|it| it.standbys.is_some())
+}
+
+/// Lets another manager serve if the context's host does not respond. One that does lists its own volumes, even as a worker.
+pub(super) async fn leave_silent_host(session: &mut Session) {
+    if client::Failover::of(session.client.host()).is_none() {
+        return;
+    }
+    let ping = session.client.get_bytes("/_ping", &[]);
+    if !matches!(tokio::time::timeout(OWN_HOST_LIMIT, ping).await, Ok(Ok(_))) {
+        session.client.use_any_manager(session.console.notifier());
+    }
+}
+
+/// Says how to remove retired copies. Nothing else does, because one may have the only good data.
+pub(super) fn retired(ours: &StarlingVolumeList) -> Option<String> {
+    let copies = Vec::from_iter(ours.copies.iter().filter(|it| it.state == "retired"));
+    let largest = copies.iter().max_by_key(|it| it.size)?;
+    let bytes = (copies.iter()).fold(0, |sum: i64, it| sum.saturating_add(it.size.max(0)));
+    let size = (bytes > 0).then(|| format!(", with {}", human_size(bytes, SIZE_DIGITS)));
+    Some(format!(
+        "Retired copies stay until you remove them ({} now{}). If one is no longer needed: starling volume rm --node {} {}",
+        copies.len(),
+        size.unwrap_or_default(),
+        largest.host,
+        largest.name
+    ))
 }
 
 /// Prints what the table of claims cannot show: data that is split, or that a label fails to protect.
@@ -263,10 +292,14 @@ pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<St
     read.await.unwrap_or_default()
 }
 
-/// Warns about tasks that cannot leave a node that was just drained. Errors are ignored, since the drain has succeeded.
+/// Warns about tasks that cannot leave a node that was just drained, and of the copies that drains have left. Errors
+/// are ignored, since the drain has succeeded.
 pub(crate) async fn warn_of_drain(session: &mut Session, node: &str) {
     let answer: Result<VolumeList> = session.client.get("/volumes", &[WITH_CLAIMS]).await;
     let claims = answer.ok().and_then(|answer| answer.starling);
+    if let Some(note) = claims.as_ref().and_then(retired) {
+        session.console.line_err(note);
+    }
     let claims = claims.into_iter().flat_map(|ours| ours.claims);
     for claim in claims.filter(|claim| claim.node_id == node) {
         session.console.line_err(format!(
@@ -328,5 +361,9 @@ mod tests {
             "local     wal.old       retired on m1     2MB       2 hours",
         ];
         assert_eq!(lines, expected);
+        let note = retired(&ours).unwrap();
+        assert!(note.contains("(1 now, with 2MB)"), "{note}");
+        assert!(note.ends_with("volume rm --node m1 wal.old"), "{note}");
+        assert_eq!(retired(&StarlingVolumeList::default()), None);
     }
 }

@@ -237,6 +237,9 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
         .map(|filters| ("filters", filters.as_str()))
         .chain(with_claims.then_some(WITH_CLAIMS))
         .collect();
+    if is_default && !args.cluster {
+        claims::leave_silent_host(session).await;
+    }
     let answer: VolumeList = session.client.get("/volumes", &query).await?;
     for warning in answer.warnings.iter().flatten() {
         session.console.line_err(warning);
@@ -258,6 +261,9 @@ async fn list(session: &mut Session, args: &ListArgs) -> Result<()> {
     let now = api_types::Timestamp::now();
     let shown = answer.starling.as_ref().filter(|_| is_default);
     if let Some(note) = shown.and_then(|it| standbys::unprotected(&it.claims)) {
+        session.console.line_err(note);
+    }
+    if let Some(note) = shown.and_then(claims::retired) {
         session.console.line_err(note);
     }
     if args.cluster {
