@@ -7,7 +7,7 @@ use crate::requests::stacks::{change, judge, undo};
 use crate::{Leader, Step};
 use model::actor::{Grant, UserRole};
 use model::stack::{self, Stack, StackFailure, StackOutcome, StackRevision};
-use model::{Service, Timestamp};
+use model::{Service, TaskState, Timestamp};
 use orchestrator::{Readiness, failed_tasks, readiness};
 use std::time::Duration;
 use store::{Event, Store};
@@ -16,6 +16,10 @@ use store::{Event, Store};
 const JUDGE_DELAY: Duration = Duration::from_millis(200);
 /// How long a new leader lets no deadline end. Nodes must first reconnect and report what they have started meanwhile.
 const ELECTION_GRACE: Duration = Duration::from_secs(15);
+
+/// How long the new tasks of an atomic deploy must run if their service sets no `monitor`. Docker's 5 s end before the
+/// usual timeout of 10 s for a first connection.
+const ATOMIC_MONITOR: Duration = Duration::from_secs(15);
 
 /// When the stacks with open revisions are judged next.
 #[derive(Default)]
@@ -97,6 +101,13 @@ fn verdict(
             return failed(service, status.message.clone());
         }
         match readiness(now, view, service) {
+            // The longer watch fails no deploy by itself, so it ends at the deadline.
+            Readiness::Ready if deadline.is_some_and(|at| at > now) => {
+                if let Some(until) = watched_until(view, service).filter(|at| *at > now) {
+                    wake = wake.min(Some(until));
+                    late.push(service);
+                }
+            }
             Readiness::Ready => {}
             Readiness::Promotion => outcome = StackOutcome::AwaitingPromotion,
             Readiness::NotYet(until) => {
@@ -116,6 +127,17 @@ fn verdict(
         Some(_) => Verdict::Is(StackOutcome::Running, wake),
         None => Verdict::Is(outcome, None),
     })
+}
+
+/// When the service's new tasks have run for [`ATOMIC_MONITOR`], if that applies.
+fn watched_until(view: &Store, service: &Service) -> Option<Timestamp> {
+    if service.spec.mode.is_job() || service.spec.update_config().monitor.is_some() {
+        return None;
+    }
+    let tasks = view.tasks_of_service(&service.id);
+    let new = tasks.filter(|it| it.spec_version == service.spec_version);
+    let running = new.filter(|it| it.is_wanted() && it.status.state == TaskState::Running);
+    Some(running.filter_map(|it| it.running_at).max()? + ATOMIC_MONITOR)
 }
 
 fn why_late(view: &Store, service: &Service) -> String {

@@ -135,6 +135,45 @@ fn a_first_deploy_that_keeps_failing_leaves_only_its_history() {
 }
 
 #[test]
+fn new_tasks_are_watched_for_longer_unless_the_service_or_the_deadline_says_otherwise() {
+    let seconds = Duration::from_secs;
+    let after_8_s = |monitor, timeout| {
+        let (mut h, mut worker) = (start(), app("worker", "v2"));
+        deploy(&mut h, &[app("worker", "v1")], &[]);
+        worker.update.get_or_insert_default().monitor = monitor;
+        h.execute(deployment(&h, &[worker], &[], timeout)).unwrap();
+        h.advance(seconds(8));
+        h
+    };
+    let succeeded = "deploy succeeded, deploy succeeded";
+    for (monitor, timeout) in [
+        (None, None),
+        (Some(seconds(5)), Some(LONG)),
+        (None, Some(seconds(7))),
+    ] {
+        let h = after_8_s(monitor, timeout);
+        assert_eq!(history(&h), succeeded, "{monitor:?} {timeout:?}");
+    }
+    let mut h = after_8_s(None, Some(LONG * 10));
+    assert_eq!(history(&h), "deploy succeeded, deploy running");
+    h.advance(seconds(8));
+    assert_eq!(history(&h), succeeded);
+
+    let mut h = after_8_s(None, Some(LONG * 10));
+    for _ in 0..3 {
+        h.agents.get_mut("a").unwrap().fails = true;
+        h.settle();
+        h.agents.get_mut("a").unwrap().fails = false;
+        h.advance(seconds(5 + 8));
+    }
+    h.advance(LONG);
+    assert_eq!(
+        (history(&h).as_str(), images(&h).as_str()),
+        (RETURNED, "worker=v1")
+    );
+}
+
+#[test]
 fn a_failed_migration_goes_back_without_a_run_and_blocks_nothing() {
     let web = |image| ServiceSpec {
         depends_on: vec![Dependency {
