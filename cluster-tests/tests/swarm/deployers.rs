@@ -200,6 +200,13 @@ fn second_stack(ci: &Deployer<'_>) -> Result<()> {
         "starling -c ci stack history blog --format {{.Cause}}:{{.User}}",
         "rollback:ci",
     )?;
+    let dockerfile = format!("{}/Dockerfile", ci.dir);
+    fs::write(dockerfile, format!("FROM {IMAGE}"))?;
+    let builds = ci.deploy(json!({"build": "."}))?;
+    ci.refused(
+        &format!("starling -c ci {builds} --build"),
+        "push it to a registry",
+    )?;
     for verb in ["history", "rollback", "promote", "logs"] {
         ci.refused(&format!("starling -c ci stack {verb} bank"), "bank")?;
     }

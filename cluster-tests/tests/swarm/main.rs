@@ -45,6 +45,7 @@ mod scale;
 mod schedules;
 mod services_further;
 mod services_in_full;
+mod stack_builds;
 mod stack_history;
 mod stacks;
 mod standbys;

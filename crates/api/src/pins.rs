@@ -1,10 +1,12 @@
 //! Pins a service's image to its ID if the image was built or loaded on this manager.
+//!
+//! A deploy names the images that it has built by their IDs. The tags that such a build sets change no service.
 
 use crate::{Api, ApiError, scope};
 use api_types::starling::Difference;
 use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use images::{ImageRecord, Reference};
-use model::control::{ControlError, Query};
+use model::control::{ControlError, Found, Query};
 use model::image::{ImagePin, SHARE_LABEL};
 use model::reason::ImageReason;
 use model::task::Platform;
@@ -15,6 +17,9 @@ use std::time::{Duration, Instant};
 
 /// How long a lookup waits for the request that it was made for. Clients send that request immediately.
 const LOOKUP_LIFE: Duration = Duration::from_secs(10);
+
+/// The label in which builds of Compose files record their project or stack.
+const PROJECT_LABEL: &str = "com.docker.compose.project";
 
 /// The tags that each user has just looked up in a registry.
 ///
@@ -54,6 +59,8 @@ struct Local {
     /// `None` if the image was pulled from or pushed to the tag's repository, where nodes can get it.
     pin: Option<ImagePin>,
     tagged_at: Timestamp,
+    /// The stack whose deploy has built it.
+    stack: Option<String>,
 }
 
 impl Local {
@@ -71,8 +78,56 @@ impl Local {
         Local {
             pin: (!is_in_registry).then_some(ImagePin { id, platform }),
             tagged_at: Timestamp(image.last_tagged.unwrap_or(0)),
+            stack: (image.tagged_for.get(tag).cloned().flatten()).filter(|_| !is_in_registry),
         }
     }
+
+    async fn find(api: &Api, tag: &Reference) -> Result<Option<Local>, ApiError> {
+        let Ok(image) = api.images.inspect(&tag.to_string()) else {
+            return Ok(None);
+        };
+        let mut local = Local::of(&image, tag);
+        // Before 0.5.0, a tag did not record its stack. Such a build belongs to its project if that has deployed it.
+        if !image.tagged_for.contains_key(tag)
+            && let Some(pin) = &local.pin
+            && let Some(project) = image.config.labels.get(PROJECT_LABEL)
+        {
+            let found = query(api, Query::Images(Some(pin.id.clone()))).await?;
+            let images = found.map(|it| it.images).unwrap_or_default();
+            let prefix = format!("{project}_");
+            let mut services = images.iter().flat_map(|it| &it.services);
+            local.stack = (services.any(|it| it.starts_with(&prefix))).then(|| project.clone());
+        }
+        Ok(Some(local))
+    }
+}
+
+/// Returns `None` if a manager is too old for the query.
+async fn query(api: &Api, query: Query) -> Result<Option<Found>, ApiError> {
+    match api.swarm.query(query).await {
+        Ok(found) => Ok(Some(found)),
+        Err(ControlError::FailedPrecondition(_) | ControlError::Unimplemented(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn has_tag(service: &Service, wanted: &Reference) -> bool {
+    tag(&service.spec.task.container.image).as_ref() == Some(wanted)
+}
+
+/// The service of the same stack that was last pinned under this name. One that is new to the name runs the same code.
+async fn sibling(
+    api: &Api,
+    spec: &ServiceSpec,
+    tag: &Reference,
+) -> Result<Option<Arc<Service>>, ApiError> {
+    let Some(stack) = model::stack::of(&spec.labels) else {
+        return Ok(None);
+    };
+    let found = query(api, Query::Stack(stack.into())).await?;
+    let services = found.into_iter().flat_map(|it| it.services);
+    let pinned = services.filter(|it| it.spec.task.image_pin.is_some() && has_tag(it, tag));
+    Ok(pinned.max_by_key(|it| it.image_chosen_at()))
 }
 
 /// The image of a service whose update keeps the image's name.
@@ -83,13 +138,16 @@ struct Current<'a> {
     is_forced: bool,
     /// Whether the client asks what the name means now.
     is_asked: bool,
+    is_in_stack: bool,
 }
 
 /// Why a service keeps a pin that differs from this host's image.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum PassedOver {
     Older,
     NotAsked,
+    /// The deploy of this stack has built it.
+    OfStack(String),
 }
 
 /// The pin after a request.
@@ -104,6 +162,13 @@ fn decide(
     let Some(local) = local else {
         return (kept, None);
     };
+    // Docker's client sends the same for a deploy as for `service update --image`, which only outside stacks is certain.
+    if let Some(stack) = local.stack
+        && (current.is_in_stack || !current.is_asked)
+    {
+        let is_told = (current.is_asked || current.is_forced) && local.pin != kept;
+        return (kept, is_told.then_some(PassedOver::OfStack(stack)));
+    }
     let is_newer = local.tagged_at > current.chosen_at;
     let why = match (current.is_asked || current.is_forced, is_newer) {
         (true, true) => return (local.pin, None),
@@ -128,12 +193,14 @@ fn new_pin_note(name: &str, pin: &ImagePin) -> String {
 }
 
 /// Sets the pin of `spec`, which creates a service or updates `service`. With `resolves`, the client asks what the
-/// image's name means now. Returns a note for the user.
+/// image's name means now. `built` is the ID of the image that it has built for the service, or empty. Returns a note
+/// for the user.
 pub(crate) async fn settle(
     api: &Api,
     spec: &mut ServiceSpec,
     service: Option<&Service>,
     resolves: bool,
+    built: &str,
 ) -> Result<Option<ImageNote>, ApiError> {
     if let Some(value) = spec.labels.get(SHARE_LABEL)
         && !matches!(value.as_str(), "true" | "false")
@@ -147,29 +214,52 @@ pub(crate) async fn settle(
         return Ok(None);
     };
     let is_asked = api.lookups.take(&api.actor, &tag) || resolves;
-    let service =
-        service.filter(|it| self::tag(&it.spec.task.container.image).as_ref() == Some(&tag));
+    let service = service.filter(|it| has_tag(it, &tag));
+    let is_in_stack = model::stack::of(&spec.labels).is_some();
     let current = service.map(|it| Current {
         pin: it.spec.task.image_pin.as_ref(),
         chosen_at: it.image_chosen_at(),
         is_forced: it.spec.task.force_update != spec.task.force_update,
         is_asked,
+        is_in_stack,
     });
-    // This host's images belong to admins.
-    let local = api.images.inspect(&tag.to_string()).ok();
-    let local = local.filter(|_| !scope::is_deployer(&api.actor));
-    let (mut pin, passed_over) = decide(current.as_ref(), local.map(|it| Local::of(&it, &tag)));
+    let (mut pin, passed_over) = if scope::is_deployer(&api.actor) {
+        // This host's images belong to admins.
+        decide(current.as_ref(), None)
+    } else if !built.is_empty() {
+        let image = api.images.inspect(built).map_err(|_| {
+            ApiError::bad_request(format!(
+                "the image that was built as {name} is not on this manager: deploy with --build again"
+            ))
+        })?;
+        (Local::of(&image, &tag).pin, None)
+    } else if current.is_none()
+        && let Some(sibling) = sibling(api, spec, &tag).await?
+    {
+        let as_sibling = Current {
+            pin: sibling.spec.task.image_pin.as_ref(),
+            chosen_at: sibling.image_chosen_at(),
+            is_forced: false,
+            is_asked: true,
+            is_in_stack,
+        };
+        (
+            decide(Some(&as_sibling), Local::find(api, &tag).await?).0,
+            None,
+        )
+    } else {
+        decide(current.as_ref(), Local::find(api, &tag).await?)
+    };
     let is_announced = is_asked || current.is_some();
     let mut note = None;
     if let Some(new) = pin
         .clone()
         .filter(|it| current.and_then(|it| it.pin) != Some(it))
     {
-        match api.swarm.query(Query::Images(Some(new.id.clone()))).await {
-            Ok(_) => note = is_announced.then(|| new_pin_note(&name, &new)),
+        match query(api, Query::Images(Some(new.id.clone()))).await? {
+            Some(_) => note = is_announced.then(|| new_pin_note(&name, &new)),
             // An older manager remains, so each node uses its own image of that name.
-            Err(ControlError::FailedPrecondition(_)) => pin = None,
-            Err(error) => return Err(error.into()),
+            None => pin = None,
         }
     }
     Arc::make_mut(&mut spec.task).image_pin = pin;
@@ -179,6 +269,12 @@ pub(crate) async fn settle(
             ImageReason::Kept,
             Some(format!(
                 "the service keeps its image, because {name} on this manager is older: build or tag it again to use it"
+            )),
+        ),
+        Some(PassedOver::OfStack(stack)) => (
+            ImageReason::Kept,
+            Some(format!(
+                "the service keeps its image, because {name} on this manager was built by a deploy of stack {stack}: deploy with --build, or run `tag {name} {name}` first to use that build"
             )),
         ),
         Some(PassedOver::NotAsked) if replaces_tasks => (
@@ -220,17 +316,18 @@ mod tests {
             })
         };
         // An empty ID is a service without a pin, or a local image that a registry has.
-        let (older, not_asked) = (Some(PassedOver::Older), Some(PassedOver::NotAsked));
+        let (older, not_asked) = (|| Some(PassedOver::Older), || Some(PassedOver::NotAsked));
+        let of_stack = || Some(PassedOver::OfStack("staging".into()));
         for (had, request, local, expected, passed_over) in [
-            ("a", "scale", Some(("b", AFTER)), "a", not_asked),
+            ("a", "scale", Some(("b", AFTER)), "a", not_asked()),
             ("a", "scale", Some(("a", AFTER)), "a", None),
             ("a", "scale", Some(("b", BEFORE)), "a", None),
             ("", "scale", Some(("b", AFTER)), "", None),
             ("a", "deploy", Some(("b", AFTER)), "b", None),
             ("a", "force", Some(("b", AFTER)), "b", None),
             ("a", "deploy", Some(("a", BEFORE)), "a", None),
-            ("a", "deploy", Some(("b", BEFORE)), "a", older),
-            ("a", "force", Some(("b", BEFORE)), "a", older),
+            ("a", "deploy", Some(("b", BEFORE)), "a", older()),
+            ("a", "force", Some(("b", BEFORE)), "a", older()),
             ("a", "deploy", None, "a", None),
             ("a", "deploy", Some(("", AFTER)), "", None),
             ("", "deploy", Some(("b", BEFORE)), "", None),
@@ -239,17 +336,27 @@ mod tests {
             ("", "force", Some(("b", AFTER)), "b", None),
             ("", "create", Some(("b", BEFORE)), "b", None),
             ("", "create", None, "", None),
+            // A deploy of the stack `staging` has built `s`. Only `image` is about a service outside stacks.
+            ("a", "deploy", Some(("s", AFTER)), "a", of_stack()),
+            ("a", "deploy", Some(("s", BEFORE)), "a", of_stack()),
+            ("a", "force", Some(("s", AFTER)), "a", of_stack()),
+            ("a", "scale", Some(("s", AFTER)), "a", None),
+            ("s", "deploy", Some(("s", AFTER)), "s", None),
+            ("a", "image", Some(("s", AFTER)), "s", None),
+            ("", "create", Some(("s", AFTER)), "s", None),
         ] {
             let kept = pin(had);
             let current = (request != "create").then_some(Current {
                 pin: kept.as_ref(),
                 chosen_at: Timestamp(2),
                 is_forced: request == "force",
-                is_asked: request == "deploy",
+                is_asked: matches!(request, "deploy" | "image"),
+                is_in_stack: request != "image",
             });
             let here = local.map(|(id, at)| Local {
                 pin: pin(id),
                 tagged_at: Timestamp(at),
+                stack: (id == "s").then(|| "staging".into()),
             });
             assert_eq!(
                 decide(current.as_ref(), here),

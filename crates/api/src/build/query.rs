@@ -67,7 +67,7 @@ pub(super) fn read(query: &Query) -> Result<(Request, Export)> {
     };
     let export = Export {
         outputs: outputs(query)?,
-        caches: Vec::new(),
+        ..Export::default()
     };
     export.check()?;
     Ok((request, export))

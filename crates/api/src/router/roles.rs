@@ -87,11 +87,17 @@ pub(crate) fn admit(actor: &Actor, route: &Route, method: &str, uri: &Uri) -> Re
         return Ok(());
     }
     let needed = Vec::from_iter(allowed.iter().chain([&Admin]).map(|role| role.name()));
+    let path = super::segments(uri).join("/");
+    let remedy = match path.as_str() {
+        "grpc" | "session" | "build" => {
+            ": only admins may build, so build the image elsewhere, push it to a registry, and deploy it without --build"
+        }
+        _ => "",
+    };
     let text = format!(
-        "access denied: {} has the role {}, and {method} /{} needs the role {}",
+        "access denied: {} has the role {}, and {method} /{path} needs the role {}{remedy}",
         actor.name,
         role.name(),
-        super::segments(uri).join("/"),
         needed.join(" or ")
     );
     Err(ApiError::new(StatusCode::FORBIDDEN, text))

@@ -121,6 +121,9 @@ pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError
                 .last_tagged
                 .map(api_types::Timestamp::from_unix_nanos)
                 .unwrap_or_default(),
+            stack_tags: (record.tagged_for.iter())
+                .filter_map(|(tag, stack)| Some((tag.familiar(), stack.clone()?)))
+                .collect(),
         },
         descriptor: None,
     };

@@ -5,7 +5,7 @@ use crate::body::{Body, Update, json, malformed};
 use crate::router::Call;
 use crate::{ApiError, auth, convert, pins};
 use api_types::service as json_service;
-use api_types::swarm_images::RESOLVE_IMAGE;
+use api_types::swarm_images::{BUILT_IMAGE, RESOLVE_IMAGE};
 use http::Response;
 use model::control::Write;
 use model::service::RegistryAuth;
@@ -22,6 +22,7 @@ struct UpdateParams {
     auth: auth::SentCredentials,
     dry_run: bool,
     resolves_image: bool,
+    built_image: String,
     api_version: crate::version::Version,
 }
 
@@ -63,6 +64,7 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
         auth: auth::of_service(&call.headers)?,
         dry_run: call.query.boolean("dryRun")?,
         resolves_image: call.query.boolean(RESOLVE_IMAGE)?,
+        built_image: call.query.get(BUILT_IMAGE).to_owned(),
         api_version: api_version(call),
     })
 }
@@ -79,6 +81,7 @@ pub(super) fn api_version(call: &Call) -> crate::version::Version {
 /// Route `service.update`: Updates a service. Raising `TaskTemplate.ForceUpdate` starts a run of a scheduled job.
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
 /// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
+/// - Query `builtImage` (`String`): The ID of the image that a deploy has built for it on the manager.
 /// - Query `revision` (`u64`): With `rollback=previous`, the revision to return to.
 /// - Body (`service::ServiceSpec`)
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
@@ -109,7 +112,8 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
             let auth = registry_auth(&service, &params)?;
             let (mut spec, warnings) = new_spec(&service, sent, params.api_version, auth)?;
-            note = pins::settle(&api, &mut spec, Some(&*service), params.resolves_image).await?;
+            let (resolves, built) = (params.resolves_image, &params.built_image);
+            note = pins::settle(&api, &mut spec, Some(&*service), resolves, built).await?;
             let spec = Arc::new(spec);
             let write = Write::UpdateService {
                 id: service.id.clone(),

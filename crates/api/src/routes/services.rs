@@ -6,7 +6,7 @@ use crate::router::Call;
 use crate::{Api, ApiError, auth, filter, names, pins};
 use api_types::service as json_service;
 use api_types::starling::Difference;
-use api_types::swarm_images::RESOLVE_IMAGE;
+use api_types::swarm_images::{BUILT_IMAGE, RESOLVE_IMAGE};
 use http::{Response, StatusCode};
 use model::control::{Query, Selector, Write, Written};
 use model::plan::WritePlan;
@@ -29,6 +29,7 @@ pub(super) async fn find(api: &Api, reference: &str) -> Result<Arc<Service>, Api
 
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&FILTERS)?;
+    crate::monitor::admit_filters(&call.api.actor, &filters)?;
     let with_status = call.query.boolean("status")?;
     let modes = ["replicated", "global", "replicated-job", "global-job"];
     if let Some(mode) = filters.values("mode").find(|m| !modes.contains(m)) {
@@ -124,6 +125,7 @@ fn with_freeze(
 /// Route `service.create`: Creates a service.
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
 /// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
+/// - Query `builtImage` (`String`): The ID of the image that a deploy has built for it on the manager.
 /// - Body (`service::ServiceSpec`)
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
@@ -138,7 +140,8 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
     validate(&spec, &[])?;
     tolerated.extend(super::routing::warning(&call.api, None, &spec).await);
     let resolves = call.query.boolean(RESOLVE_IMAGE)?;
-    let note = pins::settle(&call.api, &mut spec, None, resolves).await?;
+    let built = call.query.get(BUILT_IMAGE);
+    let note = pins::settle(&call.api, &mut spec, None, resolves, built).await?;
     let write = Write::CreateService(Arc::new(spec.clone()));
     if call.query.boolean("dryRun")? {
         let mut diff = convert::differences(None, &convert::service_spec_out(&spec, false));

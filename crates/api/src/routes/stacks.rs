@@ -130,7 +130,7 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
             .find(|it| it.spec.name == name && one.version != 0);
         let (mut spec, mut warnings) =
             spec_of(body, old, &one.registry_auth, version).map_err(about)?;
-        let note = pins::settle(api, &mut spec, old, resolves)
+        let note = pins::settle(api, &mut spec, old, resolves, &one.built_image)
             .await
             .map_err(about)?;
         warnings.extend(spec.schedule.as_ref().and_then(|it| it.warning()));

@@ -9,8 +9,8 @@ use crate::report::{self, status};
 use crate::{attributes, bridge, policy};
 use api_types::StringMap;
 use builder::{CacheSource, CacheTarget, Error, Export, Output, Request, Result, Solved};
-use buildkit::Status;
 use buildkit::proto::{BridgeSolveRequest, ReturnRequest, SolveRequest};
+use buildkit::{Status, names};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -122,7 +122,12 @@ impl Job {
         let caches = caches
             .map(|one| CacheTarget::parse(&one.kind, &one.attrs))
             .collect::<Result<_>>()?;
-        let export = Export { outputs, caches };
+        let stack = solve_request.frontend_attrs.get(names::STACK).cloned();
+        let export = Export {
+            outputs,
+            caches,
+            stack,
+        };
         export.check()?;
         Ok(export)
     }

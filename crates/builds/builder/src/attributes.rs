@@ -259,7 +259,7 @@ mod tests {
         ] {
             let export = Export {
                 outputs: vec![output],
-                caches: Vec::new(),
+                ..Export::default()
             };
             assert_eq!(export.check().map_err(|it| it.kind), expected, "{export:?}");
         }

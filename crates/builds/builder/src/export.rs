@@ -49,8 +49,9 @@ impl Exporter<'_> {
                 Output::Archive { .. } => "exporting to oci image format",
                 Output::CacheOnly => continue,
             });
+            let stack = export.stack.clone();
             vertex
-                .during(self.output(number, output, &image, &vertex, &mut exported))
+                .during(self.output(number, output, &image, stack, &vertex, &mut exported))
                 .await?;
         }
         if let Some(name) = exported.names.first() {
@@ -100,6 +101,7 @@ impl Exporter<'_> {
         number: usize,
         output: &Output,
         image: &Bundle,
+        stack: Option<String>,
         vertex: &Vertex,
         exported: &mut Exported,
     ) -> Result<()> {
@@ -121,7 +123,11 @@ impl Exporter<'_> {
             return self.archive(number, image.clone(), &names).await;
         };
         let (images, bundle, tags) = (self.shared.images.clone(), image.clone(), names.clone());
-        let id = blocking(move |_| images.create(&bundle, &tags).map_err(Error::failed)).await?;
+        let id = blocking(move |_| {
+            let created = images.create(&bundle, &tags, stack.as_deref());
+            created.map_err(Error::failed)
+        })
+        .await?;
         vertex.status(&format!("writing image {id}"), 0, None, true);
         add_new(&mut exported.tagged, &names);
         for name in names {

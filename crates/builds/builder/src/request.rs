@@ -116,6 +116,8 @@ pub struct Export {
     pub outputs: Vec<Output>,
     /// `--cache-to`.
     pub caches: Vec<CacheTarget>,
+    /// The stack whose deploy this build is part of. Its tags belong to that stack.
+    pub stack: Option<String>,
 }
 
 /// One `--output`. Names are as typed.

@@ -44,12 +44,25 @@ impl Images {
             .collect()
     }
 
-    /// Creates an image with these tags from the bundle. Blocks on disk I/O, unless the image and tags already exist.
-    pub fn create(&self, bundle: &Bundle, names: &[Reference]) -> Result<ImageId, ImportError> {
+    /// Creates an image with these tags from the bundle, for the deploy of `stack` if there is one. Blocks on disk I/O,
+    /// unless the same build was recorded before.
+    pub fn create(
+        &self,
+        bundle: &Bundle,
+        names: &[Reference],
+        stack: Option<&str>,
+    ) -> Result<ImageId, ImportError> {
         let (inner, id) = (&self.inner, bundle.id());
-        if let Some(known) = inner.state().get(&id)
-            && names.iter().all(|name| known.stored.tags.contains(name))
-        {
+        let is_recorded = inner.state().get(&id).is_some_and(|known| {
+            let stored = &known.stored;
+            let has = |name| {
+                let owner = stored.tagged_for.get(name).map(Option::as_deref);
+                stored.tags.contains(name) && owner == Some(stack)
+            };
+            names.iter().all(has) && !(names.is_empty() && stored.built)
+        });
+        if is_recorded {
+            inner.note_use(&id);
             return Ok(id);
         }
         ConfigDocument::parse(&bundle.config)?.check_layer_count(bundle.layers.len())?;
@@ -66,7 +79,7 @@ impl Images {
             manifests: Vec::new(),
             names: names.to_vec(),
         };
-        inner.record(&[naming], Origin::Local(None))?;
+        inner.record(&[naming], Origin::Build(stack))?;
         Ok(id)
     }
 }

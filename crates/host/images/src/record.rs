@@ -1,5 +1,6 @@
 //! Image metadata.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -86,6 +87,8 @@ pub struct ImageRecord {
     pub history: Vec<HistoryEntry>,
     /// When it was last tagged, in nanoseconds since 1970 UTC (`Metadata.LastTagTime`); `None` if it never was.
     pub last_tagged: Option<i64>,
+    /// For each tag, the stack whose deploy has set it by a build, if any. Tags from before 0.5.0 have no entry.
+    pub tagged_for: BTreeMap<Reference, Option<String>>,
 }
 
 impl ImageRecord {

@@ -82,6 +82,8 @@ go_json! {
     /// Image metadata that is local to this host.
     pub struct Metadata {
         last_tag_time: Timestamp = "LastTagTime",
+        /// A Starling extension: the tags that `stack deploy --build` has set, each with its stack.
+        stack_tags: StringMap = "StackTags" omitempty,
     }
 
     /// A storage driver's name and storage locations.

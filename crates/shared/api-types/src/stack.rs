@@ -82,6 +82,8 @@ go_json! {
         version: u64 = "Version" omitempty,
         /// As the header `X-Registry-Auth`. If it is empty, the stored credentials stay.
         registry_auth: String = "RegistryAuth" omitempty,
+        /// The ID of the image that this deploy has built on the manager, whatever its name means by now.
+        built_image: String = "BuiltImage" omitempty,
     }
 
     /// The response to a deploy.

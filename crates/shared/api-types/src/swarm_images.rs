@@ -4,6 +4,8 @@ use crate::macros::go_json;
 
 /// The query parameter that makes a service update look again at what the name of its image means on the manager.
 pub const RESOLVE_IMAGE: &str = "resolveImage";
+/// The query parameter with the ID of the image that a deploy has built for the service.
+pub const BUILT_IMAGE: &str = "builtImage";
 /// The path of the difference with which a dry run reports another pinned image.
 pub const IMAGE_ID: &str = "ImageID";
 

@@ -114,7 +114,7 @@ fn image_of(cache: &Cache, step: &Cached) -> ImageId {
         config: config(&step.snapshot.diff_ids(), std::slice::from_ref(&step.made)),
         layers: vec![step.snapshot.clone()],
     };
-    cache.images.create(&bundle, &[]).unwrap()
+    cache.images.create(&bundle, &[], None).unwrap()
 }
 
 /// Returns a cache file with `blob` stored as the layer of the step `a`.

@@ -197,6 +197,7 @@ impl BuildArgs {
         ];
         let args = flags.build_arg.iter().filter_map(|arg| arg.split_once('='));
         Ok(Options {
+            stack: None,
             name: String::new(),
             context: flags.context,
             dockerfile: flags.file.map(Dockerfile::Path).unwrap_or_default(),

@@ -59,6 +59,8 @@ pub struct Options {
     pub check: bool,
     /// Whether to keep the container of a failed step.
     pub keep_failed: bool,
+    /// The stack whose deploy this build is part of.
+    pub stack: Option<String>,
     /// Resource limits for RUN, under the daemon's names: `memory`, `cpushares`.
     pub limits: BTreeMap<&'static str, String>,
 }

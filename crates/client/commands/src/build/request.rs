@@ -50,6 +50,9 @@ impl Request {
         request.offer.config.clone_from(&session.config);
         request.proxies(session, options);
         request.settings(options)?;
+        if let Some(stack) = &options.stack {
+            request.set(buildkit::names::STACK, stack);
+        }
         if !options.check {
             request.outputs(&session.console, options)?;
             request.caches(&session.console, options)?;

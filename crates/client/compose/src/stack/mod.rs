@@ -13,6 +13,7 @@ mod schedule;
 mod secrets_and_configs;
 mod service;
 
+pub use mounts::unmounted_volumes;
 pub use networks::{WantedNetwork, is_predefined};
 pub use plan::{Action, DeployPlan, Found, Image, Step, plan};
 pub use secrets_and_configs::{Kind, WantedSecretOrConfig};

@@ -1,13 +1,37 @@
 //! `volumes`, `tmpfs` and `shm_size`. Each node creates a volume when a task first needs it.
 
+use api_types::service::ServiceSpec;
 use api_types::{Driver, mount as api};
 
 use super::{given, labelled};
 use crate::{
     BindOptions, Error, Mount, Project, Remarks, Service, TmpfsOptions, Volume, VolumeOptions,
+    Warning,
 };
 
 const SHARED_MEMORY: &str = "/dev/shm";
+const ANONYMOUS: &str = "each new task gets an empty one, so an update or a restart loses its data: mount a named volume there, or a tmpfs if that is intended";
+
+/// Warns of the paths that the service's image `declares` as volumes, and at which it mounts nothing.
+pub fn unmounted_volumes<'a>(
+    spec: &ServiceSpec,
+    declares: impl Iterator<Item = &'a String>,
+) -> Vec<Warning> {
+    // A job often uses only a client from the image of a database.
+    if spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some() {
+        return Vec::new();
+    }
+    let clean = |path: &str| crate::paths::join("/", path);
+    let containers = spec.task_template.container_spec.iter();
+    let mounts = containers.flat_map(|it| &it.mounts);
+    let mounted = Vec::from_iter(mounts.map(|it| clean(&it.target)));
+    let warning = |path| Warning {
+        about: format!("service {}", spec.name),
+        message: format!("its image makes {path} an anonymous volume; {ANONYMOUS}"),
+    };
+    let unmounted = declares.filter(|it| !mounted.contains(&clean(it)));
+    unmounted.map(warning).collect()
+}
 
 pub(super) fn convert(
     project: &Project,
@@ -83,6 +107,10 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
             });
         }
         "volume" => {
+            if mount.source.is_empty() && !mount.read_only {
+                let why = format!("{} is an anonymous volume; {ANONYMOUS}", mount.target);
+                remarks.warn("volumes", why);
+            }
             let VolumeOptions {
                 labels,
                 nocopy,

@@ -77,7 +77,7 @@ pub(super) fn convert(
     if build.is_some() {
         remarks.warn(
             "build",
-            "ignored: a stack builds its images only with `stack deploy --build`",
+            "not built without `stack deploy --build`: the old code stays, unless the image has changed in another way",
         );
     }
     let devices = devices

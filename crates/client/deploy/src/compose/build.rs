@@ -8,7 +8,7 @@ use clap::Args;
 use client::{Error, Result};
 use commands::build::{Dockerfile, Options, Progress, Secret};
 use compose::containers::labels;
-use compose::{Build, FileUse, Project, Remarks, Service};
+use compose::{Build, FileUse, Project, Remarks, Service, Texts};
 use console::session::Session;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -71,9 +71,10 @@ pub(super) struct BuildFlags {
     /// Whether the image is built to run on this host, so that only one of several platforms is needed.
     #[arg(skip)]
     is_to_run: bool,
-    /// Whether services with equal builds share one. `compose` reports a build for each, as Docker's does.
+    /// Whether it is part of a stack's deploy, in which services with equal builds share one. `compose` reports a build
+    /// for each, as Docker's does.
     #[arg(skip)]
-    merges: bool,
+    is_for_stack: bool,
 }
 
 pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildArgs) -> Result<()> {
@@ -103,22 +104,22 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildAr
     args.flags.build(&ctx, Some(session), names).await
 }
 
-/// Builds the images of these services for `stack deploy --build`.
+/// Builds the images of these services for `stack deploy --build`. Returns the ID for each tag.
 pub(crate) async fn build_for_stack(
     session: &Session,
     project: &Project,
     names: Vec<String>,
     quiet: bool,
-) -> Result<()> {
+) -> Result<Texts> {
     if names.is_empty() {
-        return Ok(());
+        return Ok(Texts::new());
     }
     let ctx = ProjectContext::of_stack(session, project.clone());
     let flags = BuildFlags {
-        merges: true,
+        is_for_stack: true,
         ..BuildFlags::to_run(quiet)
     };
-    flags.build(&ctx, None, names).await
+    flags.build_images(&ctx, None, names).await
 }
 
 /// Replaces builds that differ only in their tags with one that has all the tags.
@@ -162,8 +163,18 @@ impl BuildFlags {
         &self,
         ctx: &ProjectContext,
         session: Option<&mut Session>,
-        mut names: Vec<String>,
+        names: Vec<String>,
     ) -> Result<()> {
+        self.build_images(ctx, session, names).await.map(drop)
+    }
+
+    /// Also returns the ID for each tag.
+    async fn build_images(
+        &self,
+        ctx: &ProjectContext,
+        session: Option<&mut Session>,
+        mut names: Vec<String>,
+    ) -> Result<Texts> {
         let (project, mut builds, mut warnings) = (&ctx.project, BTreeMap::new(), Vec::new());
         while let Some(name) = names.pop() {
             if builds.contains_key(&name) {
@@ -199,7 +210,7 @@ impl BuildFlags {
             Style::Quiet => Progress::Quiet,
         };
         let (mut names, mut builds): (Vec<String>, Vec<Options>) = builds.into_iter().unzip();
-        if self.merges {
+        if self.is_for_stack {
             builds = merged(&builds);
             let mut images = BTreeSet::new();
             names.retain(|it| images.insert(project.image_of(it)));
@@ -208,12 +219,18 @@ impl BuildFlags {
             let id = format!("Image {}", project.image_of(name));
             ctx.progress.for_tools(&super::json::event(&id, "Building"));
         }
-        commands::build::build(session.unwrap_or(&mut ctx.session(false)), builds, progress)
-            .await?;
+        let tags = Vec::from_iter(builds.iter().map(|it| it.tags.clone()));
+        let built =
+            commands::build::build(session.unwrap_or(&mut ctx.session(false)), builds, progress)
+                .await?;
         for name in names.iter().filter(|_| !self.quiet && !self.check) {
             ctx.progress.say("Image", &project.image_of(name), "Built");
         }
-        Ok(())
+        let mut ids = Texts::new();
+        for (tags, built) in tags.into_iter().zip(built) {
+            ids.extend(tags.into_iter().map(|tag| (tag, built.id.clone())));
+        }
+        Ok(ids)
     }
 
     fn options(
@@ -284,6 +301,7 @@ impl BuildFlags {
             pull: pull || self.pull,
             push: self.push && !service.image.is_empty(),
             load: true,
+            stack: self.is_for_stack.then(|| project.name.clone()),
             secrets: secrets
                 .into_iter()
                 .map(|it| secret(project, it, remarks))

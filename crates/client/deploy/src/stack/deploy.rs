@@ -6,6 +6,7 @@ use api_types::service::{Service, ServiceSpec};
 use compose::Project;
 use compose::stack::{self, Stack};
 
+use super::builds::Builds;
 use super::survey::{Survey, survey};
 use super::{DeployArgs, about, history, label, outcome, trial, write};
 use crate::project::{self, Disk, invalid};
@@ -94,14 +95,15 @@ async fn prepare(
     built: &[String],
 ) -> Result<Option<(Survey, trial::Outcomes, Option<u64>)>> {
     let mut after = last_revision(session, args).await?;
+    let mut ids = compose::Texts::new();
     if args.build {
         // A build on a worker would be wasted.
         super::parts::<Service>(session, "/services", &stack.name).await?;
-        crate::compose::build_for_stack(session, project, built.to_vec(), args.quiet).await?;
+        ids = crate::compose::build_for_stack(session, project, built.to_vec(), args.quiet).await?;
         after = last_revision(session, args).await?;
     }
-    let built: Vec<String> = built.iter().map(|it| project.image_of(it)).collect();
-    let mut survey = survey(session, args, stack, &built).await?;
+    let built = Builds::new(built.iter().map(|it| project.image_of(it)), ids);
+    let mut survey = survey(session, args, stack, built).await?;
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
     // Without an earlier write, the deploy itself is refused soon enough.

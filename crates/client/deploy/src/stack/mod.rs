@@ -1,5 +1,6 @@
 //! `stack`: runs the services of a Compose file in the swarm.
 
+mod builds;
 mod deploy;
 mod history;
 mod images;

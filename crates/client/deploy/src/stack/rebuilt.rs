@@ -1,17 +1,15 @@
 //! Detects unpinned images whose tag now points to another image. The specs do not show this, but this host's
 //! containers do.
 
-use notation::reference::never_a_short_id;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::container::Summary;
-use api_types::image::Image;
 use api_types::swarm::Node;
 use compose::stack::Found;
 
-use super::{DeployArgs, Resolve, label};
+use super::{DeployArgs, Resolve, builds, label};
 use client::Result;
-use console::session::{Session, object};
+use console::session::Session;
 
 /// The container label that holds the ID of a task's service.
 const SERVICE: &str = "com.docker.swarm.service.id";
@@ -50,12 +48,9 @@ pub(super) async fn notice(
         listed => listed?,
     };
     for (name, mut services) in users {
-        let image: Image = match session
-            .client
-            .get(&object("/images", &never_a_short_id(name), "/json")?, &[])
-            .await
-        {
+        let image = match builds::inspect(session, name).await {
             Err(err) if err.is_not_found() => continue,
+            Ok(image) if !args.build && image.metadata.stack_tags.contains_key(name) => continue,
             answer => answer?,
         };
         let verdict = |service: &str| is_behind(&containers, service, &image.id);

@@ -5,6 +5,7 @@ use api_types::service::Service;
 use api_types::system::VersionInfo;
 use compose::stack::{Found, Stack, is_predefined};
 
+use super::builds::Builds;
 use super::secrets_and_configs::SecretsAndConfigs;
 use super::{DeployArgs, images, parts, rebuilt};
 use crate::project::{self, invalid};
@@ -18,17 +19,17 @@ const RESTORE_POLL: Duration = Duration::from_millis(500);
 
 pub(super) struct Survey {
     pub(super) found: Found,
+    pub(super) builds: Builds,
     /// The networks to create.
     pub(super) networks: Vec<CreateRequest>,
     pub(super) secrets_and_configs: SecretsAndConfigs,
 }
 
-/// `built` are the images of the services that have a `build` key.
 pub(super) async fn survey(
     session: &Session,
     args: &DeployArgs,
     stack: &Stack,
-    built: &[String],
+    builds: Builds,
 ) -> Result<Survey> {
     // Other daemons would execute a dry run for real.
     let daemon: VersionInfo = session.client.get("/version", &[]).await?;
@@ -49,10 +50,12 @@ pub(super) async fn survey(
     }
     let networks = networks(session, stack, &mut found).await?;
     let secrets_and_configs = SecretsAndConfigs::survey(session, stack, &mut found).await?;
-    let only_here = images::resolve(session, args, stack, built, &mut found).await?;
+    let only_here = images::resolve(session, args, stack, &builds, &mut found).await?;
+    builds.warn_of_volumes(session, stack, &found).await;
     rebuilt::notice(session, args, &only_here, &mut found).await?;
     Ok(Survey {
         found,
+        builds,
         networks,
         secrets_and_configs,
     })

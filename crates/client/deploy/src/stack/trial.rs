@@ -55,7 +55,7 @@ pub(super) async fn try_all(
         if *action == Action::Keep && !may_renew && !may_move {
             continue;
         }
-        let mut outcome: Outcome = send(session, args, current, trial, &[DRY_RUN]).await?;
+        let mut outcome: Outcome = send(session, args, survey, trial, &[DRY_RUN]).await?;
         let counts_credentials = may_renew || *action != Action::Keep;
         outcome
             .diff

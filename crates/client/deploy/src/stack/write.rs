@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use api_types::service::{Service, ServiceSpec, ServiceUpdateResponse};
+use api_types::service::{ServiceSpec, ServiceUpdateResponse};
 use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite};
 use api_types::starling::DryRunPlan;
-use api_types::swarm_images::{IMAGE_ID, ImageNote, RESOLVE_IMAGE};
+use api_types::swarm_images::{BUILT_IMAGE, IMAGE_ID, ImageNote, RESOLVE_IMAGE};
 use compose::stack::{self, DeployPlan, IMAGE, Stack, Step};
 use notation::reason::ImageReason;
 use serde::de::DeserializeOwned;
@@ -92,7 +92,7 @@ pub(super) async fn services(
                 (written.warnings, written.image_note)
             }
             None => {
-                let answer: ServiceUpdateResponse = send(session, args, current, spec, &[]).await?;
+                let answer: ServiceUpdateResponse = send(session, args, survey, spec, &[]).await?;
                 (answer.warnings.unwrap_or_default(), answer.image_note)
             }
         };
@@ -171,6 +171,7 @@ fn entry(
             Some(image) if args.with_registry_auth => session.registry_auth(image)?,
             _ => String::new(),
         },
+        built_image: survey.builds.id_for(spec).unwrap_or_default().to_owned(),
     })
 }
 
@@ -211,7 +212,7 @@ async fn record(
 pub(super) async fn send<T: DeserializeOwned>(
     session: &Session,
     args: &DeployArgs,
-    current: Option<&Service>,
+    survey: &Survey,
     spec: &ServiceSpec,
     query: &[(&str, &str)],
 ) -> Result<T> {
@@ -219,8 +220,9 @@ pub(super) async fn send<T: DeserializeOwned>(
         session.use_registry_auth(image, true)?;
     }
     let resolves = args.follows_tags().then_some((RESOLVE_IMAGE, "1"));
-    let query: &[(&str, &str)] = &[query, resolves.as_slice()].concat();
-    let answer = match current {
+    let built = survey.builds.id_for(spec).map(|id| (BUILT_IMAGE, id));
+    let query: &[(&str, &str)] = &[query, resolves.as_slice(), built.as_slice()].concat();
+    let answer = match survey.found.service(&spec.name) {
         None => {
             session
                 .client

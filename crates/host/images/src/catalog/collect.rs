@@ -1,4 +1,5 @@
-//! Garbage collection: removes unused images that can be pulled again, when they exceed a size limit.
+//! Garbage collection: removes unused images that can be pulled again, and builds that have lost their names, when
+//! they exceed a size limit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
@@ -9,7 +10,8 @@ use super::{Images, Inner, Pruned};
 use crate::error::StoreError;
 use crate::record::{ImageId, ImageRecord};
 
-/// How long an image is kept after its pull or its last container's creation. Another container may be about to use it.
+/// How long an image is kept after its pull or build, the loss of a name, or its last container's creation. A container
+/// or a deploy may be about to use it.
 const GRACE: Duration = Duration::from_secs(10 * 60);
 
 impl Inner {
@@ -22,8 +24,11 @@ impl Inner {
     }
 
     fn is_collectable(&self, known: &CatalogEntry) -> bool {
-        let used = self.uses().get(&known.stored.id).copied();
-        known.stored.pulled.is_some() && used.is_none_or(|at| at.elapsed() >= GRACE)
+        let stored = &known.stored;
+        let used = self.uses().get(&stored.id).copied();
+        let is_replaced =
+            stored.built && stored.names().next().is_none() && !self.is_pinned(&stored.id);
+        (stored.pulled.is_some() || is_replaced) && used.is_none_or(|at| at.elapsed() >= GRACE)
     }
 
     /// The bytes on disk that only these images use.
@@ -43,7 +48,7 @@ impl Inner {
 
 impl Images {
     /// Returns the collectable images, least recently used first, or none if they use at most `limit` bytes. Excludes
-    /// images that `stays` selects, that have a child, or that were added or named by anything but a recorded pull.
+    /// images that `stays` selects, that have a child, or that anything but a recorded pull or build has added or named.
     pub fn garbage(&self, limit: u64, stays: &dyn Fn(&ImageId) -> bool) -> Vec<Arc<ImageRecord>> {
         // Their layers would not be removed with them.
         if self.keeps_everything() {
@@ -57,7 +62,10 @@ impl Images {
                 self.inner.is_collectable(known) && !parents.contains(&known.stored.id)
             });
             let uses = self.inner.uses();
-            known.sort_by_key(|known| (uses.get(&known.stored.id), known.stored.pulled));
+            known.sort_by_key(|known| {
+                let stored = &known.stored;
+                (uses.get(&stored.id), stored.pulled.or(stored.last_tagged))
+            });
             known.iter().map(|known| known.record.clone()).collect()
         };
         images.retain(|image| !stays(&image.id));

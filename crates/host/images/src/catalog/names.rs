@@ -49,6 +49,8 @@ pub(crate) enum Origin<'a> {
     Registry,
     /// A load, an import, or a commit on top of this parent.
     Local(Option<&'a ImageId>),
+    /// A build, with the stack whose deploy it is part of.
+    Build(Option<&'a str>),
     /// A tag or a push. If the image is missing, it was removed in the meantime.
     Known,
 }
@@ -92,6 +94,8 @@ impl Inner {
             self.note_use(&naming.id);
         }
         self.take_names_from_others(namings, &mut puts, &mut moved);
+        // A deploy may have read the name just now.
+        moved.iter().for_each(|(_, id)| self.note_use(id));
         self.commit(&write, puts, &[])?;
         Ok(moved)
     }
@@ -128,6 +132,12 @@ impl Inner {
 
 impl Stored {
     fn add(&mut self, naming: &Naming, origin: Origin<'_>, now: i64) {
+        let (is_build, stack) = match origin {
+            Origin::Build(stack) => (true, stack),
+            _ => (false, None),
+        };
+        // Whoever builds without a name uses the ID.
+        self.built = is_build && !naming.names.is_empty() && (self.built || self.pulled.is_some());
         // Once anything other than a pull has touched an image, a registry may be unable to restore it.
         self.pulled = (self.pulled.is_some() && origin == Origin::Registry).then_some(now);
         if let Origin::Local(Some(parent)) = origin {
@@ -142,6 +152,8 @@ impl Stored {
         if !tags.is_empty() {
             self.last_tagged = Some(now);
         }
+        let owned = |tag: &Reference| (tag.clone(), stack.map(str::to_owned));
+        self.tagged_for.extend(tags.iter().map(owned));
         self.tags.extend(tags);
         self.digests.extend(digests);
     }

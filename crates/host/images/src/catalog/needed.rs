@@ -6,7 +6,7 @@ use std::path::Path;
 
 use tokio::sync::watch;
 
-use super::Images;
+use super::{Images, Inner};
 use crate::record::ImageId;
 
 /// The file with the pinned IDs, one per line. After a restart, the leader may be out of reach for a long time.
@@ -26,6 +26,13 @@ pub(super) fn read_pinned(dir: &Path) -> Option<BTreeSet<ImageId>> {
         tracing::warn!(path = %path.display(), "a file is unreadable, so no image is pruned: outside a swarm, remove it and restart");
     }
     ids
+}
+
+impl Inner {
+    pub(super) fn is_pinned(&self, id: &ImageId) -> bool {
+        let pinned = isolation::lock(&self.pinned);
+        pinned.as_ref().is_none_or(|ids| ids.contains(id))
+    }
 }
 
 impl Images {
@@ -50,8 +57,7 @@ impl Images {
 
     /// Whether a service is, or may be, pinned to this image. Its copies have no name, but are in use.
     pub fn is_pinned(&self, id: &ImageId) -> bool {
-        let pinned = isolation::lock(&self.inner.pinned);
-        pinned.as_ref().is_none_or(|ids| ids.contains(id))
+        self.inner.is_pinned(id)
     }
 
     /// The bytes that images may take which no container on this host needs.

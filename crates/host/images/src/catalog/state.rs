@@ -33,9 +33,15 @@ pub(crate) struct Stored {
     pub(crate) digests: BTreeSet<Reference>,
     /// Nanoseconds since 1970 UTC.
     pub(crate) last_tagged: Option<i64>,
-    /// When the image was last pulled, if only pulls have added and named it. Only such images may be collected.
+    /// When the image was last pulled, if only pulls have added and named it. Such an image may be collected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pulled: Option<i64>,
+    /// Whether only builds have added it, and each with a name. It may be collected once it has none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) built: bool,
+    /// See [`ImageRecord::tagged_for`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tagged_for: BTreeMap<Reference, Option<String>>,
     /// The image that it was committed on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parent: Option<ImageId>,
@@ -51,6 +57,8 @@ impl Stored {
             digests: BTreeSet::new(),
             last_tagged: None,
             pulled: None,
+            built: false,
+            tagged_for: BTreeMap::new(),
             parent: None,
         }
     }
@@ -73,6 +81,7 @@ impl Stored {
 
     /// Removes a name, and returns whether the image had it.
     pub(super) fn forget(&mut self, name: &Reference) -> bool {
+        self.tagged_for.remove(name);
         self.tags.remove(name) | self.digests.remove(name)
     }
 }
@@ -173,6 +182,7 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
             .map(sized)
             .collect(),
         last_tagged: stored.last_tagged,
+        tagged_for: stored.tagged_for.clone(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use images::{Commit, ImageId, Pruned};
+use images::{Bundle, Commit, ImageId, Pruned, Reference};
 use serde_json::Value;
 
 use crate::registry::Registry;
@@ -147,6 +147,58 @@ async fn only_images_that_can_be_pulled_again_are_collected() {
     assert_eq!(collect(&store, both - 1), std::slice::from_ref(old));
     assert_eq!(collect(&store, 0), std::slice::from_ref(new));
     assert_eq!(store.images.list().len(), 8);
+}
+
+fn build(store: &TestStore, content: &str, name: Option<&str>, stack: Option<&str>) -> ImageId {
+    let config = serde_json::json!({
+        "architecture": "amd64",
+        "os": "linux",
+        "comment": content,
+        "rootfs": {"type": "layers", "diff_ids": []},
+    });
+    let bundle = Bundle {
+        config: config.to_string().into_bytes(),
+        layers: Vec::new(),
+    };
+    let names = Vec::from_iter(name.map(|it| Reference::parse_normalized(it).unwrap().or_latest()));
+    store.images.create(&bundle, &names, stack).unwrap()
+}
+
+#[test]
+fn a_build_is_collected_once_it_has_lost_its_name_and_nothing_needs_it() {
+    let store = TestStore::new();
+    let app = |content| build(&store, content, Some("app"), Some("prod"));
+    let (replaced, needed, pinned) = (app("replaced"), app("needed"), app("pinned"));
+    store.images.tag(app("tagged").as_str(), "app").unwrap();
+    app("used by its ID");
+    build(&store, "used by its ID", None, None);
+    build(&store, "never named", None, None);
+    app("latest");
+    store.images.set_pinned([pinned].into());
+    let collect = |store: &TestStore| ids(store.images.collect(0, &|id| *id == needed).unwrap());
+    assert_eq!(collect(&store), [], "all were built a moment ago");
+    let store = store.reopen();
+    assert_eq!(collect(&store), [replaced]);
+    assert_eq!(store.images.list().len(), 6);
+}
+
+#[test]
+fn a_tag_belongs_to_a_stack_until_it_is_set_in_another_way() {
+    let owners = |store: &TestStore| {
+        let image = store.images.inspect("app").unwrap();
+        Vec::from_iter(image.tagged_for.values().cloned())
+    };
+    let (store, prod) = (TestStore::new(), Some("prod".to_owned()));
+    build(&store, "a", Some("app"), Some("prod"));
+    store.images.tag("app", "copy").unwrap();
+    let store = store.reopen();
+    assert_eq!(owners(&store), [prod.clone(), None]);
+    build(&store, "a", Some("app"), None);
+    assert_eq!(owners(&store), [None, None]);
+    build(&store, "a", Some("app"), Some("prod"));
+    assert_eq!(owners(&store), [prod, None]);
+    store.images.tag("app", "app").unwrap();
+    assert_eq!(owners(&store), [None, None]);
 }
 
 #[tokio::test]
