@@ -140,7 +140,7 @@ impl World {
                 self.check_routing(manager, &node, &update);
                 self.send_down(manager, &node, session, DownMessage::Routing(update));
             }
-            Output::RoutersFollow(_) => {}
+            Output::RoutersFollow(_) | Output::CheckRouter(_) => {}
             Output::ProbeHost { node, target, .. } => self.probe_host(manager, node, target),
             Output::WakeAt(at) => {
                 let state = &mut self.managers[manager];

@@ -214,7 +214,7 @@ impl World {
         let status = RouterStatus {
             index: router.index,
             failing: router.is_failing,
-            refused: Vec::new(),
+            ..RouterStatus::default()
         };
         if let Some(session) = router.session.filter(|it| self.sessions[*it].agent_open) {
             self.send_up(session, UpMessage::Router(status));

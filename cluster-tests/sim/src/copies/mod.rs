@@ -188,6 +188,7 @@ impl World {
                 | Output::Inform { .. }
                 | Output::Route { .. }
                 | Output::RoutersFollow(_)
+                | Output::CheckRouter(_)
                 | Output::WakeAt(_) => {}
             }
         }

@@ -42,7 +42,8 @@ pub(crate) fn serve() -> Result<()> {
     })
 }
 
-/// Echoes a websocket's messages or a gRPC stream. Any other request gets its own description as JSON.
+/// Echoes a websocket's messages or a gRPC stream. Any other request gets its own description as JSON,
+/// after N seconds if its path is `/sleep/N`.
 async fn answer(request: Request<Incoming>) -> Result<Response<Either<Full<Bytes>, Incoming>>> {
     let response = Response::builder();
     if request.headers().contains_key("upgrade") {
@@ -61,7 +62,9 @@ async fn answer(request: Request<Incoming>) -> Result<Response<Either<Full<Bytes
     }
     let (head, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
-    tokio::time::sleep(WORK).await;
+    let seconds = head.uri.path().strip_prefix("/sleep/");
+    let seconds = seconds.and_then(|it| it.parse().ok());
+    tokio::time::sleep(seconds.map_or(WORK, Duration::from_secs)).await;
     let mut headers = Map::new();
     for (name, value) in &head.headers {
         headers.insert(name.to_string(), value.to_str()?.into());

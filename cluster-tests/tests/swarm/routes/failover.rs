@@ -52,6 +52,30 @@ fn a_site_survives_the_power_cut_of_the_host_in_front() -> Result<()> {
     let browser = open_shop(&cluster, "")?;
     let address = spare_address(&cluster);
     let worker = cluster.host("w1");
+    story.step("another machine's address is refused", || {
+        // That of the clients.
+        let [a, b, c, _] = address.octets();
+        let add = format!("address add {a}.{b}.{c}.254/24");
+        let refusal = cluster.leader()?.cli_refuses(&add, &[])?;
+        ensure!(refusal.contains("with the MAC address "), "{refusal}");
+        Ok(())
+    })?;
+    story.step("planned moves fail no request", || {
+        move_address(&cluster, address, cluster.leader()?)?;
+        browser.soon(SHOP_URL, &[], 200)?;
+        let traffic = Traffic::new(&browser, SHOP)?;
+        let traffic = traffic.with_new_connections().with_kept_connections();
+        std::thread::scope(|scope| {
+            let slow = scope.spawn(|| browser.get(&format!("{SHOP_URL}sleep/4"), &["-d", "x"]));
+            // The request has to arrive first.
+            std::thread::sleep(Duration::from_secs(1));
+            traffic.flows()?;
+            move_address(&cluster, address, worker)?;
+            let page = slow.join().expect("it does not panic")?;
+            ensure!(page.status == 200, "{page:?}");
+            traffic.flows()
+        })
+    })?;
     story.step("a worker holds the address", || {
         move_address(&cluster, address, worker)?;
         let outage = lose(&browser, worker)?;
@@ -128,6 +152,13 @@ fn addresses_of_both_families_follow_drains_and_partitions() -> Result<()> {
         manager
             .cli_words("node update --availability active w2", &[])
             .map(drop)
+    })?;
+    story.step("an update of the job runs it on the holder", || {
+        manager.cli_words(
+            "service update -d claim --args",
+            &["sh -c 'echo claims $STARLING_ADDRESS for $STARLING_NODE'"],
+        )?;
+        lists(manager, "service logs claim", &["@w1", "for w1"])
     })?;
     story.step("a healed partition leaves one holder", || {
         first.part()?;

@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::web::routers;
 use cluster_tests::hosts::{Host, Story, eventually};
 use cluster_tests::moves::is_installed;
+use nix::sys::signal::Signal;
 use test_support::{DEADLINE, expect_within, not_checked};
 
 use super::REPOSITORY;
@@ -34,6 +36,13 @@ enum Fault {
     DeadDisk,
     DeadDaemon,
     OneWay,
+    /// The daemon and the router are killed.
+    DeadRouter,
+    HungRouter,
+    /// Only the device of the address loses its carrier.
+    Unplugged,
+    /// The daemon is killed, and the application is updated.
+    StaleRouter,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -44,6 +53,8 @@ enum Role {
     Standby,
     /// It leads, and has the address, both replicas of the application, and their uploads.
     Leader,
+    /// The standby, with the address.
+    Holder,
     All,
 }
 
@@ -74,6 +85,10 @@ cells! {
     #[ignore = "scripts/try-standbys runs it"] partition_of_the_primary: OneWay, Primary;
     #[ignore = "scripts/try-standbys runs it"] partition_of_the_standby: OneWay, Standby;
     #[ignore = "scripts/try-standbys runs it"] partition_of_the_leader: OneWay, Leader;
+    #[ignore = "scripts/try-standbys runs it"] dead_router_of_the_holder: DeadRouter, Holder;
+    #[ignore = "scripts/try-standbys runs it"] hung_router_of_the_holder: HungRouter, Holder;
+    #[ignore = "scripts/try-standbys runs it"] no_carrier_of_the_holder: Unplugged, Holder;
+    #[ignore = "scripts/try-standbys runs it"] stale_router_of_the_holder: StaleRouter, Holder;
 }
 
 /// A row of the guide's table.
@@ -93,6 +108,10 @@ impl Cell {
             Fault::DeadDisk => "Disk returns errors",
             Fault::DeadDaemon => "Daemon stays dead",
             Fault::OneWay => "One-way partition",
+            Fault::DeadRouter => "Daemon and router die",
+            Fault::HungRouter => "Router hangs",
+            Fault::Unplugged => "Address's link fails",
+            Fault::StaleRouter => "Update without daemon",
         };
         let start = format!("| {fault} | {} |", format!("{role:?}").to_lowercase());
         let guide = std::fs::read_to_string(format!("{REPOSITORY}/docs/guides/host-drill.md"))?;
@@ -124,7 +143,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
     let cell = Cell::read(fault, role)?;
     let story = Story::begin(&format!("the host drill: {fault:?}, {role:?}"));
     let swarm = Swarm::without_image(3, 0, 0)?;
-    let shop = story.step("the guide's stack is deployed", || Shop::deploy(&swarm))?;
+    let shop = story.step("the guide's stack is deployed", || {
+        Shop::deploy(&swarm, role == Role::Holder, fault == Fault::Unplugged)
+    })?;
     let client = Client::new(&shop);
     let (run, victim) = client.writing(|| {
         let (primary, standby) = story.step("the standby has the first rows", || {
@@ -140,10 +161,10 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
         })?;
         let victim = match role {
             Role::Primary | Role::All => primary,
-            Role::Standby => standby,
+            Role::Standby | Role::Holder => standby,
             Role::Leader => swarm.primary(UPLOADS)?,
         };
-        let has_volume = role != Role::Standby && role != Role::All;
+        let has_volume = matches!(role, Role::Primary | Role::Leader);
         story.step(&format!("{} fails", victim.name()), || match role {
             Role::All => restart_all(&swarm, primary, standby, &client),
             _ => cause(&swarm, fault, victim),
@@ -155,6 +176,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
                 ensure!(!has_volume || !stays, "{:?}", swarm.cli("volume ls"));
                 Ok(())
             })?;
+            if role == Role::Holder {
+                shop.has_left(victim)?;
+            }
             client.writes_again()
         })?;
         if role != Role::All {
@@ -175,7 +199,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
             .problems
             .iter()
             .filter(|it| *it == "volume-failed-over");
-        lists(&swarm, victim, &lasting.cloned().collect(), &[])
+        // The replacement of a router is listed for a minute.
+        let passing = Vec::from_iter((fault == Fault::HungRouter).then_some("router-failing"));
+        lists(&swarm, victim, &lasting.cloned().collect(), &passing)
     })?;
     story.end("served");
     swarm.take_down()
@@ -189,6 +215,19 @@ fn cause(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
         Fault::DeadDisk => swarm.break_disk(host),
         Fault::DeadDaemon => host.kill_daemon(),
         Fault::OneWay => deafen(&swarm.cluster, host),
+        Fault::DeadRouter => {
+            host.kill_daemon()?;
+            routers(host).iter().try_for_each(|it| it.id.kill())
+        }
+        Fault::HungRouter => {
+            (routers(host).iter()).try_for_each(|it| it.id.signal(Signal::SIGSTOP))
+        }
+        Fault::Unplugged => shop::plug(&swarm.cluster, host, "down"),
+        Fault::StaleRouter => {
+            host.kill_daemon()?;
+            let update = || swarm.cli("service update -d --force shop_web");
+            eventually("the update begins", DEADLINE, update).map(drop)
+        }
     }
 }
 
@@ -199,7 +238,9 @@ fn repair(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
             host.crash()?;
             swarm.repair_disk(host)?;
         }
+        Fault::Unplugged => shop::plug(&swarm.cluster, host, "up")?,
         Fault::PowerCut | Fault::Shutdown | Fault::DeadDaemon => {}
+        Fault::DeadRouter | Fault::HungRouter | Fault::StaleRouter => {}
     }
     host.start()?;
     swarm.cluster.wait_all_ready()

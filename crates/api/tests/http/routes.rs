@@ -243,6 +243,7 @@ async fn writes_reach_the_leader_and_the_audit_log() {
         generation: 1,
         moved_at: Timestamp(NOW),
         reason: "added".into(),
+        is_unserved: false,
     };
     edit_cluster(&fake, |it| it.routing.addresses = vec![held]);
     assert_eq!(

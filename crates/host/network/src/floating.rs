@@ -4,11 +4,16 @@
 //! gives it up, without the help of a leader. The kernel removes an address whose daemon stays dead.
 
 mod claim;
+mod connections;
 mod device;
 mod frame;
 mod holding;
 mod keeper;
+mod probe;
 mod saved;
+
+pub use connections::Connections;
+pub use probe::owner;
 
 use crate::kernel::{KernelError, Namespace};
 use futures_util::future::BoxFuture;
@@ -41,6 +46,9 @@ pub enum FloatingError {
     /// The device is down.
     #[error("the network device {0} is down: bring it up")]
     Down(String),
+    /// The device is up, but not connected.
+    #[error("the network device {0} has no carrier: check its link and its switch port")]
+    NoCarrier(String),
     /// The device takes no IPv6 addresses.
     #[error("IPv6 is disabled on {0}: enable it, or add a constraint that excludes this node")]
     NoIpv6(String),
@@ -50,6 +58,13 @@ pub enum FloatingError {
     /// The task that keeps the addresses has ended.
     #[error("floating addresses are no longer managed on this host: restart the daemon")]
     Stopped,
+}
+
+impl FloatingError {
+    /// Whether the address's device is not connected. The kernel tells when that ends.
+    pub fn is_unplugged(&self) -> bool {
+        matches!(self, FloatingError::Down(_) | FloatingError::NoCarrier(_))
+    }
 }
 
 impl From<KernelError> for FloatingError {
@@ -95,7 +110,8 @@ impl Floating {
     }
 
     /// Holds exactly these addresses from now on, so call it only with the leader's full set. Returns those that cannot
-    /// be held, which are tried again. An address that was given up to another machine is not among them.
+    /// be held, which are tried again. An address that was given up to another machine is not among them. One that
+    /// [is unplugged](FloatingError::is_unplugged) stays among them until that ends, even if it is no longer to be held.
     pub async fn hold(&self, addresses: Vec<HeldAddress>) -> Vec<(IpAddr, FloatingError)> {
         let stopped = |held: &HeldAddress| (held.address.addr(), FloatingError::Stopped);
         let stopped = addresses.iter().map(stopped).collect();

@@ -124,6 +124,14 @@ impl Server {
         sums.unwrap_or_default()
     }
 
+    /// The number of requests in progress.
+    pub fn requests(&self) -> usize {
+        let count = |worker: &Rc<Worker>| -> usize {
+            worker.requests.borrow().values().map(|it| it.get()).sum()
+        };
+        self.on_each(count).into_iter().sum()
+    }
+
     /// Begins the drain: closes this process's listeners, and asks clients to use new connections. An idle HTTP/1
     /// connection is told with its next response, because closing it could meet a request that cannot be repeated.
     pub fn stop_accepting(&self) {

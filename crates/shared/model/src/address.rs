@@ -1,10 +1,26 @@
 //! Floating addresses: each is held and announced by one node at a time.
 
-use crate::{Node, NodeId, Timestamp, constraint};
+use crate::constraint::Constraint;
+use crate::{Node, NodeId, TaskSpec, Timestamp, constraint};
 use ipnet::IpNet;
+use std::net::IpAddr;
+use std::time::Duration;
 
 /// The maximum floating addresses of a swarm. They are part of the cluster object, which every move copies.
 pub const MAX_ADDRESSES: usize = 64;
+/// How long a planned move waits for the requests that run when it begins. Their node still takes new connections.
+pub const FINISH_LIMIT: Duration = Duration::from_secs(10);
+/// How long it then waits for later requests. New connections wait meanwhile, and a client repeats its SYN after 3 s.
+pub const PAUSE_LIMIT: Duration = Duration::from_millis(2500);
+
+/// The variable that tells the job the address, without its prefix length.
+const ADDRESS_VARIABLE: &str = "STARLING_ADDRESS";
+/// The variable that tells the job the holder's host name.
+const NODE_VARIABLE: &str = "STARLING_NODE";
+/// The key of the constraint that keeps the job on the holder.
+const NODE_ID: &str = "node.id";
+/// Stands for the holder's ID while there is none. No node has it, so the job waits.
+const NO_HOLDER: &str = "no-holder";
 
 /// The floating address that the operator requested.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,6 +48,8 @@ pub struct FloatingAddress {
     pub moved_at: Timestamp,
     /// Why it last moved, or why no node holds it, for the user.
     pub reason: String,
+    /// Whether its holder is known not to serve it, and no node would do better. The reason says why.
+    pub is_unserved: bool,
 }
 
 impl FloatingAddress {
@@ -39,6 +57,47 @@ impl FloatingAddress {
     pub fn admits(&self, node: &Node) -> bool {
         constraint::all_match(&self.spec.constraints, node)
     }
+
+    /// The template of its job, as it runs on `holder` and nowhere else.
+    pub fn job_on(&self, template: &TaskSpec, holder: Option<&Node>) -> TaskSpec {
+        let mut task = without_node(template);
+        let id = holder.map_or(NO_HOLDER, |it| it.id.as_str());
+        let placement = task.placement.get_or_insert_default();
+        placement.constraints.push(format!("{NODE_ID}=={id}"));
+        let name = holder.map_or("", |it| it.hostname());
+        task.container.env.extend([
+            format!("{ADDRESS_VARIABLE}={}", self.spec.address.addr()),
+            format!("{NODE_VARIABLE}={name}"),
+        ]);
+        task
+    }
+}
+
+/// The template without what [`FloatingAddress::job_on`] has added, if it has that. Managers of 0.4.0 store it in the
+/// job's spec.
+pub fn without_holder(template: &TaskSpec) -> Option<TaskSpec> {
+    let env = &template.container.env;
+    let has = |variable| env.iter().any(|line| sets(line, variable));
+    (has(ADDRESS_VARIABLE) && has(NODE_VARIABLE)).then(|| without_node(template))
+}
+
+fn without_node(template: &TaskSpec) -> TaskSpec {
+    let mut task = template.clone();
+    if let Some(placement) = &mut task.placement {
+        placement.constraints.retain(|text| !names_a_node(text));
+    }
+    let env = &mut task.container.env;
+    env.retain(|line| !sets(line, ADDRESS_VARIABLE) && !sets(line, NODE_VARIABLE));
+    task
+}
+
+fn sets(line: &str, variable: &str) -> bool {
+    line.split('=').next() == Some(variable)
+}
+
+fn names_a_node(constraint: &str) -> bool {
+    Constraint::parse(constraint)
+        .is_ok_and(|it| it.key().eq_ignore_ascii_case(NODE_ID) && it.wanted().is_some())
 }
 
 /// An address that a node is to hold.
@@ -50,4 +109,17 @@ pub struct HeldAddress {
     pub interface: String,
     /// As in [`FloatingAddress`].
     pub generation: u64,
+    /// The address is about to move: the node lets its requests finish, and then says so.
+    pub finishes: bool,
+    /// The address is about to be added: the node does not hold it, but says whether a machine on its link does.
+    pub only_probes: bool,
+}
+
+/// What a node has found out about an address that is about to be added.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ProbedAddress {
+    /// The address.
+    pub address: IpAddr,
+    /// The MAC address of the machine that has it; empty if none has answered.
+    pub owner: String,
 }

@@ -126,6 +126,7 @@ features! {
     BucketHosts:      "{bucket} in an S3 endpoint",           V0_5, AllNodes;
     BackupChecks:     "the results of checks of backups",     V0_5, Managers;
     LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
+    AddressChecks:    "checks of floating addresses",         V0_5, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

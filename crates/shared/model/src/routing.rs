@@ -1,6 +1,6 @@
 //! The swarm's settings and state for routes, and what the leader and a node's router tell each other.
 
-use crate::address::{AddressSpec, FloatingAddress, HeldAddress};
+use crate::address::{AddressSpec, FloatingAddress, HeldAddress, ProbedAddress};
 use crate::cluster::RootCa;
 use crate::route::Route;
 use crate::site_certificate::{AcmeAccount, CertificateChange, CertificateStatus, PrivateKey};
@@ -60,6 +60,12 @@ impl RoutingState {
     pub fn address(&self, address: IpAddr) -> Option<&FloatingAddress> {
         let mut all = self.addresses.iter();
         all.find(|it| it.spec.address.addr() == address)
+    }
+
+    /// The floating address whose job has this name.
+    pub fn address_of_job(&self, name: &str) -> Option<&FloatingAddress> {
+        let mut all = self.addresses.iter();
+        all.find(|it| it.spec.on_move.eq_ignore_ascii_case(name))
     }
 }
 
@@ -214,10 +220,16 @@ pub struct ServedCertificate {
 pub struct RouterStatus {
     /// The index of the last update that is in force.
     pub index: u64,
-    /// Whether the node should run a router and has had none that listens for some seconds.
+    /// Whether the node should run a router and has had none that answers for some seconds.
     pub failing: bool,
     /// The floating addresses that it was told to hold and cannot.
     pub refused: Vec<IpAddr>,
+    /// Those whose device is down or has no carrier. One stays here after it has moved, until the device works again.
+    pub unplugged: Vec<IpAddr>,
+    /// Those with [`HeldAddress::finishes`] that can move now.
+    pub finished: Vec<IpAddr>,
+    /// The outcomes for those with [`HeldAddress::only_probes`].
+    pub probed: Vec<ProbedAddress>,
 }
 
 /// What a daemon tells its router.

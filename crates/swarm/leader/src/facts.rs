@@ -295,7 +295,7 @@ pub(super) fn serves(task: &Task, node: &Node) -> bool {
 }
 
 /// A running task with an error is about to be stopped.
-fn is_well(task: &Task) -> bool {
+pub(super) fn is_well(task: &Task) -> bool {
     let status = &task.status;
     status.state == TaskState::Running && status.error.is_empty() && !status.unready
 }

@@ -5,7 +5,7 @@ use model::control::{ControlError, WriteRequest, Written};
 use model::node::Away;
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::{NodeDescription, NodeId, Proposal, Refusal, TaskId, TaskStatus, Timestamp};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use store::Event;
 
@@ -84,6 +84,8 @@ pub enum Input {
         /// The target of the probe.
         target: ProbeTarget,
     },
+    /// The outcome of an [`Output::CheckRouter`].
+    RouterChecked(RouterCheck, RouterAnswer),
     /// A session's connection was closed or reset, which shows that the host is not silent.
     SessionClosed {
         /// The node's ID.
@@ -220,8 +222,34 @@ pub enum Output {
         /// The target of the probe, which determines what counts as a response.
         target: ProbeTarget,
     },
+    /// Send a request to the router of a floating address's holder. The outcome is an [`Input::RouterChecked`].
+    CheckRouter(RouterCheck),
     /// Deliver an [`Input::Tick`] at this time. Replaces any earlier request.
     WakeAt(Timestamp),
+}
+
+/// A request that shows whether clients get service at a floating address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RouterCheck {
+    /// The floating address.
+    pub address: IpAddr,
+    /// Its generation.
+    pub generation: u64,
+    /// The address to connect to.
+    pub target: SocketAddr,
+}
+
+/// How a request to a router has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RouterAnswer {
+    /// The router has answered, or has closed the connection.
+    Given,
+    /// The connection was refused.
+    Refused,
+    /// Nothing came back in time.
+    Missing,
+    /// The request could not be sent, which says nothing about the router.
+    Unknown,
 }
 
 /// The target of a probe of a node whose daemon does not respond.

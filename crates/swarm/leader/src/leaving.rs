@@ -8,7 +8,7 @@ use model::{DesiredState, NetworkId, Node, NodeId, NodeState, Task, TaskId, Task
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use store::{Changed, Event};
+use store::{Changed, Event, Store};
 
 /// How long to wait for hosts to confirm. They normally take milliseconds, and seconds only when overloaded or while
 /// their daemon restarts. The leader does not wait for a host that is down.
@@ -24,6 +24,9 @@ pub(super) struct Leaving {
     pub(super) seen: u64,
     /// No wait ends before this. A host cannot confirm before its turn at this leader, or while its facts are queued.
     not_before: Timestamp,
+    /// The holders of floating addresses whose daemon is not heard. All clients come through them, so stops on the
+    /// ingress network wait without a timeout: until the address has moved, or the node is back or down.
+    pub(super) absent_holders: BTreeSet<NodeId>,
 }
 
 /// Tasks to stop, grouped by their networks.
@@ -38,6 +41,17 @@ struct Group {
     until: Timestamp,
     /// The hosts that may still send connections to these tasks.
     hosts: BTreeSet<NodeId>,
+    is_on_ingress: bool,
+}
+
+impl Group {
+    fn waits_for(&self, holder: &NodeId) -> bool {
+        self.is_on_ingress && self.hosts.contains(holder)
+    }
+
+    fn can_time_out(&self, absent_holders: &BTreeSet<NodeId>) -> bool {
+        !absent_holders.iter().any(|it| self.waits_for(it))
+    }
 }
 
 impl Leaving {
@@ -51,8 +65,15 @@ impl Leaving {
     }
 
     pub(super) fn due(&self) -> Option<Timestamp> {
-        let first = self.groups.iter().map(|group| group.until).min();
+        let groups = self.groups.iter();
+        let groups = groups.filter(|group| group.can_time_out(&self.absent_holders));
+        let first = groups.map(|group| group.until).min();
         first.map(|until| until.max(self.not_before))
+    }
+
+    /// Whether the host may still give clients to a task that is to stop.
+    pub(super) fn waits_for(&self, holder: &NodeId) -> bool {
+        self.groups.iter().any(|group| group.waits_for(holder))
     }
 
     /// Records that a host has applied the facts up to this log index.
@@ -67,31 +88,42 @@ impl Leaving {
         self.follows(host, u64::MAX);
     }
 
-    fn hold_all(&mut self, stops: Stops<'_>, index: u64, now: Timestamp, hosts: &Hosts<'_>) {
+    /// `holders` have a floating address and no session.
+    fn hold_all(
+        &mut self,
+        step: &Step<'_>,
+        stops: Stops<'_>,
+        index: u64,
+        hosts: &Hosts<'_>,
+        holders: &[NodeId],
+    ) {
         for (networks, tasks) in stops {
             let knows = |known: &BTreeSet<NetworkId>| networks.iter().any(|id| known.contains(*id));
             let hosts = hosts.iter().filter(|(_, known)| knows(known));
-            let hosts = hosts.map(|(host, _)| (*host).clone()).collect();
-            self.hold(tasks, index, now, hosts);
-        }
-    }
-
-    fn hold(&mut self, tasks: Vec<TaskId>, index: u64, now: Timestamp, hosts: BTreeSet<NodeId>) {
-        if !hosts.is_empty() {
-            self.tasks.extend(tasks.iter().cloned());
-            self.groups.push(Group {
-                tasks,
-                index,
-                until: now + CONFIRM_TIMEOUT,
-                hosts,
-            });
+            let mut hosts = BTreeSet::from_iter(hosts.map(|(host, _)| (*host).clone()));
+            let is_on_ingress = networks.iter().any(|id| is_ingress(step.view, id));
+            if is_on_ingress {
+                hosts.extend(holders.iter().cloned());
+            }
+            if !hosts.is_empty() {
+                self.tasks.extend(tasks.iter().cloned());
+                self.groups.push(Group {
+                    tasks,
+                    index,
+                    until: step.now + CONFIRM_TIMEOUT,
+                    hosts,
+                    is_on_ingress,
+                });
+            }
         }
     }
 
     /// Removes and returns the tasks that no longer wait for any host.
     fn free(&mut self, now: Timestamp) -> Vec<TaskId> {
-        let is_free =
-            |group: &mut Group| group.hosts.is_empty() || group.until.max(self.not_before) <= now;
+        let is_free = |group: &mut Group| {
+            let is_late = group.until.max(self.not_before) <= now;
+            group.hosts.is_empty() || (is_late && group.can_time_out(&self.absent_holders))
+        };
         let free = self.groups.extract_if(.., is_free);
         let free = free.flat_map(|group| group.tasks);
         free.filter(|id| self.tasks.remove(id)).collect()
@@ -151,7 +183,8 @@ impl Leader {
             let common = wanted_without_tasks(step.view);
             let back_soon = back_soon.map(|n| (&n.id, wanted_with(&common, step.view, &n.id)));
             let hosts: Hosts<'_> = here.chain(back_soon).collect();
-            self.leaving.hold_all(stops, index, step.now, &hosts);
+            let holders = self.holders_without_session(step.view);
+            self.leaving.hold_all(step, stops, index, &hosts, &holders);
         }
     }
 
@@ -180,8 +213,8 @@ impl Leader {
         let hosts: Hosts<'_> = ready
             .map(|node| (&node.id, wanted_with(&common, step.view, &node.id)))
             .collect();
-        self.leaving
-            .hold_all(stops, step.view.index(), step.now, &hosts);
+        let (index, holders) = (step.view.index(), self.holders_without_session(step.view));
+        self.leaving.hold_all(step, stops, index, &hosts, &holders);
     }
 
     /// Sends the stops of the tasks that no longer receive connections.
@@ -195,7 +228,11 @@ impl Leader {
     }
 }
 
-fn networks(task: &Task) -> impl Iterator<Item = &NetworkId> {
+pub(super) fn is_ingress(view: &Store, network: &NetworkId) -> bool {
+    view.network(network).is_some_and(|it| it.spec.ingress)
+}
+
+pub(super) fn networks(task: &Task) -> impl Iterator<Item = &NetworkId> {
     task.attachments
         .iter()
         .map(|attachment| &attachment.network)

@@ -46,7 +46,10 @@ pub mod standbys;
 mod tests;
 mod times;
 
-pub use io::{Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
+pub use io::{
+    Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, RouterAnswer, RouterCheck,
+    SessionId,
+};
 pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 pub use orchestrator::Calendar;
 pub use plan::{MAX_NEW_SLOTS, MAX_ROUNDS, plan, plan_as};
@@ -176,6 +179,7 @@ impl Leader {
         self.take(&mut step, input);
         if self.leading {
             self.check_liveness(&mut step);
+            self.end_probes(&mut step);
             self.place_addresses(&mut step);
             self.announce_routers(&mut step);
             self.release_stops(&mut step);
@@ -206,6 +210,7 @@ impl Leader {
                 // Only an input with nothing but refusals may have such an index, and routers must not skip its events.
                 let is_entry = !events.is_empty() || outcomes.iter().all(|(_, it)| it.is_ok());
                 self.addresses.note(&events);
+                self.note_ingress_changes(step.view, &events);
                 for (token, outcome) in outcomes {
                     self.settle(step, token, outcome);
                 }
@@ -243,6 +248,7 @@ impl Leader {
             } => self.node_leaves(step, &node, session, away),
             Input::HostAnswers { node, target } => self.host_answers(step, &node, target),
             Input::ProbeFailed { node, target } => self.probe_failed(step, &node, target),
+            Input::RouterChecked(check, answer) => self.addresses.checked(step.now, check, answer),
             Input::SessionClosed { node, session } => self.close_session(step, &node, session),
             Input::Heartbeat { node, session } => self.heard(step, &node, session),
             Input::Follows {
@@ -296,7 +302,7 @@ impl Leader {
         self.liveness.start(step.now, step.view, &self.limits);
         self.hold_all_stops(step);
         self.routing = routing::Routing::start(step.view);
-        self.addresses = addresses::Addresses::default();
+        self.addresses = addresses::Addresses::start(step.view);
     }
 
     /// Fails pending requests and drops the proposals in flight, which may or may not have been committed.
@@ -306,6 +312,7 @@ impl Leader {
         self.loop_state = loops::LoopState::default();
         self.deciding.clear();
         self.routing = routing::Routing::default();
+        self.addresses.probes.abandon(&mut step.out);
         self.addresses = addresses::Addresses::default();
         self.requests.abandon(&mut step.out);
         for (node, session) in std::mem::take(&mut self.sessions) {
@@ -360,7 +367,7 @@ impl Leader {
             self.liveness.due(),
             self.leaving.due(),
             self.reports.due(),
-            self.addresses.holders.due(),
+            self.addresses.due(),
         ];
         let due = due.into_iter().flatten().min();
         if let Some(at) = due {

@@ -309,6 +309,14 @@ impl Driver {
             Output::ProbeHost { node, addr, target } => {
                 probe_host(node, addr, target, self.answers.clone())
             }
+            Output::CheckRouter(check) => {
+                let answers = self.answers.clone();
+                isolation::plain::spawn(async move {
+                    let answer = crate::check_router(check.target).await;
+                    // The manager may be shutting down.
+                    let _ = answers.send(Input::RouterChecked(check, answer)).await;
+                });
+            }
             Output::WakeAt(at) => self.wake = Some(at),
         }
     }

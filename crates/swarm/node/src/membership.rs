@@ -145,6 +145,7 @@ async fn announce_shutdown(parts: &Parts, running: Option<&Running>) {
             }
         };
         let routing = parts.host.routing();
+        routing.finish_requests().await;
         tokio::join!(routing.release(), tell);
         // Running requests need this host's tasks.
         routing.ended().await;

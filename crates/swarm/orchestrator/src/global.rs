@@ -25,7 +25,11 @@ fn eligibility(plan: &ServicePlan<'_>, node: &Node) -> NodeEligibility {
     if is_down && silence::wait(plan.service, node, plan.now).is_some() {
         return NodeEligibility::Keeps;
     }
-    let out = is_down || node.status.away == Away::Host || !plan.needs_on(node).suit(node);
+    let address = plan.view.address_of_job(plan.service);
+    let out = is_down
+        || node.status.away == Away::Host
+        || address.is_some_and(|it| it.holder.as_ref() != Some(&node.id))
+        || !plan.needs_on(node).suit(node);
     match node.spec.availability {
         _ if out => NodeEligibility::Leaves,
         // A task that waits for space would hold up updates and scheduled runs on all other nodes.

@@ -72,6 +72,8 @@ kinds! {
     RouteWithoutTasks "route-without-tasks" "routes" "a task is ready, or the service wants none";
     RouteCertificate "route-certificate" "certificates" "the name has the certificate that it needs";
     AddressUnheld "address-unheld" "addresses" "a node holds it";
+    AddressUnserved "address-unserved" "addresses" "its holder serves it, or another node can";
+    AddressJob "address-job" "addresses" "the job runs on the holder";
     RoutesSuspended "routes-suspended" "routes" "the clone's routes are resumed";
     IngressUnencrypted "ingress-unencrypted" "routes" "the ingress network is encrypted";
     RootCertificate "root-certificate" "certificates" "the CA is rotated";

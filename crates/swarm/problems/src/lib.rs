@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod addresses;
 mod clocks;
 mod hosts;
 mod jobs;

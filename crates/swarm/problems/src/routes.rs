@@ -40,6 +40,7 @@ pub(crate) fn of_swarm(
         now,
     };
     let mut all = routing.problems();
+    all.extend(crate::addresses::of_holders(view, &cluster.routing));
     let is_idle = |name: &str| view.service_by_name(name).is_some_and(|it| it.is_idle());
     all.retain(|it| Kind::of(it) != Some(Kind::RouteWithoutTasks) || !is_idle(&it.service));
     all

@@ -3,7 +3,7 @@
 use crate::frame::invalid;
 use model::route::{HTTP_PORT, HTTPS_PORT};
 use rustix::io::Errno;
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -70,6 +70,22 @@ impl Listeners {
         self.0.iter().map(AsFd::as_fd).collect()
     }
 
+    /// Makes the kernel drop the SYNs for exactly these addresses. Connections that have begun go on.
+    pub(crate) fn ignore(&self, addresses: &[IpAddr]) -> io::Result<()> {
+        for socket in &self.0 {
+            let is_ipv6 = socket.local_addr()?.is_ipv6();
+            let own = Vec::from_iter(addresses.iter().filter(|it| it.is_ipv6() == is_ipv6));
+            if !own.is_empty() {
+                socket.attach_filter(&dropping_syns(&own))?;
+            } else if let Err(error) = socket.detach_filter()
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
     /// Closes the ports, even if a router still has the sockets.
     pub(crate) fn close(self) {
         for socket in self.0 {
@@ -77,6 +93,42 @@ impl Listeners {
             let _ = socket.shutdown(Shutdown::Read);
         }
     }
+}
+
+/// The filter of a TCP socket, which sees a packet from its TCP header on.
+fn dropping_syns(addresses: &[&IpAddr]) -> Vec<SockFilter> {
+    use nix::libc::{
+        BPF_ABS, BPF_B, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, BPF_W, SKF_NET_OFF,
+    };
+    /// The offset of TCP's flags, and one of them.
+    const FLAGS: u32 = 13;
+    const SYN: u32 = 2;
+    let step = |code: u32, k, jt, jf| SockFilter::new(code as u16, jt, jf, k);
+    let keep = |bytes| step(BPF_RET, bytes, 0, 0);
+    let mut steps = vec![
+        step(BPF_LD | BPF_B | BPF_ABS, FLAGS, 0, 0),
+        step(BPF_JMP | BPF_JSET, SYN, 1, 0),
+        keep(u32::MAX),
+    ];
+    for address in addresses {
+        // The offset of the destination in the IP header.
+        let (start, octets) = match address {
+            IpAddr::V4(it) => (16, it.octets().to_vec()),
+            IpAddr::V6(it) => (24, it.octets().to_vec()),
+        };
+        let mut rest = octets.len() as u8 / 2 + 1;
+        for (at, word) in (start..).step_by(4).zip(octets.as_chunks::<4>().0) {
+            // A word that differs skips the other steps for this address.
+            rest -= 2;
+            steps.extend([
+                step(BPF_LD | BPF_W | BPF_ABS, (SKF_NET_OFF + at) as u32, 0, 0),
+                step(BPF_JMP | BPF_JEQ, u32::from_be_bytes(*word), 0, rest),
+            ]);
+        }
+        steps.push(keep(0));
+    }
+    steps.push(keep(u32::MAX));
+    steps
 }
 
 fn bind(address: SocketAddr) -> io::Result<Socket> {
@@ -94,6 +146,33 @@ fn bind(address: SocketAddr) -> io::Result<Socket> {
 mod tests {
     use super::*;
     use std::net::{TcpListener, UdpSocket};
+
+    #[test]
+    fn only_new_connections_to_an_ignored_address_wait() {
+        use std::io::{Read, Write};
+        for (own, other) in [("127.0.0.1", "127.0.0.2"), ("::1", "::2")] {
+            let [own, other] = [own, other].map(|it| it.parse::<IpAddr>().unwrap());
+            let listener = match TcpListener::bind((own, 0)) {
+                Err(_) if own.is_ipv6() => continue,
+                listener => listener.unwrap(),
+            };
+            let at = listener.local_addr().unwrap();
+            let connect = |ms| {
+                std::net::TcpStream::connect_timeout(&at, std::time::Duration::from_millis(ms))
+            };
+            let listeners = Listeners(vec![listener.try_clone().unwrap().into()]);
+            listeners.ignore(&[other]).unwrap();
+            let mut open = connect(10_000).unwrap();
+            listeners.ignore(&[other, own]).unwrap();
+            assert_eq!(connect(100).unwrap_err().kind(), io::ErrorKind::TimedOut);
+            open.write_all(b"x").unwrap();
+            listener.accept().unwrap().0.read_exact(&mut [0]).unwrap();
+            for _ in 0..2 {
+                listeners.ignore(&[]).unwrap();
+            }
+            connect(10_000).unwrap();
+        }
+    }
 
     #[test]
     fn only_listeners_on_the_right_ports_are_taken() {

@@ -57,6 +57,8 @@ pub(crate) struct Hello {
     pub(crate) has_table: bool,
     /// Whether it has closed its listeners.
     pub(crate) drains: bool,
+    /// The number of its requests in progress.
+    pub(crate) requests: usize,
 }
 
 /// Identifies an executable by its device, inode and modification time. Some file systems reuse inodes.

@@ -1,5 +1,6 @@
 //! Applies log entries, each proposal atomically. The submodules handle the changes to each kind of object.
 
+mod address_job;
 mod backup;
 mod claim;
 mod cluster;

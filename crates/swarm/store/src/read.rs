@@ -30,6 +30,13 @@ impl Store {
         self.tables.services.get(id)
     }
 
+    /// The floating address on whose holder the tasks of this job run.
+    pub fn address_of_job(&self, job: &Service) -> Option<&model::address::FloatingAddress> {
+        let is_bound = job.spec.mode.is_job() && self.has(model::Feature::AddressChecks);
+        let cluster = self.cluster().filter(|_| is_bound)?;
+        cluster.routing.address_of_job(&job.spec.name)
+    }
+
     /// Services that wait for their dependencies, by id.
     pub fn held_services(&self) -> impl Iterator<Item = &Arc<Service>> {
         let ids = self.tables.indexes.held.iter();

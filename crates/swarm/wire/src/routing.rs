@@ -8,7 +8,7 @@ use crate::convert::rules::{OrDefault, Required, Rule};
 use crate::pb::objects::Nothing;
 use crate::pb::routing as pb;
 use model::TaskId;
-use model::address::HeldAddress;
+use model::address::{HeldAddress, ProbedAddress};
 use model::routing::{
     Backends, Egress, RouteCounters, RouteStatus, RoutedService, RouterSettings, RouterStatus,
     RouterUpdate, RoutingItem, RoutingKey, RoutingUpdate, RoutingWrite, ServedCertificate,
@@ -110,8 +110,9 @@ messages! {
     RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint }
     RoutedService = pb::RoutedService { id, name, routes, canaries }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
-    HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation }
-    RouterStatus = pb::RouterStatus { index, failing, refused: Refused }
+    HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation, finishes, only_probes }
+    ProbedAddress = pb::ProbedAddress { address: ADDRESS, owner }
+    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed }
     RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault }
     Backends = pb::Backends { service, tasks }
     Egress = pb::Egress { device, source: ADDRESS }

@@ -1,13 +1,16 @@
 //! The guide's stack on three managers, each with one role.
 
 use std::fs;
+use std::net::Ipv4Addr;
+use std::os::fd::AsRawFd;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;
-use cluster_tests::hosts::web::{Browser, holder, route_ca, spare_address};
-use cluster_tests::hosts::{Host, eventually};
+use cluster_tests::hosts::web::{Browser, holder, holders, route_ca, spare_address};
+use cluster_tests::hosts::{Cluster, Host, eventually};
 use serde_json::json;
 use test_support::DEADLINE;
 
@@ -26,7 +29,12 @@ pub(super) struct Shop<'a> {
 }
 
 impl<'a> Shop<'a> {
-    pub(super) fn deploy(swarm: &'a Swarm) -> Result<Shop<'a>> {
+    /// The standby gets the address if it `is_holder`. With `has_own_link`, the address is on second devices.
+    pub(super) fn deploy(
+        swarm: &'a Swarm,
+        is_holder: bool,
+        has_own_link: bool,
+    ) -> Result<Shop<'a>> {
         let cluster = &swarm.cluster;
         swarm.load_postgres("bare")?;
         let (leader, primary) = (cluster.leader()?, cluster.follower()?);
@@ -37,7 +45,10 @@ impl<'a> Shop<'a> {
         set(leader, "pause")?;
         set(standby, "pause")?;
         write_files(leader)?;
-        let address = spare_address(cluster);
+        let address = match has_own_link {
+            true => add_link(cluster)?,
+            false => spare_address(cluster),
+        };
         for line in examples("host-drill", "sh")?[0].lines() {
             let line = line.replace("deploy", "deploy -c compose.yaml -c binds.yaml");
             let line = line.replace("192.0.2.10", &address.to_string());
@@ -52,9 +63,12 @@ impl<'a> Shop<'a> {
         }
         set(leader, "active")?;
         run(format!("volume move {UPLOADS} {}", leader.name()))?;
-        if holder(cluster, address)?.name() != leader.name() {
-            run(format!("address move {address} {}", leader.name()))?;
-        }
+        let front = if is_holder { standby } else { leader };
+        run(format!("address move {address} {}", front.name()))?;
+        eventually("the address has moved", DEADLINE, || {
+            ensure!(holder(cluster, address)?.name() == front.name(), "not yet");
+            Ok(())
+        })?;
         let browser = Browser {
             cluster,
             address: address.into(),
@@ -63,12 +77,53 @@ impl<'a> Shop<'a> {
         Ok(Shop { browser })
     }
 
+    /// Waits until another host has the address. One without a daemon has it too.
+    pub(super) fn has_left(&self, host: &Host) -> Result<()> {
+        eventually("another host has the address", DEADLINE, || {
+            let all = holders(self.browser.cluster, self.browser.address)?;
+            ensure!(all.iter().any(|it| it.name() != host.name()), "not yet");
+            Ok(())
+        })
+    }
+
     pub(super) fn ask(&self, method: &str, path: &str, patience: Duration) -> Result<String> {
         let (url, seconds) = (format!("https://shop.internal{path}"), patience.as_secs());
         let page = (self.browser).get(&url, &["-X", method, "-m", &seconds.to_string()])?;
         ensure!(page.status == 200, "{page:?}");
         Ok(page.body)
     }
+}
+
+fn ip(words: &str) -> Result<()> {
+    let output = Command::new("ip").args(words.split(' ')).output()?;
+    ensure!(output.status.success(), "ip {words}: {output:?}");
+    Ok(())
+}
+
+/// Connects each host to a second bridge outside, and returns a free address there.
+fn add_link(cluster: &Cluster) -> Result<Ipv4Addr> {
+    let outside = cluster.in_outside_network(|| Ok(fs::File::open("/proc/thread-self/ns/net")?))?;
+    let namespace = format!("/proc/{}/fd/{}", std::process::id(), outside.as_raw_fd());
+    cluster.in_outside_network(|| {
+        ip("link add front up address 02:00:00:00:ff:01 type bridge")?;
+        ip("address add 198.51.100.1/24 dev front")
+    })?;
+    for (number, host) in (2..).zip(cluster.hosts()) {
+        let port = format!("front-{}", host.name());
+        host.in_network(|| {
+            ip(&format!(
+                "link add eth1 up type veth peer name {port} netns {namespace}"
+            ))?;
+            ip(&format!("address add 198.51.100.{number}/24 dev eth1"))
+        })?;
+        cluster.in_outside_network(|| ip(&format!("link set {port} up master front")))?;
+    }
+    Ok(Ipv4Addr::new(198, 51, 100, 200))
+}
+
+/// Sets the host's port on the second bridge `up` or `down`.
+pub(super) fn plug(cluster: &Cluster, host: &Host, state: &str) -> Result<()> {
+    cluster.in_outside_network(|| ip(&format!("link set front-{} {state}", host.name())))
 }
 
 /// The guide's file, and one that runs this machine's programs. That saves importing 70 MB on each host.

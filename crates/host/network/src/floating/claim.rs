@@ -7,8 +7,9 @@ use tokio::time::Instant;
 const BURST: u8 = 4;
 /// The shortest time between two announcements, whatever other machines send.
 const GAP: Duration = Duration::from_millis(250);
-/// The time between later announcements, and so the longest that two holders remain after a partition has healed.
-const PERIOD: Duration = Duration::from_secs(3);
+/// The time between later announcements, and so the longest that two holders remain after a partition has healed. A
+/// former holder without a daemon cannot give way, and misleads a neighbour that asks for at most this long.
+const PERIOD: Duration = Duration::from_secs(1);
 /// How long a rival must be silent before the address is taken back. It exceeds an upgrade of the rival's daemon.
 pub(super) const SILENCE: Duration = Duration::from_secs(30);
 
@@ -40,6 +41,11 @@ impl Claim {
             announced: None,
             burst: BURST,
         }
+    }
+
+    /// Delays the first announcement until a holder that has taken over meanwhile would have been heard.
+    pub(super) fn listen_first(&mut self, now: Instant) {
+        self.announced = Some(now + PERIOD);
     }
 
     /// Whether the host should have the address now.
@@ -119,14 +125,14 @@ mod tests {
 
     #[test]
     fn a_burst_is_followed_by_periodic_announcements() {
-        let times = announcements(|_| false, 7000);
-        assert_eq!(times, [0, 250, 500, 750, 3750, 6750]);
+        let times = announcements(|_| false, 3000);
+        assert_eq!(times, [0, 250, 500, 750, 1750, 2750]);
     }
 
     #[test]
     fn a_stale_holder_is_answered_at_once_and_at_a_limited_rate() {
         let times = announcements(|ms| ms == 2000, 3000);
-        assert_eq!(times, [0, 250, 500, 750, 2000, 2250, 2500, 2750]);
+        assert_eq!(times, [0, 250, 500, 750, 1750, 2000, 2250, 2500, 2750]);
         assert_eq!(announcements(|_| true, 10_000).len(), 40);
     }
 

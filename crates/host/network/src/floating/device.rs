@@ -36,8 +36,9 @@ pub(super) async fn choose(
 }
 
 fn up(link: Link) -> Result<Link, FloatingError> {
-    match link.up {
-        true => Ok(link),
-        false => Err(FloatingError::Down(link.name)),
+    match (link.up, link.has_carrier) {
+        (true, true) => Ok(link),
+        (true, false) => Err(FloatingError::NoCarrier(link.name)),
+        (false, _) => Err(FloatingError::Down(link.name)),
     }
 }

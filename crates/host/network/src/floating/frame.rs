@@ -11,6 +11,14 @@ const MARKER: [u8; 4] = *b"Strl";
 const ARP: u16 = 0x0806;
 const IPV6: u16 = 0x86dd;
 const ICMPV6: u8 = 58;
+/// The operations of ARP.
+const REQUEST: u8 = 1;
+const REPLY: u8 = 2;
+/// The types of ICMPv6 messages.
+const SOLICITATION: u8 = 135;
+const ADVERTISEMENT: u8 = 136;
+/// The offset of a frame's sender.
+const SENDER: usize = 6;
 /// The shortest Ethernet frame, without its checksum.
 const SHORTEST: usize = 60;
 
@@ -24,8 +32,6 @@ fn offsets(address: IpAddr) -> (usize, usize) {
 
 /// The frames by which the device with `mac` announces an address.
 pub(super) fn announcements(mac: Mac, address: IpAddr, generation: u64) -> Vec<Vec<u8>> {
-    const REQUEST: u8 = 1;
-    const REPLY: u8 = 2;
     let tail = [&MARKER[..], &generation.to_be_bytes()].concat();
     match address {
         // Some devices learn only from requests, others only from replies.
@@ -49,22 +55,66 @@ fn arp(mac: Mac, address: Ipv4Addr, (operation, target): (u8, [u8; 6]), tail: &[
 
 fn advertisement(mac: Mac, address: Ipv6Addr, tail: &[u8]) -> Vec<u8> {
     const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
-    const ALL_NODES_MAC: [u8; 6] = [0x33, 0x33, 0, 0, 0, 1];
     /// The type, the code, room for the checksum, and the flag "override".
-    const HEADER: [u8; 8] = [136, 0, 0, 0, 0x20, 0, 0, 0];
+    const HEADER: [u8; 8] = [ADVERTISEMENT, 0, 0, 0, 0x20, 0, 0, 0];
     /// The starts of two options: the type, and the length in units of 8 bytes. The second is for experiments (RFC 4727).
     const TARGET_MAC: [u8; 2] = [2, 1];
     const EXPERIMENT: [u8; 4] = [253, 2, 0, 0];
+    let own = address.octets();
+    let message = [&HEADER[..], &own, &TARGET_MAC, &mac.0, &EXPERIMENT, tail].concat();
+    multicast(mac, address, ALL_NODES, message)
+}
+
+/// The frame for an ICMPv6 message to a group.
+fn multicast(mac: Mac, from: Ipv6Addr, group: Ipv6Addr, mut message: Vec<u8>) -> Vec<u8> {
     /// Receivers accept only this hop limit, which shows that no router forwarded the packet.
     const HOPS: u8 = 255;
-    let own = address.octets();
-    let mut message = [&HEADER[..], &own, &TARGET_MAC, &mac.0, &EXPERIMENT, tail].concat();
-    let (length, ends) = (message.len() as u8, [own, ALL_NODES.octets()].concat());
+    let [.., a, b, c, d] = group.octets();
+    let (length, ends) = (
+        message.len() as u8,
+        [from.octets(), group.octets()].concat(),
+    );
     let sum = checksum(&[&ends[..], &[0, length, 0, ICMPV6], &message].concat());
     message[2..4].copy_from_slice(&sum.to_be_bytes());
-    let ethernet = [&ALL_NODES_MAC[..], &mac.0, &IPV6.to_be_bytes()].concat();
+    let ethernet = [&[0x33, 0x33, a, b, c, d][..], &mac.0, &IPV6.to_be_bytes()].concat();
     let header = [0x60, 0, 0, 0, 0, length, ICMPV6, HOPS];
     [&ethernet[..], &header, &ends, &message].concat()
+}
+
+/// The frame that asks who has an address, without claiming it (RFC 5227, 2.1.1 and RFC 4862, 5.4.2).
+pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
+    match address {
+        IpAddr::V4(own) => {
+            let mut frame = arp(mac, own, (REQUEST, [0; 6]), &[]);
+            frame[offsets(address).0..][..4].fill(0);
+            frame
+        }
+        IpAddr::V6(own) => {
+            const SOLICITED_NODES: u128 = 0xff02 << 112 | 0x1_ff00_0000;
+            let group = Ipv6Addr::from(SOLICITED_NODES | (u128::from(own) & 0xff_ffff));
+            let message = [&[SOLICITATION, 0, 0, 0, 0, 0, 0, 0][..], &own.octets()].concat();
+            multicast(mac, Ipv6Addr::UNSPECIFIED, group, message)
+        }
+    }
+}
+
+/// Selects the frames by which a machine may say that it has this address.
+pub(super) fn owner_filter(address: IpAddr) -> FrameFilter {
+    let (mut filter, (at, marker_at)) = (filter(address), offsets(address));
+    filter
+        .words
+        .retain(|word| (at..marker_at).contains(&word.0));
+    filter
+}
+
+/// The sender of a frame that has passed the [`owner_filter`], if it does say so.
+pub(super) fn read_owner(frame: &[u8], address: IpAddr) -> Option<Mac> {
+    /// The offsets of an IPv6 packet's protocol, and of the type of its message.
+    const PROTOCOL: usize = 20;
+    const TYPE: usize = 54;
+    let kind = (frame.get(PROTOCOL), frame.get(TYPE));
+    let sender = frame.get(SENDER..)?.first_chunk()?;
+    (address.is_ipv4() || kind == (Some(&ICMPV6), Some(&ADVERTISEMENT))).then_some(Mac(*sender))
 }
 
 /// Selects the announcements of this address that carry a generation.
@@ -90,7 +140,6 @@ pub(super) fn filter(address: IpAddr) -> FrameFilter {
 
 /// The sender and the generation of a frame that has passed the [`filter`] for this address.
 pub(super) fn read(frame: &[u8], address: IpAddr) -> Option<(Mac, u64)> {
-    const SENDER: usize = 6;
     let (_, marker_at) = offsets(address);
     let sender = frame.get(SENDER..)?.first_chunk()?;
     let generation = frame.get(marker_at + MARKER.len()..)?.first_chunk()?;

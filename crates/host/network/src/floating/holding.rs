@@ -42,6 +42,19 @@ impl Holding {
         }
     }
 
+    /// An address of an earlier daemon.
+    pub(super) fn adopted(held: HeldAddress) -> Holding {
+        let mut holding = Holding::new(held);
+        holding.claim.listen_first(Instant::now());
+        holding
+    }
+
+    /// Whether its device was not connected at the last check. It is then watched even after the address has moved, so
+    /// that the leader knows when this host could hold it again.
+    pub(super) fn is_unplugged(&self) -> bool {
+        (self.failure.as_ref()).is_some_and(FloatingError::is_unplugged)
+    }
+
     fn address(&self) -> IpAddr {
         self.held.address.addr()
     }
@@ -59,7 +72,12 @@ impl Holding {
         let leased = Vec::from_iter(leased.filter(|own| own.address.addr() == address));
         let current = leased.first().map(|own| own.device);
         let current = current.or(self.announcer.as_ref().map(|known| known.device));
-        let link = if !self.is_wanted {
+        let link = if !self.is_wanted && self.is_unplugged() {
+            match device::choose(links, &self.held, &all.others, current).await {
+                Err(error) if error.is_unplugged() => Err(error),
+                _ => Ok(None),
+            }
+        } else if !self.is_wanted {
             Ok(None)
         } else if all.others.iter().any(|own| own.address.addr() == address) {
             Err(FloatingError::Taken(address))

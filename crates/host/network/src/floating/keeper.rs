@@ -58,7 +58,7 @@ impl Keeper {
             for leased in Links::open(&host).await?.host_addresses().await?.leased {
                 let address = leased.address.addr();
                 let held = saved.iter().find(|held| held.address.addr() == address);
-                holdings.extend(held.map(|held| (address, Holding::new(held.clone()))));
+                holdings.extend(held.map(|held| (address, Holding::adopted(held.clone()))));
             }
         }
         Ok(Keeper {
@@ -163,7 +163,8 @@ impl Keeper {
         self.holdings
             .retain(|_, holding| holding.is_wanted || has_failed(holding));
         self.kernel.take_if(|_| self.holdings.is_empty());
-        let must_retry = self.holdings.values().any(has_failed);
+        let is_only_watched = |it: &Holding| !it.is_wanted && it.is_unplugged();
+        let must_retry = (self.holdings.values()).any(|it| has_failed(it) && !is_only_watched(it));
         self.checks_at = must_retry.then(|| Instant::now() + RETRY);
         let refused = Vec::from_iter(self.failures().map(|(address, _)| address));
         if *self.refused.borrow() != refused {
@@ -190,7 +191,8 @@ impl Keeper {
     }
 
     fn failures(&self) -> impl Iterator<Item = (IpAddr, FloatingError)> {
-        self.wanted()
+        let all = self.holdings.values();
+        all.filter(|holding| holding.is_wanted || holding.is_unplugged())
             .filter_map(|holding| Some((holding.held.address.addr(), holding.failure.clone()?)))
     }
 

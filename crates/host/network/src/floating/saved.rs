@@ -34,6 +34,7 @@ pub(super) fn read(dir: &Path) -> Vec<HeldAddress> {
             address: IpNet::new(saved.address, saved.prefix_length).ok()?,
             interface: saved.interface,
             generation: saved.generation,
+            ..HeldAddress::default()
         })
     });
     held.collect()

@@ -42,6 +42,7 @@ pub(crate) struct Link {
     pub(crate) index: u32,
     pub(crate) name: String,
     pub(crate) up: bool,
+    pub(crate) has_carrier: bool,
     pub(crate) mtu: u32,
     pub(crate) mac: Option<Mac>,
     /// The bridge that it is a port of.
@@ -203,6 +204,7 @@ fn link(message: LinkMessage) -> Link {
         index: message.header.index,
         name: String::new(),
         up: message.header.flags.contains(LinkFlags::Up),
+        has_carrier: message.header.flags.contains(LinkFlags::LowerUp),
         mtu: 0,
         mac: None,
         bridge: None,

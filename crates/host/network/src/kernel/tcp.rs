@@ -3,7 +3,7 @@
 use super::{KernelContext, KernelError, Namespace};
 use crate::netlink::{ACKNOWLEDGE, ALL, Attributes, Socket, find, message, u32_at};
 use nix::sys::socket::SockProtocol;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
@@ -45,6 +45,8 @@ const ENDS: [(usize, usize); 2] = [(PORT, 8), (6, 24)];
 /// A connection without traffic for this many milliseconds is idle, unless a request on it is unanswered. A client
 /// sends its request immediately after connecting.
 const RESTS_AFTER: u32 = 50;
+/// The milliseconds that a client on the Internet may take for its next step, such as that of a TLS handshake.
+const FAR_PAUSE: u32 = 300;
 
 /// A TCP connection, as one of its ends sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,6 +85,22 @@ impl Tcp {
         let open = ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT;
         self.ask(open, WANT_INFO, note).tried(tried)?;
         Ok(busy)
+    }
+
+    /// The connections with one of these local ends, each with whether data is under way on it or has just been.
+    pub(crate) fn connections_at(
+        &self,
+        ends: &BTreeSet<SocketAddr>,
+    ) -> Result<BTreeMap<Connection, bool>, KernelError> {
+        let mut all = BTreeMap::new();
+        let note = |socket: &[u8]| {
+            let connection = connection(socket).filter(|it| ends.contains(&it.local));
+            all.extend(connection.map(|it| (it, carries_data(socket))));
+        };
+        let open = ESTABLISHED | SYN_RECEIVED | CLOSE_WAIT | CLOSING;
+        let asked = self.ask(open, WANT_INFO, note);
+        asked.tried(|| "list the connections of this host".to_owned())?;
+        Ok(all)
     }
 
     /// Whether data from processes that have exited is still in flight.
@@ -163,6 +181,14 @@ fn destruction(socket: &[u8]) -> Option<Vec<u8>> {
     (request[0], request[1]) = (*socket.first()?, libc::IPPROTO_TCP as u8);
     request[ASKED_IDENTITY..].copy_from_slice(socket.get(IDENTITY)?);
     Some(message(DESTROY, ACKNOWLEDGE, &request, &Attributes::new()))
+}
+
+fn carries_data(socket: &[u8]) -> bool {
+    let waits = |at| u32_at(socket, at).is_some_and(|bytes| bytes > 0);
+    let info = socket.get(SOCKET..).and_then(|rest| find(rest, INFO));
+    // It has no times before its handshake is complete.
+    let is_recent = |at| (info.and_then(|it| u32_at(it, at))).is_none_or(|ms| ms < FAR_PAUSE);
+    waits(UNREAD) || waits(UNCONFIRMED) || is_recent(SINCE_SENT) || is_recent(SINCE_RECEIVED)
 }
 
 fn is_busy_socket(socket: &[u8]) -> bool {

@@ -1,19 +1,14 @@
 //! The changes that move an address, with the run of its job.
 
 use model::address::FloatingAddress;
-use model::constraint::Constraint;
 use model::routing::RoutingChange;
 use model::service::RevisionCause;
-use model::{Change, NodeId, ServiceSpec, Timestamp};
+use model::{Change, Feature, NodeId, ServiceSpec, Timestamp};
 use std::sync::Arc;
 use store::Store;
 
-/// The variable that tells the job the address, without its prefix length.
-const ADDRESS_VARIABLE: &str = "STARLING_ADDRESS";
-/// The variable that tells the job the new holder's host name.
-const NODE_VARIABLE: &str = "STARLING_NODE";
-/// The key of the constraint that keeps the job on the holder.
-const NODE_ID: &str = "node.id";
+/// Begins the reason of an address for as long as its holder does not serve it. The cause follows, up to a semicolon.
+const NOT_ACTIVE: &str = "NOT ACTIVE: ";
 
 /// The changes that give `address` to the node `to`, and start a run of its job there. A job that cannot run is named in
 /// the reason. If `to` is the holder already, only the reason changes. The address may be a new one.
@@ -29,7 +24,7 @@ pub fn moved(
     match run.map(|to| run_job(view, address, to)).transpose() {
         Ok(run) => [put(view, address, to, reason, now)]
             .into_iter()
-            .chain(run)
+            .chain(run.flatten())
             .collect(),
         Err(why) => vec![put(view, address, to, &not_run(address, reason, why), now)],
     }
@@ -43,11 +38,33 @@ pub(super) fn moved_without_job(
     reason: &str,
     now: Timestamp,
 ) -> Vec<Change> {
-    let reason = match address.spec.on_move.is_empty() {
+    let reason = match address.spec.on_move.is_empty() || view.has(Feature::AddressChecks) {
         true => reason.to_owned(),
         false => not_run(address, reason, "its update was refused"),
     };
     vec![put(view, address, Some(to), &reason, now)]
+}
+
+/// The change that makes an address that stays show the `flaw` of its holder, or that there is none, if it needs one.
+pub(super) fn shown(
+    view: &Store,
+    old: &FloatingAddress,
+    flaw: Option<&str>,
+) -> Option<Vec<Change>> {
+    let earlier = old.reason.strip_prefix(NOT_ACTIVE);
+    let earlier = earlier.and_then(|rest| rest.split_once("; "));
+    let reason = earlier.map_or(old.reason.as_str(), |(_, reason)| reason);
+    let address = FloatingAddress {
+        reason: match flaw {
+            Some(flaw) => format!("{NOT_ACTIVE}the node {flaw}; {reason}"),
+            None => reason.to_owned(),
+        },
+        is_unserved: flaw.is_some() && view.has(Feature::AddressChecks),
+        ..old.clone()
+    };
+    let (is_new, expected) = (address != *old, Some(old.generation));
+    let put = RoutingChange::PutAddress { expected, address };
+    is_new.then(|| vec![Change::Routing(Box::new(put))])
 }
 
 fn not_run(address: &FloatingAddress, reason: &str, why: &str) -> String {
@@ -67,6 +84,7 @@ fn put(
     if to != old.holder {
         (address.holder, address.moved_at) = (to, now);
         address.generation += 1;
+        address.is_unserved = false;
     }
     let is_same = |it: &FloatingAddress| it.spec.address.addr() == old.spec.address.addr();
     let exists = super::all(view).iter().any(is_same);
@@ -74,12 +92,13 @@ fn put(
     Change::Routing(Box::new(RoutingChange::PutAddress { expected, address }))
 }
 
-/// The update that starts a run of the address's job on `holder` only, or why there can be none.
+/// The update that starts a run of the address's job on `holder` only, or why there can be no run. Without managers of
+/// 0.4.0 it needs none, because the store starts the run.
 fn run_job(
     view: &Store,
     address: &FloatingAddress,
     holder: &NodeId,
-) -> Result<Change, &'static str> {
+) -> Result<Option<Change>, &'static str> {
     let job = view.service_by_name(&address.spec.on_move);
     let job = job.ok_or("it does not exist")?;
     if !job.spec.mode.is_job() {
@@ -92,32 +111,20 @@ fn run_job(
     if view.is_frozen(&job.id) {
         return Err("it is frozen since the restore");
     }
-    let mut spec = ServiceSpec::clone(&job.spec);
-    let task = Arc::make_mut(&mut spec.task);
+    if view.has(Feature::AddressChecks) {
+        return Ok(None);
+    }
+    let mut task = address.job_on(&job.spec.task, view.node(holder).map(AsRef::as_ref));
     // Only this starts a run of a job with a schedule.
     task.force_update = task.force_update.saturating_add(1);
-    let constraints = &mut task.placement.get_or_insert_default().constraints;
-    constraints.retain(|text| !names_a_node(text));
-    constraints.push(format!("{NODE_ID}=={holder}"));
-    let name = view
-        .node(holder)
-        .map_or(holder.as_str(), |it| it.hostname());
-    let ip = address.spec.address.addr().to_string();
-    for (variable, value) in [(ADDRESS_VARIABLE, ip.as_str()), (NODE_VARIABLE, name)] {
-        let env = &mut task.container.env;
-        env.retain(|line| line.split('=').next() != Some(variable));
-        env.push(format!("{variable}={value}"));
-    }
-    Ok(Change::UpdateService {
+    Ok(Some(Change::UpdateService {
         id: job.id.clone(),
         if_version: job.meta.version,
-        spec: Arc::new(spec),
+        spec: Arc::new(ServiceSpec {
+            task: Arc::new(task),
+            ..ServiceSpec::clone(&job.spec)
+        }),
         cause: RevisionCause::Update,
         status: None,
-    })
-}
-
-fn names_a_node(constraint: &str) -> bool {
-    Constraint::parse(constraint)
-        .is_ok_and(|it| it.key().eq_ignore_ascii_case(NODE_ID) && it.wanted().is_some())
+    }))
 }

@@ -1,11 +1,14 @@
 //! Gives each floating address one holder, and another when the holder can no longer serve it.
 //!
-//! A move breaks the connections to the address. So an address stays while only its holder's daemon is gone, while the
+//! A move breaks the connections to the address. So an address stays while its holder serves without a daemon, while the
 //! holder's host answers a new leader, and when a better node comes back. This loop does not wait for the others: its
 //! decisions depend on no task, and a site is down until they are applied.
 
 mod change;
+mod handover;
+mod probes;
 mod rank;
+mod serving;
 mod watch;
 
 pub use change::moved;
@@ -17,7 +20,8 @@ use model::address::FloatingAddress;
 use model::node::Away;
 use model::{Change, Feature, Node, NodeId, NodeState, Proposal, Timestamp};
 use rank::{Grade, Load, Said};
-use std::collections::BTreeMap;
+use serving::{Fault, Serving};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use store::{Event, Store};
 use watch::Watches;
@@ -27,8 +31,8 @@ use watch::Watches;
 const ATTEMPTS_WITH_JOB: u32 = 2;
 /// The reason of an address in a clone.
 const SUSPENDED: &str = "this swarm is a clone, and announces no address until routing is resumed";
-/// Begins the reason of an address for as long as its holder cannot add it.
-const NOT_ADDED: &str = "NOT ACTIVE: the node cannot add it (see 'starling swarm doctor'); ";
+/// What is wrong with a holder that keeps an address although it refuses it.
+const NOT_ADDED: &str = "cannot add it (see 'starling swarm doctor')";
 
 /// The loop's state. It is reset when leadership changes.
 #[derive(Default)]
@@ -38,6 +42,11 @@ pub(super) struct Addresses {
     under_way: BTreeMap<ProposalToken, IpAddr>,
     memory: BTreeMap<IpAddr, Memory>,
     pub(super) holders: Watches,
+    /// When the holders are checked next.
+    checks_at: Option<Timestamp>,
+    pub(super) probes: probes::Probes,
+    /// The nodes that have yet to be told of a probe or a handover.
+    pub(super) concerned: BTreeSet<NodeId>,
 }
 
 /// What the loop remembers of one address.
@@ -48,6 +57,14 @@ struct Memory {
     refused_by: BTreeMap<NodeId, SessionId>,
     /// The proposals in a row that were refused.
     failures: u32,
+    serving: Serving,
+    /// The former holders at which the leader got no answer. Only holding the address again can clear a node.
+    doubted: BTreeSet<NodeId>,
+    /// Whether the holder had a [`Fault`] when the loop last ran.
+    is_faulty: bool,
+    /// The last generation that was noticed, with its holder.
+    seen: Option<(u64, Option<NodeId>)>,
+    handover: Option<handover::Handover>,
 }
 
 /// Why an address should leave its holder, with the words for the user.
@@ -57,7 +74,7 @@ enum Cause {
     /// The node probably does not serve it. Any other is better.
     Lost(&'static str),
     /// It moves only to a node with a better grade.
-    Lesser(Grade),
+    Lesser(Grade, &'static str),
 }
 
 impl Addresses {
@@ -66,11 +83,17 @@ impl Addresses {
         self.is_settled = false;
     }
 
+    pub(super) fn due(&self) -> Option<Timestamp> {
+        let due = [self.holders.due(), self.checks_at, self.probes.due()];
+        due.into_iter().flatten().min()
+    }
+
     /// Notes the events of an entry. Services matter because the first route requires a router of each holder.
     pub(super) fn note(&mut self, events: &[Event]) {
         let matters =
             |it: &Event| matches!(it, Event::Cluster(_) | Event::Node(_) | Event::Service(_));
-        self.is_settled &= !events.iter().any(matters);
+        // A handover may wait for a job.
+        self.is_settled &= !events.iter().any(matters) && !self.has_handovers();
     }
 
     /// Takes the outcome of a proposal. Returns whether it was this loop's.
@@ -102,7 +125,11 @@ impl Leader {
     /// Probes the holders that are silent, and proposes the moves that are due.
     pub(super) fn place_addresses(&mut self, step: &mut Step<'_>) {
         let (view, now) = (step.view, step.now);
+        self.addresses.is_settled &= self.addresses.checks_at.is_none_or(|at| now < at);
         if !self.addresses.is_settled {
+            self.begin_handovers(step);
+            self.end_handovers(step);
+            self.check_holders(step);
             self.watch_holders(step);
         }
         for node in self.addresses.holders.due_probes(now) {
@@ -125,8 +152,9 @@ impl Leader {
         let mut load = Load::of(view);
         for address in all(view) {
             self.note_refusal(address);
+            self.note_fault(step, address);
             let changes = self.decide_holder(step, address, &mut load);
-            if let Some(changes) = changes.or_else(|| self.show_refusal(step, address)) {
+            if let Some(changes) = changes.or_else(|| self.show_flaw(step, address)) {
                 let proposal = Proposal {
                     request: None,
                     at: now,
@@ -162,26 +190,40 @@ impl Leader {
         });
         if let Some(holder) = &address.holder
             && let Some(session) = self.sessions.get(holder)
-            && (session.router_status.as_ref()).is_some_and(|it| it.refused.contains(&ip))
+            && (session.router_status.as_ref())
+                .is_some_and(|it| it.refused.contains(&ip) && !it.unplugged.contains(&ip))
         {
             refused_by.insert(holder.clone(), session.id);
         }
     }
 
-    /// The change that makes the reason of an address that stays say whether its holder could add it, if it needs one.
-    fn show_refusal(&self, step: &Step<'_>, address: &FloatingAddress) -> Option<Vec<Change>> {
-        let said = self.said(address, address.holder.as_ref()?)?;
-        let start = if said.refuses { NOT_ADDED } else { "" };
-        let reason = format!("{start}{}", address.reason.trim_start_matches(NOT_ADDED));
-        (said.has_reported && reason != address.reason).then(|| {
-            moved(
-                step.view,
-                address,
-                address.holder.clone(),
-                &reason,
-                step.now,
-            )
-        })
+    /// Remembers whether the holder serves the address.
+    fn note_fault(&mut self, step: &Step<'_>, address: &FloatingAddress) {
+        let fault = self.fault(step.view, address, step.now);
+        let memory = self.addresses.memory.entry(address.spec.address.addr());
+        let memory = memory.or_default();
+        memory.is_faulty = fault.is_some();
+        let is_other = |id: &NodeId| address.holder.as_ref() != Some(id);
+        (memory.doubted).retain(|id| is_other(id) && step.view.node(id).is_some());
+        if fault == Some(Fault::Unreached) {
+            memory.doubted.extend(address.holder.clone());
+        }
+    }
+
+    /// The change that makes an address that stays show whether its holder serves it, if it needs one.
+    fn show_flaw(&self, step: &Step<'_>, address: &FloatingAddress) -> Option<Vec<Change>> {
+        let (view, holder) = (step.view, step.view.node(address.holder.as_ref()?)?);
+        let said = self.said(address, &holder.id).filter(|it| it.has_reported);
+        let flaw = match (said, self.fault(view, address, step.now)) {
+            (Some(said), _) if said.refuses => Some(NOT_ADDED),
+            (Some(said), _) if said.is_failing && crate::routing::runs_router(view, holder) => {
+                Some(Grade::NoRouter.flaw())
+            }
+            (_, Some(fault)) => Some(fault.flaw()),
+            (Some(_), None) => None,
+            (None, None) => return None,
+        };
+        change::shown(view, address, flaw)
     }
 
     /// What a node has said on its session; `None` if it has none or is shutting down.
@@ -192,7 +234,10 @@ impl Leader {
         (!self.liveness.is_leaving(node)).then(|| Said {
             has_reported: status.is_some(),
             is_failing: status.is_some_and(|it| it.failing),
-            refuses: memory.is_some_and(|it| it.refused_by.contains_key(node)),
+            refuses: memory.is_some_and(|it| it.refused_by.contains_key(node))
+                || status.is_some_and(|it| it.unplugged.contains(&address.spec.address.addr())),
+            is_doubted: address.holder.as_ref() != Some(node)
+                && memory.is_some_and(|it| it.doubted.contains(node)),
         })
     }
 
@@ -218,9 +263,13 @@ impl Leader {
             Some(Some(node)) => Some(self.cause(view, address, node, now)?),
         };
         // A node that has not reported yet may be worse than the holder, and the address would come back.
-        let can_wait = matches!(cause, Some(Cause::Lesser(_)));
+        let can_wait = matches!(cause, Some(Cause::Lesser(..)));
+        // If the leader's own link is the cause, its node is the one that cannot serve.
+        let is_unreached = self.fault(view, address, now) == Some(Fault::Unreached);
+        let suspect = self.own.as_ref().filter(|_| is_unreached);
         let said = |id: &NodeId| {
-            let is_candidate = Some(id) != holder && !self.liveness.quiet().contains(id);
+            let is_candidate =
+                ![holder, suspect].contains(&Some(id)) && !self.liveness.quiet().contains(id);
             self.said(address, id)
                 .filter(|it| is_candidate && (it.has_reported || !can_wait))
         };
@@ -229,8 +278,8 @@ impl Leader {
             (None, Some(_)) => return None,
             (Some((to, _)), None) => (to, ""),
             (Some((to, _)), Some(Cause::Barred(what) | Cause::Lost(what))) => (to, what),
-            (Some((to, grade)), Some(Cause::Lesser(own))) if grade < own => (to, own.flaw()),
-            (Some(_), Some(Cause::Lesser(_))) => return None,
+            (Some((to, grade)), Some(Cause::Lesser(own, what))) if grade < own => (to, what),
+            (Some(_), Some(Cause::Lesser(..))) => return None,
         };
         let reason = match holder {
             Some(id) => {
@@ -282,6 +331,11 @@ impl Leader {
             return Some(Cause::Lost("does not answer"));
         }
         let grade = rank::grade(view, holder, said.unwrap_or_default());
-        (grade > Grade::Paused).then_some(Cause::Lesser(grade))
+        match self.fault(view, address, now) {
+            Some(fault) if grade < Grade::NoRouter => {
+                Some(Cause::Lesser(Grade::NoRouter, fault.flaw()))
+            }
+            _ => (grade > Grade::Paused).then_some(Cause::Lesser(grade, grade.flaw())),
+        }
     }
 }

@@ -12,7 +12,9 @@ pub(super) enum Grade {
     /// As with tasks, it keeps what it has.
     Paused,
     Drained,
-    /// There are routes, and the node runs no router or one that fails.
+    /// The leader got no answer at the address when the node last held it.
+    Doubted,
+    /// There are routes, and the node runs no router or one that fails. A holder that does not serve has it too.
     NoRouter,
     Refuses,
 }
@@ -21,7 +23,7 @@ impl Grade {
     /// What is wrong with a node of this grade, for the user.
     pub(super) fn flaw(self) -> &'static str {
         match self {
-            Grade::Good | Grade::Paused => "is not the best choice",
+            Grade::Good | Grade::Paused | Grade::Doubted => "is not the best choice",
             Grade::Drained => "was drained",
             Grade::NoRouter => "has no working router",
             Grade::Refuses => "could not add the address: see its daemon's log",
@@ -35,6 +37,7 @@ pub(super) struct Said {
     pub(super) has_reported: bool,
     pub(super) is_failing: bool,
     pub(super) refuses: bool,
+    pub(super) is_doubted: bool,
 }
 
 /// How many addresses each node holds.
@@ -94,6 +97,9 @@ pub(super) fn grade(view: &Store, node: &Node, said: Said) -> Grade {
     }
     if view.has_routes() && (said.is_failing || !crate::routing::runs_router(view, node)) {
         return Grade::NoRouter;
+    }
+    if said.is_doubted {
+        return Grade::Doubted;
     }
     match node.spec.availability {
         Availability::Active => Grade::Good,

@@ -184,10 +184,40 @@ impl Leader {
                 Err(error) => return reply(step, token, Err(error)),
             }
         }
-        self.decide_request(step, token, request, 1);
+        match self.prober_for(step, &request) {
+            Some((node, spec)) => self.begin_probe(step, node, spec, token, request),
+            None => self.decide_request(step, token, request, 1),
+        }
     }
 
-    fn decide_request(
+    /// The node that has to find a new floating address free before the request is decided.
+    fn prober_for(
+        &self,
+        step: &mut Step<'_>,
+        request: &WriteRequest,
+    ) -> Option<(model::NodeId, model::address::AddressSpec)> {
+        let Write::Routing(write) = &request.write else {
+            return None;
+        };
+        // A cloud's network answers for any address.
+        let spec = match &**write {
+            RoutingWrite::AddAddress(spec) if spec.on_move.is_empty() => spec,
+            _ => return None,
+        };
+        let mut context = RequestContext {
+            proposed_networks: &self.requests.networks,
+            now: step.now,
+            view: step.view,
+            ids: step.ids,
+            grant: &request.actor.grant,
+            check_key: self.check_key,
+        };
+        let is_valid = self.isolated(|| Ok(decide(&mut context, request.write.clone()).is_ok()));
+        is_valid.ok().filter(|is_valid| *is_valid)?;
+        Some((self.prober(step.view, spec)?, spec.clone()))
+    }
+
+    pub(super) fn decide_request(
         &mut self,
         step: &mut Step<'_>,
         token: RequestToken,
@@ -279,7 +309,11 @@ impl Leader {
     }
 }
 
-fn reply(step: &mut Step<'_>, token: RequestToken, result: Result<Written, ControlError>) {
+pub(super) fn reply(
+    step: &mut Step<'_>,
+    token: RequestToken,
+    result: Result<Written, ControlError>,
+) {
     step.out.push(Output::Reply { token, result });
 }
 

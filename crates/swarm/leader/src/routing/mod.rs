@@ -52,20 +52,6 @@ pub fn runs_router(view: &Store, node: &Node) -> bool {
     view.has_routes() && node.has(Feature::Routes) && view.cluster().is_some_and(admits)
 }
 
-/// The addresses that a node is to hold.
-fn held_by(view: &Store, node: &NodeId) -> Vec<HeldAddress> {
-    let state = view.cluster().map(|cluster| &cluster.routing);
-    let addresses = state.iter().filter(|it| !it.suspended);
-    let addresses = addresses.flat_map(|it| &it.addresses);
-    let own = addresses.filter(|it| it.holder.as_ref() == Some(node));
-    let held = own.map(|it| HeldAddress {
-        address: it.spec.address,
-        interface: it.spec.interface.clone(),
-        generation: it.generation,
-    });
-    held.collect()
-}
-
 impl Routing {
     /// Starts a leadership. No router is known to have anything.
     pub(super) fn start(view: &Store) -> Routing {
@@ -101,8 +87,8 @@ impl Routing {
     /// The update that brings a session up to date, given the `shared` changes of the table.
     fn update(
         &self,
-        view: &Store,
         node: &NodeId,
+        addresses: Vec<HeldAddress>,
         sent: &mut Sent,
         shared: &RoutingUpdate,
     ) -> RoutingUpdate {
@@ -117,7 +103,7 @@ impl Routing {
             }
             (false, false) => {}
         }
-        let before = std::mem::replace(&mut sent.addresses, held_by(view, node));
+        let before = std::mem::replace(&mut sent.addresses, addresses);
         let is_held = |ip| sent.addresses.iter().any(|it| it.address.addr() == ip);
         let gone = before.iter().map(|it| it.address.addr());
         let gone = gone.filter(|ip| !is_held(*ip));
@@ -132,6 +118,7 @@ impl Routing {
 impl Leader {
     /// Sends a session its first update, unless it has had one or its node would not understand it.
     pub(super) fn send_all_routing(&mut self, step: &mut Step<'_>, node: &NodeId) {
+        self.begin_handovers(step);
         let Some(session) = self.sessions.get_mut(node) else {
             return;
         };
@@ -140,9 +127,10 @@ impl Leader {
         }
         let sent = session.routing.insert(Sent::default());
         let nothing = RoutingUpdate::default();
+        let addresses = self.addresses.told_to(step.view, node);
         let update = RoutingUpdate {
             complete: true,
-            ..self.routing.update(step.view, node, sent, &nothing)
+            ..self.routing.update(node, addresses, sent, &nothing)
         };
         self.routing.routers.restart(node, update.index);
         step.out.push(Output::Route {
@@ -154,6 +142,7 @@ impl Leader {
 
     /// Sends the changes that an entry made. Runs after the entry's facts are sent.
     pub(super) fn send_routing(&mut self, step: &mut Step<'_>, index: u64, events: &[Event]) {
+        self.begin_handovers(step);
         let (view, routing) = (step.view, &mut self.routing);
         let before = routing.index;
         routing.index = before.max(index);
@@ -161,7 +150,7 @@ impl Leader {
         let shared = routing.table.follow(view, events);
         let has_routes = routing.table.has_routes();
         let mut concerns_all = had_routes != has_routes;
-        let mut concerned = BTreeSet::new();
+        let mut concerned = std::mem::take(&mut self.addresses.concerned);
         for event in events {
             match event {
                 Event::Cluster(Changed {
@@ -189,14 +178,33 @@ impl Leader {
             routing.routers.table_changed(before, routing.index);
             concerned.extend(routing.routers.nodes().cloned());
         }
-        for node in concerned {
+        if !is_empty(&shared) {
+            self.note_missed_change(view);
+        }
+        self.send_updates(step, concerned, &shared);
+    }
+
+    /// Sends the changes of addresses that no entry has caused.
+    pub(super) fn send_addresses(&mut self, step: &mut Step<'_>) {
+        let concerned = std::mem::take(&mut self.addresses.concerned);
+        self.send_updates(step, concerned, &RoutingUpdate::default());
+    }
+
+    fn send_updates(
+        &mut self,
+        step: &mut Step<'_>,
+        nodes: BTreeSet<NodeId>,
+        shared: &RoutingUpdate,
+    ) {
+        for node in nodes {
             let Some(session) = self.sessions.get_mut(&node) else {
                 continue;
             };
             let Some(sent) = &mut session.routing else {
                 continue;
             };
-            let update = routing.update(view, &node, sent, &shared);
+            let addresses = self.addresses.told_to(step.view, &node);
+            let update = self.routing.update(&node, addresses, sent, shared);
             if !is_empty(&update) {
                 step.out.push(Output::Route {
                     node,
@@ -223,13 +231,21 @@ impl Leader {
         let given = current.routing.iter().flat_map(|sent| &sent.addresses);
         let given = given.map(|it| it.address.addr());
         status.refused = given.filter(|it| status.refused.contains(it)).collect();
+        let probed = std::mem::take(&mut status.probed);
         self.routing.routers.reported(node, &status);
-        let is_known =
-            |old: &RouterStatus| (old.failing, &old.refused) == (status.failing, &status.refused);
+        let is_known = |old: &RouterStatus| {
+            let index = status.index;
+            status
+                == RouterStatus {
+                    index,
+                    ..old.clone()
+                }
+        };
         if !current.router_status.as_ref().is_some_and(is_known) {
             self.addresses.reconsider();
         }
         current.router_status = Some(status);
+        self.addresses.probes.reported(node, &probed);
     }
 
     /// Tells the driver how far all routers have come, if that is further than before.

@@ -1,5 +1,9 @@
 //! Which node holds a floating address, and when it moves.
 
+mod jobs;
+mod planned;
+mod serving;
+
 use super::routing::{
     SITE, agent, current, cut_power, edit_node, elect, limit_routers, report_router, routed,
 };
@@ -27,6 +31,34 @@ fn held() -> Harness {
     h.advance(SECOND);
     assert_eq!(holder(&h), "a");
     h
+}
+
+/// Makes all managers ones of this version.
+fn upgrade_managers(h: &mut Harness) {
+    let format = model::Feature::AddressChecks.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+}
+
+/// As [`held`], with a route whose tasks are on `c`.
+fn site() -> (Harness, ServiceId) {
+    let mut h = held();
+    upgrade_managers(&mut h);
+    let web = h.create(changed(&routed("web", 2, SITE), |task| {
+        task.placement.get_or_insert_default().constraints = vec!["node.id==c".into()];
+    }));
+    h.advance(SECOND);
+    assert_eq!((h.running(&web).len(), holder(&h)), (2, "a".into()));
+    (h, web)
+}
+
+fn request(write: model::routing::RoutingWrite) -> Write {
+    Write::Routing(Box::new(write))
+}
+
+fn move_to(h: &mut Harness, node: &str) {
+    let (address, to) = (address(h).spec.address.addr(), Some(node.into()));
+    let write = model::routing::RoutingWrite::MoveAddress { address, to };
+    h.execute(request(write)).unwrap();
 }
 
 fn address(h: &Harness) -> FloatingAddress {

@@ -94,6 +94,14 @@ struct Agent {
     router_fails: bool,
     /// Whether it can hold no address.
     refuses: bool,
+    /// The addresses whose device has no carrier.
+    unplugged: Vec<std::net::IpAddr>,
+    /// Whether it has requests that a move waits for.
+    is_busy: bool,
+    /// The machine that answers its probes for new addresses.
+    owner: &'static str,
+    /// How the leader's checks of its router end, if they fail.
+    check_fails: Option<crate::RouterAnswer>,
     /// Whether the agent has stopped applying facts and routes.
     stuck: bool,
     /// Whether every task that it starts fails.
@@ -172,14 +180,23 @@ impl Agent {
     }
 
     fn router_status(&self) -> RouterStatus {
-        let held = self.items.keys().filter_map(|key| match key {
-            RoutingKey::Address(address) => Some(*address),
+        let held = self.items.values().filter_map(|item| match item {
+            RoutingItem::Address(held) => Some((held.address.addr(), held)),
             _ => None,
+        });
+        let refused = held.clone().map(|(ip, _)| ip);
+        let finished = held.clone().filter(|(_, it)| it.finishes && !self.is_busy);
+        let probed = held.filter(|(_, it)| it.only_probes).map(|(address, _)| {
+            let owner = self.owner.into();
+            model::address::ProbedAddress { address, owner }
         });
         RouterStatus {
             index: self.updates.last().map_or(0, |it| it.index),
             failing: self.router_fails,
-            refused: held.filter(|_| self.refuses).collect(),
+            refused: (refused.filter(|ip| self.refuses || self.unplugged.contains(ip))).collect(),
+            unplugged: self.unplugged.clone(),
+            finished: finished.map(|(ip, _)| ip).collect(),
+            probed: probed.collect(),
         }
     }
 
@@ -496,6 +513,13 @@ impl Harness {
                         false => Input::ProbeFailed { node, target },
                     };
                     answers.extend(Some(outcome).filter(|_| !self.probes_hang));
+                }
+                Output::CheckRouter(check) => {
+                    let routing = &self.store.cluster().unwrap().routing;
+                    let holder = routing.address(check.address).unwrap().holder.as_ref();
+                    let fails = self.agents[holder.unwrap()].check_fails;
+                    let answer = fails.unwrap_or(crate::RouterAnswer::Given);
+                    answers.push(Input::RouterChecked(check, answer));
                 }
                 Output::WakeAt(at) => self.wake = Some(at),
             }

@@ -25,6 +25,8 @@ struct Holder {
     changes: watch::Receiver<Vec<IpAddr>>,
     /// What it was last told to hold; `None` if it has to be asked again.
     held: Option<Vec<HeldAddress>>,
+    /// The addresses whose device is not connected, also those that have moved since.
+    unplugged: Vec<IpAddr>,
 }
 
 impl Holder {
@@ -34,9 +36,14 @@ impl Holder {
             return None;
         }
         self.held = Some(wanted.clone());
-        let refused = self.floating.hold(wanted).await.into_iter();
+        let ips = super::ips(&wanted);
+        let refused = self.floating.hold(wanted).await;
+        let unplugged = refused.iter().filter(|(_, error)| error.is_unplugged());
+        self.unplugged = unplugged.map(|(at, _)| *at).collect();
         Some(
             refused
+                .into_iter()
+                .filter(|(at, _)| ips.contains(at))
                 .map(|(at, error)| (at, with_causes(&error)))
                 .collect(),
         )
@@ -60,7 +67,10 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
     let mut holder: Option<Holder> = None;
     loop {
         let now = *asked.borrow_and_update();
-        let wanted = lock(&shared.known).table.addresses();
+        let mut wanted = lock(&shared.known).table.addresses();
+        if let Some(wanted) = &mut wanted {
+            wanted.retain(|it| !it.only_probes);
+        }
         is_needed |= wanted.as_ref().is_some_and(|wanted| !wanted.is_empty());
         let mut refused = None;
         if is_needed && holder.is_none() {
@@ -70,6 +80,7 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
                         changes: floating.refused(),
                         floating,
                         held: None,
+                        unplugged: Vec::new(),
                     });
                 }
                 Err(error) => refused = Some(refuse_all(wanted.iter().flatten(), &error)),
@@ -82,6 +93,9 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
             progress.addresses = now;
             if let Some(refused) = refused {
                 progress.refused = refused;
+            }
+            if let Some(holder) = &holder {
+                progress.unplugged.clone_from(&holder.unplugged);
             }
         });
         let event = async {

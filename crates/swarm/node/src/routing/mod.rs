@@ -1,9 +1,12 @@
 //! This node's router and floating addresses. They outlive its agents and sessions, and for a while its daemon.
 //!
-//! The router, the addresses and the status each have a task, so that none waits for the slow work of another.
+//! The router, the addresses, their checks and the status each have a task, so that none waits for the slow work of another.
 
 mod addresses;
+mod check;
+mod handover;
 mod metrics;
+mod probes;
 mod routers;
 mod status;
 mod table;
@@ -12,10 +15,12 @@ mod tests;
 
 use engine::Engine;
 use isolation::lock;
+use model::address::HeldAddress;
 use model::doctor::Problem;
 use model::network::Facts;
 use model::routing::{Egress, RouteCounters, RouterStatus, RoutingUpdate};
 use status::{Asked, Progress};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -48,6 +53,7 @@ struct Shared {
     status: watch::Sender<RouterStatus>,
     /// Those who wait for counters.
     readers: Mutex<Vec<oneshot::Sender<Vec<RouteCounters>>>>,
+    handover: Mutex<handover::Orders>,
 }
 
 #[derive(Default)]
@@ -68,6 +74,7 @@ impl Routing {
             progress: watch::Sender::default(),
             status: watch::Sender::default(),
             readers: Mutex::default(),
+            handover: Mutex::default(),
         }))
     }
 
@@ -76,6 +83,9 @@ impl Routing {
     pub(crate) fn start(&self, engine: &Engine) {
         isolation::plain::spawn(routers::run(Arc::clone(&self.0), engine.clone()));
         isolation::plain::spawn(addresses::run(Arc::clone(&self.0), engine.clone()));
+        isolation::plain::spawn(check::run(Arc::clone(&self.0)));
+        isolation::plain::spawn(handover::run(Arc::clone(&self.0)));
+        isolation::plain::spawn(probes::run(Arc::clone(&self.0)));
         isolation::plain::spawn(status::run(Arc::clone(&self.0)));
     }
 
@@ -92,6 +102,12 @@ impl Routing {
     /// Whether [`Routing::join`] was called after the last [`Routing::release`].
     pub(crate) fn has_joined(&self) -> bool {
         lock(&self.0.known).is_member
+    }
+
+    /// Lets the requests at this node's addresses finish, before a shutdown. New connections wait for the next holder.
+    pub(crate) async fn finish_requests(&self) {
+        let addresses = self.0.addresses(|it| !it.only_probes);
+        handover::pause(&self.0, &ips(&addresses)).await;
     }
 
     /// Releases the addresses and closes the ports. The routers finish their requests in the background.
@@ -203,7 +219,26 @@ impl Routing {
     }
 }
 
+fn ips(addresses: &[HeldAddress]) -> Vec<IpAddr> {
+    addresses.iter().map(|it| it.address.addr()).collect()
+}
+
 impl Shared {
+    /// The addresses that the leader has named, as far as `wanted` selects them.
+    fn addresses(&self, wanted: fn(&HeldAddress) -> bool) -> Vec<HeldAddress> {
+        let all = lock(&self.known).table.addresses().unwrap_or_default();
+        all.into_iter().filter(wanted).collect()
+    }
+
+    /// Completes when [`Shared::addresses`] differs from `known`.
+    async fn addresses_change(&self, wanted: fn(&HeldAddress) -> bool, known: &[HeldAddress]) {
+        let mut asked = self.asked.subscribe();
+        while self.addresses(wanted) == known {
+            // `self` has the sender.
+            drop(asked.changed().await);
+        }
+    }
+
     /// Begins a new round of the tasks, and returns its number.
     fn ask(&self, change: impl FnOnce(&mut Asked)) -> u64 {
         self.asked.send_modify(|asked| {

@@ -48,7 +48,19 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
             // The last router is gone only once its rules are.
             progress.health.has_processes |= has_processes;
         });
+        let orders = lock(&shared.handover).take();
+        routers.ignore(&orders.paused);
+        if orders.renews {
+            routers.renew();
+        }
         routers.maintain(&source).await;
+        if !orders.waiting.is_empty() {
+            let is_finishing = routers.is_finishing(source.absence_limit()).await;
+            for waiting in orders.waiting {
+                // It may have given up.
+                let _ = waiting.send(is_finishing);
+            }
+        }
         shared.progress.send_modify(|progress| {
             (progress.routers, progress.health) = (now, routers.health());
         });

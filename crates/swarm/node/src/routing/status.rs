@@ -1,6 +1,7 @@
 //! What the leader is told about this node's router and addresses.
 
 use super::Shared;
+use model::address::ProbedAddress;
 use model::routing::RouterStatus;
 use router_process::Health;
 use std::collections::BTreeMap;
@@ -35,6 +36,12 @@ pub(super) struct Progress {
     pub(super) addresses: Asked,
     /// The addresses that cannot be held, with the causes.
     pub(super) refused: BTreeMap<IpAddr, String>,
+    /// Whether the router listens, but has not answered for some seconds.
+    pub(super) hangs: bool,
+    /// These three are as in [`RouterStatus`].
+    pub(super) unplugged: Vec<IpAddr>,
+    pub(super) finished: Vec<IpAddr>,
+    pub(super) probed: Vec<ProbedAddress>,
 }
 
 /// Decides when a status is sent.
@@ -51,11 +58,14 @@ impl Reporter {
     pub(super) fn next(&mut self, progress: &Progress, now: Instant) -> Option<RouterStatus> {
         let is_missing = progress.health.is_wanted && !progress.health.listens;
         self.failing_at = is_missing.then(|| self.failing_at.unwrap_or(now + FAILING_AFTER));
-        let failing = self.failing_at.is_some_and(|at| at <= now);
+        let failing = self.failing_at.is_some_and(|at| at <= now) || progress.hangs;
         let mut status = RouterStatus {
             index: self.last.index,
             failing,
             refused: progress.refused.keys().copied().collect(),
+            unplugged: progress.unplugged.clone(),
+            finished: progress.finished.clone(),
+            probed: progress.probed.clone(),
         };
         let mut is_news = false;
         // An ACME server may be sent to this host as soon as the leader has the index.

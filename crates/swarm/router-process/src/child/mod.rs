@@ -155,7 +155,8 @@ impl Router {
             protocol::HELLO => {
                 self.absence_limit = decode(&request.content)?;
                 // Each thread of the server takes part, so that the daemon gets no answer if one hangs.
-                isolation::plain::spawn_blocking(move || drop(server.counters())).await?;
+                let requests = isolation::plain::spawn_blocking(move || server.requests());
+                self.hello.requests = requests.await?;
                 Ok(encode(&self.hello))
             }
             protocol::UPDATE => {

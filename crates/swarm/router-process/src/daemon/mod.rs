@@ -17,6 +17,7 @@ use process::Process;
 use rules::Rules;
 use starting::Attempts;
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
@@ -72,6 +73,8 @@ pub struct Routers {
     /// Oldest first.
     processes: Vec<Process>,
     listeners: Option<Listeners>,
+    /// Whether the listeners may ignore some connections, also by the order of an earlier daemon.
+    may_ignore: bool,
     rules: Rules,
     attempts: Attempts,
     ping_at: Instant,
@@ -89,6 +92,7 @@ impl Routers {
             is_wanted: false,
             processes: Vec::new(),
             listeners: None,
+            may_ignore: true,
             attempts: Attempts::default(),
             ping_at: Instant::now(),
             exited: Totals::default(),
@@ -150,6 +154,38 @@ impl Routers {
                 self.rules.remove().await;
             }
         })
+    }
+
+    /// Makes the next [`Routers::maintain`] replace the router, which then asks its clients to use new connections.
+    pub fn renew(&mut self) {
+        for process in &mut self.processes {
+            process.is_renewed = process.listens();
+            process.is_current = false;
+        }
+    }
+
+    /// Whether the router that [`Routers::renew`] has replaced has requests in progress.
+    pub fn is_finishing(&mut self, absence_limit: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Some(process) = self.processes.iter_mut().find(|it| it.is_renewed) else {
+                return false;
+            };
+            let hello = process.hello(absence_limit).await;
+            hello.is_some_and(|it| it.requests > 0)
+        })
+    }
+
+    /// Ignores attempts to connect to exactly these addresses. Their clients try again after a second.
+    pub fn ignore(&mut self, addresses: &[IpAddr]) {
+        if let Some(listeners) = &self.listeners
+            && (self.may_ignore || !addresses.is_empty())
+        {
+            let done = listeners.ignore(addresses);
+            self.may_ignore = !addresses.is_empty() || done.is_err();
+            if let Err(error) = done {
+                tracing::warn!(%error, "cannot change the filter of the router's ports");
+            }
+        }
     }
 
     /// Completes when a router has exited, or something is due.

@@ -25,8 +25,10 @@ pub(super) struct Process {
     pidfd: Receiver,
     /// Present if this daemon has started it.
     pub(super) child: Option<Child>,
-    /// Whether it runs this daemon's executable.
+    /// Whether it runs this daemon's executable, and need not be replaced.
     pub(super) is_current: bool,
+    /// Whether it was the one that listened at the last [`super::Routers::renew`].
+    pub(super) is_renewed: bool,
     /// When it is killed; `None` unless it drains.
     pub(super) deadline: Option<Instant>,
     /// When and why this daemon has killed it.
@@ -58,6 +60,7 @@ impl Process {
             pidfd,
             child: None,
             is_current: false,
+            is_renewed: false,
             deadline: None,
             failure: None,
             unusable: Vec::new(),

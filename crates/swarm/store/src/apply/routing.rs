@@ -32,7 +32,8 @@ impl Run<'_> {
         let address = new.spec.address.addr();
         let cluster = self.tables.known_cluster()?;
         let holder = cluster.routing.address(address).map(|it| &it.holder);
-        if let Some(node) = new.holder.as_ref().filter(|_| holder != Some(&new.holder)) {
+        let next = new.holder.as_ref().filter(|_| holder != Some(&new.holder));
+        if let Some(node) = next {
             self.tables.known_node(node)?;
         }
         self.write_routing(|state| {
@@ -62,7 +63,11 @@ impl Run<'_> {
                 }
             }
             Ok(())
-        })
+        })?;
+        if next.is_some() {
+            self.run_job_of(new);
+        }
+        Ok(())
     }
 
     fn change_certificate(&mut self, change: &CertificateChange) -> Result<(), Refusal> {

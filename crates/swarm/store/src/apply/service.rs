@@ -175,6 +175,7 @@ impl Run<'_> {
             self.tables.routes_are_free(&old.id, spec)?;
             Arc::clone(spec)
         };
+        let spec = &self.without_former_holder(spec);
         let mut new = Service::clone(old);
         let serving = old.serving_spec();
         let skips_canary = old.canary.is_some();
@@ -294,7 +295,7 @@ impl Run<'_> {
         }
     }
 
-    fn run_of(&self, spec: &ServiceSpec) -> Option<JobStatus> {
+    pub(super) fn run_of(&self, spec: &ServiceSpec) -> Option<JobStatus> {
         spec.mode.is_job().then_some(JobStatus {
             iteration: self.index,
             last_execution: self.at,

@@ -97,7 +97,7 @@ impl Run<'_> {
             meta: self.new_meta(),
             service: service.id.clone(),
             slot: new.slot,
-            spec: spec.task.clone(),
+            spec: self.template_for_task(spec),
             spec_version: new.spec_version,
             service_name,
             service_labels,

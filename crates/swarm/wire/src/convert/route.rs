@@ -25,7 +25,7 @@ messages! {
     AcmeAccount = pb::AcmeAccount { directory, email, url, key: KEY, thumbprint }
     AddressSpec = pb::AddressSpec { address: ADDRESS, interface, constraints, on_move }
     FloatingAddress = pb::FloatingAddress {
-        spec: Required("the spec of a floating address"), holder, generation, moved_at, reason,
+        spec: Required("the spec of a floating address"), holder, generation, moved_at, reason, is_unserved,
     }
     SiteCertificate = pb::SiteCertificate {
         host, meta: Required("the metadata of a certificate"), issued, order, failure, history, renew,

@@ -45,6 +45,7 @@ fn evidence(feature: Feature) -> &'static str {
         Reasons => "UpdateStatus.reason ",
         Routes => "ServiceSpec.routes ",
         Addresses => "objects.FloatingAddress.",
+        AddressChecks => "FloatingAddress.is_unserved ",
         Unready => "TaskStatus.unready ",
         Notifications => "Change.receivers ",
         BackupChecks => "ClaimBackups.damage ",

@@ -24,8 +24,8 @@ async fn open(host: &Host, lifetime: Duration, silence: Duration) -> Floating {
 fn held(addresses: &[&str], generation: u64) -> Vec<HeldAddress> {
     let held = |address: &&str| HeldAddress {
         address: address.parse().unwrap(),
-        interface: String::new(),
         generation,
+        ..HeldAddress::default()
     };
     addresses.iter().map(held).collect()
 }
@@ -213,6 +213,46 @@ fn an_address_is_put_back() {
         let none = refused.wait_for(Vec::is_empty);
         drop(in_time("the addresses are held", none).await.unwrap());
         assert_eq!(count(&host).await, 2);
+    });
+}
+
+#[test]
+fn a_device_without_a_carrier_is_reported_until_it_has_one() {
+    with_switch(async |switch: &Switch| {
+        let host = switch.host(1).await;
+        ip(&host, "link add eth1 up type veth peer name eth2").await;
+        ip(&host, "link set eth2 up").await;
+        ip(&host, "address add 10.98.0.1/24 dev eth1").await;
+        let floating = open(&host, LONG, LONG).await;
+        assert!(floating.hold(held(&["10.98.0.100/24"], 1)).await.is_empty());
+        let mut refused = floating.refused();
+        ip(&host, "link set eth2 down").await;
+        let one = refused.wait_for(|refused| refused.len() == 1);
+        drop(in_time("the address is refused", one).await.unwrap());
+        let after_move = floating.hold(Vec::new()).await;
+        assert!(matches!(after_move[..], [(_, FloatingError::NoCarrier(_))]));
+        ip(&host, "link set eth2 up").await;
+        let none = refused.wait_for(Vec::is_empty);
+        drop(in_time("the device works", none).await.unwrap());
+        assert_eq!(count(&host).await, 0);
+    });
+}
+
+#[test]
+fn a_probe_finds_the_machine_that_has_an_address() {
+    with_switch(async |switch: &Switch| {
+        let (host, _other) = (switch.host(1).await, switch.host(2).await);
+        for (address, owner) in [
+            ("10.99.0.2/24", Some("02:00:00:00:01:02")),
+            ("fd99::2/64", Some("02:00:00:00:01:02")),
+            ("10.99.0.1/24", Some("02:00:00:00:01:01")),
+            (BOTH[0], None),
+            (BOTH[1], None),
+        ] {
+            let held = held(&[address], 0).remove(0);
+            let probe = host.inside(move || crate::floating::owner(held));
+            assert_eq!(probe.await.await.unwrap().as_deref(), owner, "{address}");
+        }
     });
 }
 

@@ -2,7 +2,7 @@
 
 use super::networks::address;
 use super::{id, labels, meta, root_ca, secret_or_config, subnet, text, texts, time};
-use model::address::{AddressSpec, FloatingAddress, HeldAddress};
+use model::address::{AddressSpec, FloatingAddress, HeldAddress, ProbedAddress};
 use model::route::{Route, RouteSecret};
 use model::routing::*;
 use model::site_certificate::*;
@@ -102,6 +102,7 @@ fn floating() -> BoxedStrategy<FloatingAddress> {
         holder: of(id()),
         generation: any::<u64>(),
         moved_at: time(),
+        is_unserved: any::<bool>(),
         reason: text()
     })
 }
@@ -232,7 +233,9 @@ fn item() -> BoxedStrategy<RoutingItem> {
     let held = fields!(HeldAddress {
         address: subnet(),
         interface: text(),
-        generation: any::<u64>()
+        generation: any::<u64>(),
+        finishes: any::<bool>(),
+        only_probes: any::<bool>()
     });
     prop_oneof![
         router.prop_map(Arc::new).prop_map(RoutingItem::Router),
@@ -269,10 +272,17 @@ pub fn router_update() -> BoxedStrategy<RouterUpdate> {
 }
 
 pub fn router_status() -> BoxedStrategy<RouterStatus> {
+    let probed = fields!(ProbedAddress {
+        address: address(),
+        owner: text()
+    });
     fields!(RouterStatus {
         index: any::<u64>(),
         failing: any::<bool>(),
-        refused: vec(address(), 0..3)
+        refused: vec(address(), 0..3),
+        unplugged: vec(address(), 0..3),
+        finished: vec(address(), 0..3),
+        probed: vec(probed, 0..3)
     })
 }
 

@@ -1,0 +1,70 @@
+//! What is asked of nodes before an address is added or moved.
+
+use super::*;
+use model::routing::RoutingWrite;
+
+#[test]
+fn a_planned_move_waits_for_requests_but_not_forever() {
+    let ends: [fn(&mut Harness); 4] = [
+        |h| {
+            agent(h, "a").is_busy = false;
+            report_router(h, "a");
+        },
+        |h| h.advance(10 * SECOND),
+        |h| {
+            agent(h, "a").router_fails = true;
+            report_router(h, "a");
+        },
+        |h| {
+            kill_daemon(h, "a");
+            h.settle();
+            agent(h, "a").items.clear();
+        },
+    ];
+    for end in ends {
+        let (mut h, _) = site();
+        agent(&mut h, "a").is_busy = true;
+        edit_node(&mut h, "a", |spec| spec.availability = Availability::Drain);
+        move_to(&mut h, "c");
+        h.advance(5 * SECOND);
+        assert_eq!((holder(&h), told(&h)), ("c".into(), vec!["a"]));
+        end(&mut h);
+        assert_eq!(told(&h), ["c"]);
+    }
+}
+
+#[test]
+fn an_address_that_is_removed_during_a_move_leaves_the_former_holder() {
+    let (mut h, _) = site();
+    agent(&mut h, "a").is_busy = true;
+    move_to(&mut h, "b");
+    let ip = address(&h).spec.address.addr();
+    h.execute(request(RoutingWrite::RemoveAddress(ip))).unwrap();
+    assert!(!h.agents["a"].items.contains_key(&RoutingKey::Address(ip)));
+}
+
+#[test]
+fn an_address_that_another_machine_has_is_refused() {
+    let mut h = current(&["a"]);
+    h.create(spec("claim", Mode::GlobalJob));
+    let add = |address: &str, on_move: &str| {
+        request(RoutingWrite::AddAddress(AddressSpec {
+            address: address.parse().unwrap(),
+            on_move: on_move.into(),
+            ..AddressSpec::default()
+        }))
+    };
+    agent(&mut h, "a").owner = "02:00:00:00:00:09";
+    let refusal = h.execute(add(ADDRESS, "")).unwrap_err().to_string();
+    assert!(refusal.contains("02:00:00:00:00:09"), "{refusal}");
+    assert!(h.agents["a"].items.is_empty());
+    h.execute(add("203.0.113.7/32", "claim")).unwrap();
+
+    (agent(&mut h, "a").owner, agent(&mut h, "a").stuck) = ("", true);
+    let token = h.send(add(ADDRESS, ""));
+    h.advance(5 * SECOND);
+    assert!(h.replies[&token].is_err());
+    agent(&mut h, "a").stuck = false;
+    h.execute(add(ADDRESS, "")).unwrap();
+    assert_eq!(h.store.cluster().unwrap().routing.addresses.len(), 2);
+}

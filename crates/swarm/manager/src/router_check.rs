@@ -1,0 +1,38 @@
+//! Sends a router a request, as a client would.
+
+use leader::RouterAnswer;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// How long a check waits for its answer. Three in a row decide within the 5 s in which an address is to move.
+pub const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// It names no host, so the router answers it itself, and neither counts nor logs it.
+const REQUEST: &[u8] = b"HEAD / HTTP/1.0\r\n\r\n";
+/// The bytes of an answer that are read. A router's has fewer.
+const MAX_ANSWER_BYTES: u64 = 1024;
+
+/// Checks whether the router at `target` handles requests.
+pub async fn check_router(target: SocketAddr) -> RouterAnswer {
+    let exchange = async {
+        let mut stream = TcpStream::connect(target).await?;
+        stream.write_all(REQUEST).await?;
+        let mut answer = stream.take(MAX_ANSWER_BYTES);
+        answer.read_to_end(&mut Vec::new()).await?;
+        io::Result::Ok(())
+    };
+    match timeout(CHECK_TIMEOUT, exchange).await {
+        Err(_) => RouterAnswer::Missing,
+        Ok(Ok(())) => RouterAnswer::Given,
+        Ok(Err(error)) => match error.kind() {
+            // A router at its limit of connections closes new ones, and so would the next holder's.
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => RouterAnswer::Given,
+            ErrorKind::ConnectionRefused => RouterAnswer::Refused,
+            ErrorKind::HostUnreachable | ErrorKind::TimedOut => RouterAnswer::Missing,
+            _ => RouterAnswer::Unknown,
+        },
+    }
+}
