@@ -127,6 +127,7 @@ features! {
     BackupChecks:     "the results of checks of backups",     V0_5, Managers;
     LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
     Readiness:        "ready and ready-timeout in routes",    V0_5, Managers | OwnNode;
+    AddressChecks:    "checks of floating addresses",         V0_5, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -73,6 +73,8 @@ kinds! {
     RouteFailing "route-failing" "routes" "three quarters of its responses have a status below 500, or it has had no requests for two minutes";
     RouteCertificate "route-certificate" "certificates" "the name has the certificate that it needs";
     AddressUnheld "address-unheld" "addresses" "a node holds it";
+    AddressUnserved "address-unserved" "addresses" "its holder serves it, or another node can";
+    AddressJob "address-job" "addresses" "the job runs on the holder";
     RoutesSuspended "routes-suspended" "routes" "the clone's routes are resumed";
     IngressUnencrypted "ingress-unencrypted" "routes" "the ingress network is encrypted";
     RootCertificate "root-certificate" "certificates" "the CA is rotated";

@@ -8,7 +8,7 @@ use crate::convert::rules::{OrDefault, Required, Rule};
 use crate::pb::objects::Nothing;
 use crate::pb::routing as pb;
 use model::TaskId;
-use model::address::HeldAddress;
+use model::address::{HeldAddress, ProbedAddress};
 use model::route::Target;
 use model::routing::{
     Backends, Egress, RouteCounters, RouteStatus, RoutedService, RouterSettings, RouterStatus,
@@ -114,8 +114,9 @@ messages! {
     TaskTargets = pb::TaskTargets { tasks, targets }
     Target = pb::Target { port, h2c }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
-    HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation }
-    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, failing_routes }
+    HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation, finishes, only_probes }
+    ProbedAddress = pb::ProbedAddress { address: ADDRESS, owner }
+    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed, failing_routes }
     RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault }
     Backends = pb::Backends { service, tasks }
     Egress = pb::Egress { device, source: ADDRESS }
