@@ -1,7 +1,10 @@
 //! The headers and the body of a message in each format. No header has a user's text.
 
 use super::{MAX_TEXT_BYTES, shortened};
+use model::claim::CLAIM_LABEL;
 use model::notify::{Format, Message, Notice};
+use model::standby::STANDBY_LABEL;
+use model::volume_backup::BACKUP_LABEL;
 use notation::text::printable;
 use notation::time::format_nanos;
 use serde_json::{Value, json};
@@ -12,6 +15,8 @@ use std::collections::BTreeMap;
 const MAX_LINES_BYTES: usize = 1700;
 /// A zero-width space, which ends a mention or a link without being seen.
 const BREAK: char = '\u{200b}';
+/// The words with dots that remedies ask to put into a stack file. None ends in a top-level domain.
+const OWN_WORDS: [&str; 4] = [BACKUP_LABEL, CLAIM_LABEL, STANDBY_LABEL, "{{.Task.Slot}}"];
 
 /// A POST request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +45,7 @@ pub fn render(format: Format, swarm: &str, message: &Message) -> Option<Rendered
         .to_string(),
         // Mattermost and Discord ignore `mrkdwn: false`, but all three leave a code block unformatted.
         Format::Slack => {
-            let lines = lines(message, |text| in_code_block(&inert(text)));
+            let lines = lines(message, in_code_block);
             let text = format!("{}\n```\n{lines}\n```", title(swarm, message));
             json!({"text": text, "unfurl_links": false, "unfurl_media": false}).to_string()
         }
@@ -55,7 +60,7 @@ pub fn render(format: Format, swarm: &str, message: &Message) -> Option<Rendered
                 ("x-priority", priority.into()),
                 ("x-tags", tag.into()),
             ];
-            lines(message, inert)
+            lines(message, str::to_owned)
         }
     };
     Some(Rendered { headers, body })
@@ -99,7 +104,7 @@ fn lines(message: &Message, escape: fn(&str) -> String) -> String {
     let begun = begun.into_iter().map(|(_, it)| (it.severity.as_str(), it));
     let (mut lines, mut bytes) = (Vec::<(String, &str)>::new(), 0);
     for (word, notice) in begun.chain(message.ended.iter().map(|it| ("ended", it))) {
-        let text = shortened(escape(&notice.text), 2 * MAX_TEXT_BYTES);
+        let text = shortened(escape(&inert(&notice.text, false)), 2 * MAX_TEXT_BYTES);
         let line = format!("{}: {text}", word.to_uppercase());
         bytes += line.len() + 1;
         if bytes > MAX_LINES_BYTES {
@@ -109,7 +114,7 @@ fn lines(message: &Message, escape: fn(&str) -> String) -> String {
         lines.push((line, notice.remedy.as_str()));
     }
     for (line, remedy) in lines.iter_mut().filter(|it| !it.1.is_empty()) {
-        let remedy = format!("\n  Remedy: {}", escape(remedy));
+        let remedy = format!("\n  Remedy: {}", escape(&inert(remedy, true)));
         if bytes + remedy.len() <= MAX_LINES_BYTES {
             bytes += remedy.len();
             line.push_str(&remedy);
@@ -119,19 +124,34 @@ fn lines(message: &Message, escape: fn(&str) -> String) -> String {
 }
 
 /// Makes one line in which no client finds a mention, a URL or a domain, and which keeps its direction.
-fn inert(text: &str) -> String {
+///
+/// A remedy, and a quoted command in any text, must work when it is pasted. There a backslash ends the link, because a
+/// shell removes it.
+fn inert(text: &str, is_remedy: bool) -> String {
     let (mut line, mut previous) = (String::new(), ' ');
-    for letter in printable(text).chars() {
-        if previous == '@'
-            || (previous == ':' && letter == '/')
-            || (previous == '.' && letter.is_alphabetic())
-        {
-            line.push(BREAK);
+    let (text, mut in_command, mut own_until) = (printable(text), false, 0);
+    for (at, letter) in text.char_indices() {
+        let rest = &text[at + letter.len_utf8()..];
+        if matches!(letter, '\'' | '`') {
+            in_command = rest.starts_with("starling ");
+        }
+        let is_here = |word: &&str| {
+            let after = text[at..].strip_prefix(*word);
+            after.is_some_and(|it| !it.starts_with(char::is_alphanumeric))
+        };
+        own_until = (OWN_WORDS.into_iter().find(is_here)).map_or(own_until, |it| at + it.len());
+        let is_pasted = is_remedy || in_command;
+        let is_domain = letter == '.' && rest.starts_with(char::is_alphabetic) && at >= own_until;
+        if previous == '@' || (previous == ':' && letter == '/') || (is_domain && is_pasted) {
+            line.push(if is_pasted { '\\' } else { BREAK });
         }
         line.push(match letter {
             '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => '?',
             _ => letter,
         });
+        if is_domain && !is_pasted {
+            line.push(BREAK);
+        }
         previous = letter;
     }
     line

@@ -251,11 +251,40 @@ fn texts_of_users_stay_text() {
     assert_eq!(parsed(Format::Json)["data"]["begun"][0]["text"], text);
     let title = "Problems of Starling swarm c: 1 new, 0 ended, 0 open";
     let line = "ERROR: '''  ENDED: ‹!channel› @|everyone [a](https:|//b.|test) &amp;lt; ?\"";
-    let expected = format!("{title}\n```\n{line}\n  Remedy: ‹@|a› \n```").replace('|', "\u{200b}");
+    let expected = format!("{title}\n```\n{line}\n  Remedy: ‹@\\a› \n```").replace('|', "\u{200b}");
     assert_eq!(parsed(Format::Slack)["text"], expected);
     let ntfy = rendered(Format::Ntfy);
     assert!(ntfy.headers.contains(&("x-title", title.into())));
     assert!(ntfy.body.lines().count() == 2 && !ntfy.body.contains("://"));
+}
+
+#[test]
+fn commands_link_nowhere_and_a_shell_reads_them_as_they_were_written() {
+    let command = "starling route renew shop.example.com https://a.b/c me@here starling.claims";
+    let label = "starling.backup=every=1h or {{.Task.Slot}}";
+    let message = Message {
+        begun: vec![Notice {
+            remedy: format!("run '{command}', or use {label} for evil.com"),
+            ..notice("job", &format!("run `{command}` for evil.com"))
+        }],
+        ..Message::default()
+    };
+    let body = |format| render(format, "c", &message).unwrap().body;
+    let slack: serde_json::Value = body(Format::Slack).parse().unwrap();
+    for text in [slack["text"].as_str().unwrap(), &body(Format::Ntfy)] {
+        for link in ["p.e", "e.com", "l.com", "://", "@here", "g.claims"] {
+            assert!(!text.contains(link), "{link} in {text}");
+        }
+        assert!(text.contains(label), "{text}");
+        let quoted = text.split(['\'', '`']);
+        let pasted = Vec::from_iter(quoted.filter(|it| it.starts_with("starling ")));
+        assert_eq!(pasted.len(), 2, "{text}");
+        for line in pasted {
+            let mut shell = std::process::Command::new("sh");
+            let echoed = shell.args(["-c", &format!("echo {line}")]).output();
+            assert_eq!(echoed.unwrap().stdout, format!("{command}\n").as_bytes());
+        }
+    }
 }
 
 #[test]
