@@ -264,7 +264,7 @@ groups:
         for: 15m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.subject }} has no certificate. `starling route ls` tells why."
+          summary: "{{ $labels.subject }} has no certificate, or it expires soon. `starling route ls` tells why."
       - alert: StarlingRouteCertificateNotRenewed
         expr: max without (instance, severity) (starling_problem{kind="route-certificate", severity="warning"})
         for: 1h

@@ -10,6 +10,11 @@ use serde_json::json;
 use test_support::DEADLINE;
 
 const PROGRAM: &str = "/usr/bin/pebble";
+/// The ID and the key of the one account binding that it knows.
+pub(crate) const BINDING: (&str, &str) = (
+    "customer",
+    "c2VjcmV0LW9mLXRoZS1iaW5kaW5nLXdpdGgtMzItYnl0ZXM",
+);
 
 /// Pebble and its DNS server.
 pub(crate) struct Pebble {
@@ -30,6 +35,16 @@ impl Pebble {
 
     /// Starts it on `host`. All names resolve to `sites`.
     pub(crate) fn start(cluster: &Cluster, host: &Host, sites: Ipv4Addr) -> Result<Pebble> {
+        Pebble::start_with(cluster, host, sites, false)
+    }
+
+    /// Like [`Pebble::start`]. With `needs_binding`, it creates accounts only with [`BINDING`].
+    pub(crate) fn start_with(
+        cluster: &Cluster,
+        host: &Host,
+        sites: Ipv4Addr,
+        needs_binding: bool,
+    ) -> Result<Pebble> {
         let write = |name: &str, content: &str| {
             let path = cluster.dir().join(name);
             fs::write(&path, content).map(|()| path.display().to_string())
@@ -44,13 +59,15 @@ impl Pebble {
             "privateKey": write("pebble.key", &pair.signing_key.serialize_pem())?,
             "httpPort": 80,
             "tlsPort": 443,
+            "externalAccountBindingRequired": needs_binding,
+            "externalAccountMACKeys": {BINDING.0: BINDING.1},
         }});
         let config = write("pebble.json", &config.to_string())?;
         let dns = format!(
             "pebble-challtestsrv -defaultIPv4={sites} -defaultIPv6= -dns01=127.0.0.1:8053 -management=127.0.0.1:8055 -http01= -https01= -tlsalpn01="
         );
         let server = format!(
-            "env -i PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 {PROGRAM} -dnsserver 127.0.0.1:8053 -config {config}"
+            "env -i PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 {PROGRAM} -dnsserver 127.0.0.1:8053 -config {config}"
         );
         let pebble = Pebble {
             directory: format!("https://{address}:14000/dir"),

@@ -71,6 +71,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.volume_backups.Access",
             ".starling.objects.RootCa",
             ".starling.objects.PrivateKey",
+            ".starling.objects.AccountBinding",
             ".starling.log.UpdateCluster",
             // Parts of the store, with all of its secrets.
             ".starling.raft.Entry",

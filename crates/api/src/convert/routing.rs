@@ -5,13 +5,16 @@ use super::{invalid, timestamp};
 use crate::ApiError;
 use api_types::routing as json;
 use api_types::starling::{Change, StarlingSwarmSpec};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ipnet::IpNet;
 use model::address::AddressSpec;
 use model::route::Route;
 use model::routing::{RouteStatus, RoutingSettings};
-use model::site_certificate::CertificateSource;
+use model::site_certificate::{AccountBinding, CertificateSource};
 use model::{ClusterSpec, ServiceSpec};
 use std::net::IpAddr;
+
+const BINDING: &str = "--acme-eab-id and --acme-eab-key-file (ACMEBindingID, ACMEBindingKey)";
 
 /// Reads the routes from the service's labels.
 pub(super) fn of_labels(spec: &ServiceSpec) -> Result<Vec<Route>, ApiError> {
@@ -81,6 +84,7 @@ pub(super) fn settings_out(settings: &RoutingSettings) -> StarlingSwarmSpec {
         acme_email: shown(settings.acme_email.clone()),
         acme_directory: shown(settings.acme_directory.clone()),
         acme_ca: shown(settings.acme_ca.clone()),
+        acme_binding_id: Change::shown(settings.acme_binding.as_ref().map(|it| it.id.clone())),
         trusted_proxies: shown(proxies.collect()),
         router_constraints: shown(settings.router_constraints.clone()),
         ..Default::default()
@@ -110,6 +114,9 @@ pub(super) fn settings(
     check(&spec, "--acme-directory (ACMEDirectory)")?;
     spec.routing.acme_ca = pick(sent.acme_ca, &base.acme_ca, Ok)?;
     check(&spec, "--acme-ca (ACMECACert)")?;
+    let (key, known) = (&sent.acme_binding_key.0, base.acme_binding.as_ref());
+    spec.routing.acme_binding = binding(sent.acme_binding_id, key, known)?;
+    check(&spec, BINDING)?;
     spec.routing.trusted_proxies = pick(sent.trusted_proxies, &base.trusted_proxies, |all| {
         all.iter().map(subnet).collect()
     })?;
@@ -117,6 +124,31 @@ pub(super) fn settings(
     spec.routing.router_constraints = pick(sent.router_constraints, &base.router_constraints, Ok)?;
     check(&spec, "--router-constraint (RouterConstraints)")?;
     Ok(spec.routing)
+}
+
+/// The binding after an update. Clients send back the ID that they have read, which keeps its key.
+fn binding(
+    id: Change<String>,
+    key: &str,
+    known: Option<&AccountBinding>,
+) -> Result<Option<AccountBinding>, ApiError> {
+    let known_id = known.map(|it| it.id.clone()).unwrap_or_default();
+    let id = pick(id, &known_id, Ok)?;
+    let refused = |why: &str| invalid(format!("{BINDING}: {why}"));
+    match (id.is_empty(), key.is_empty()) {
+        (true, true) => Ok(None),
+        (false, true) if id == known_id => Ok(known.cloned()),
+        (true, false) | (false, true) => Err(refused("give both the ID and its key")),
+        (false, false) => {
+            // Some CAs show the key with padding, or in the standard alphabet.
+            let text = key.trim().trim_end_matches('=');
+            let key = BASE64_URL_SAFE_NO_PAD.decode(text.replace('+', "-").replace('/', "_"));
+            // The decoder's error quotes a byte of the key.
+            let key =
+                key.map_err(|_| refused("the key must be in base64url, as the CA shows it"))?;
+            Ok(Some(AccountBinding { id, key }))
+        }
+    }
 }
 
 /// Converts and validates a floating address.

@@ -36,6 +36,7 @@ pub(crate) fn start(role: UserRole) -> (Server, Fake) {
             not_after: None,
             problem: "no answer".into(),
             retry_at: Some(Timestamp(NOW)),
+            ends_soon: false,
         }),
     };
     fake.state().routes = vec![route("bank"), route("shop")];
@@ -161,7 +162,29 @@ async fn settings_survive_a_client_that_omits_them() {
     assert_eq!(update(Value::Null).await, all);
     let cleared = json!({"ACMEDirectory": "", "ACMECACert": "", "TrustedProxies": [], "RouterConstraints": []});
     assert_eq!(update(cleared).await, json!({"ACMEEmail": "a@example.com"}));
+    let bound = json!({"ACMEEmail": "a@example.com", "ACMEBindingID": "kid"});
+    let binding = json!({"ACMEBindingID": "kid", "ACMEBindingKey": "aHVudGVyMj8/Pw==\n"});
+    for sent in [binding, bound.clone(), Value::Null] {
+        assert_eq!(update(sent).await, bound);
+        edit_cluster(&fake, |it| {
+            let stored = it.spec.routing.acme_binding.as_ref().unwrap();
+            assert_eq!(stored.key, b"hunter2???");
+            assert!(!format!("{it:?}").contains("104, 117"));
+        });
+    }
+    let unbound = update(json!({"ACMEBindingID": ""})).await;
+    assert_eq!(unbound, json!({"ACMEEmail": "a@example.com"}));
     for (wrong, flag) in [
+        (json!({"ACMEBindingID": "new"}), "give both"),
+        (json!({"ACMEBindingKey": "AAAA"}), "give both"),
+        (
+            json!({"ACMEBindingID": "a", "ACMEBindingKey": "?"}),
+            "base64url",
+        ),
+        (
+            json!({"ACMEBindingID": "a b", "ACMEBindingKey": "AAAA"}),
+            "--acme-eab-id",
+        ),
         (json!({"ACMEEmail": "a"}), "--acme-email"),
         (json!({"ACMEDirectory": "ftp://a"}), "--acme-directory"),
         (json!({"ACMECACert": "a"}), "--acme-ca"),

@@ -64,9 +64,8 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
     check_head(&request, client.scan.take().has_length)?;
     let Authority { host, .. } = authority(&request)?;
     let path = request.uri().path();
-    if client.server_name.is_none()
-        && let Some(answer) = challenge(&state, &host, path)
-    {
+    // Also over TLS, because an ACME server follows the redirect of a CDN.
+    if let Some(answer) = challenge(&state, &host, path) {
         return Ok(Step::Answer(Box::new(page::text(answer.into()))));
     }
     let served = state.table.find(&host, path, |served| {
@@ -184,17 +183,20 @@ fn authority(request: &Request<Incoming>) -> Result<Authority<'_>, Failure> {
     Ok(named)
 }
 
-/// The answer to an ACME challenge, if the swarm may have ordered a certificate for `host`.
+/// The answer to an ACME challenge, if the swarm may have ordered a certificate for `host`. A host with a route for
+/// challenges keeps those that are not the swarm's.
 fn challenge(state: &State, host: &str, path: &str) -> Option<String> {
-    let (token, thumbprint) = (
-        path::challenge_token(path)?,
-        &state.settings.acme_thumbprint,
-    );
-    let orders = state
-        .table
-        .exact(host)
-        .any(|it| it.route().https && it.route().cert.is_none());
-    (orders && !thumbprint.is_empty()).then(|| format!("{token}.{thumbprint}"))
+    let (token, settings) = (path::challenge_token(path)?, &state.settings);
+    let routes = || state.table.exact(host).map(|it| it.route());
+    let orders = routes().any(|it| it.https && it.cert.is_none() && !it.internal);
+    let tokens = &settings.acme_tokens;
+    let is_foreign = settings.lists_tokens
+        && routes().any(|it| path::is_for_challenges(&it.path))
+        && tokens
+            .binary_search_by(|it| it.as_str().cmp(token))
+            .is_err();
+    let thumbprint = &settings.acme_thumbprint;
+    (orders && !is_foreign && !thumbprint.is_empty()).then(|| format!("{token}.{thumbprint}"))
 }
 
 fn admitted(

@@ -29,6 +29,11 @@ pub fn challenge_token(path: &str) -> Option<&str> {
     (fits && token.bytes().all(is_base64url)).then_some(token)
 }
 
+/// Whether a route with the path `prefix` is one for ACME challenges alone.
+pub fn is_for_challenges(prefix: &str) -> bool {
+    prefix.trim_end_matches('/') == CHALLENGE_PREFIX.trim_end_matches('/')
+}
+
 /// Whether `path` certainly has one reading and no dot segment. Most paths do.
 pub(crate) fn is_plain(path: &str) -> bool {
     let mut previous = 0;

@@ -3,6 +3,7 @@
 //! Docker's clients ignore and omit the key. An update keeps the values that it omits; an explicit `null` clears one.
 
 use crate::macros::go_json;
+use crate::notify::Hidden;
 use crate::schedule::{Schedule, ScheduleStatus};
 use crate::service::ServiceSpec;
 use crate::{StringMap, Timestamp};
@@ -231,6 +232,10 @@ go_json! {
         acme_directory: Change<String> = "ACMEDirectory" omitempty,
         /// More roots in PEM that are trusted for the connection to the ACME server.
         acme_ca: Change<String> = "ACMECACert" omitempty,
+        /// The key ID of the external account binding that the ACME server requires. A new one needs `ACMEBindingKey`.
+        acme_binding_id: Change<String> = "ACMEBindingID" omitempty,
+        /// The MAC key of that binding, in base64url. No response has it.
+        acme_binding_key: Hidden = "ACMEBindingKey" omitempty,
         /// The subnets of the proxies whose forwarded headers routers believe.
         trusted_proxies: Change<Vec<String>> = "TrustedProxies" omitempty,
         /// Which nodes run a router, like the placement constraints of a service; all if absent.

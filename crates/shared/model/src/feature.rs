@@ -126,6 +126,8 @@ features! {
     BucketHosts:      "{bucket} in an S3 endpoint",           V0_5, AllNodes;
     BackupChecks:     "the results of checks of backups",     V0_5, Managers;
     LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
+    AccountBindings:  "external account bindings",            V0_5, Managers;
+    OrderDetails:     "the tokens and servers of orders",     V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

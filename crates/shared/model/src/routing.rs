@@ -3,7 +3,9 @@
 use crate::address::{AddressSpec, FloatingAddress, HeldAddress};
 use crate::cluster::RootCa;
 use crate::route::Route;
-use crate::site_certificate::{AcmeAccount, CertificateChange, CertificateStatus, PrivateKey};
+use crate::site_certificate::{
+    AccountBinding, AcmeAccount, CertificateChange, CertificateStatus, PrivateKey,
+};
 use crate::{Node, NodeId, SecretOrConfig, SecretOrConfigId, ServiceId, TaskId, constraint};
 use ipnet::IpNet;
 use std::net::IpAddr;
@@ -21,6 +23,8 @@ pub struct RoutingSettings {
     pub acme_directory: String,
     /// More roots in PEM that are trusted for the connection to the ACME server.
     pub acme_ca: String,
+    /// What the ACME server requires for a new account, if anything.
+    pub acme_binding: Option<AccountBinding>,
     /// The peers whose forwarded headers are believed.
     pub trusted_proxies: Vec<IpNet>,
     /// Which nodes run a router, like the placement constraints of a service; all when empty.
@@ -183,6 +187,10 @@ pub struct RouterSettings {
     pub trusted_proxies: Vec<IpNet>,
     /// As in [`AcmeAccount`]; empty without an account. The answer to a challenge is `TOKEN.THUMBPRINT`.
     pub acme_thumbprint: String,
+    /// The tokens of the swarm's open orders, sorted.
+    pub acme_tokens: Vec<String>,
+    /// Whether the leader records tokens, so that any other token is somebody else's.
+    pub lists_tokens: bool,
 }
 
 /// A service with routes. Its tasks come from the network facts.

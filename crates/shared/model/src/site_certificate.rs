@@ -29,11 +29,23 @@ pub struct SiteCertificate {
     pub failure: Option<OrderFailure>,
     /// When ACME servers issued certificates for the name in the last week, which they limit.
     pub history: Vec<Timestamp>,
+    /// The directory of each entry of `history`. Empty in a log format without [`crate::Feature::OrderDetails`].
+    pub history_directories: Vec<String>,
     /// Whether an operator has asked for a renewal.
     pub renew: bool,
 }
 
 impl SiteCertificate {
+    /// The entries of `history` with their directories. Unrecorded ones count for the server of the present
+    /// certificate, and are empty if it has none.
+    pub fn counted(&self) -> impl DoubleEndedIterator<Item = (Timestamp, &str)> {
+        let present = self.issued.as_ref().map_or("", |it| &it.directory);
+        self.history.iter().enumerate().map(move |(position, at)| {
+            let recorded = self.history_directories.get(position);
+            (*at, recorded.map_or(present, String::as_str))
+        })
+    }
+
     /// The object without the waits that a clock which was ahead has caused; `None` if it has none.
     pub fn with_clamped_times(&self, now: Timestamp) -> Option<SiteCertificate> {
         let begun = self.order.iter().map(|it| &it.begun_at);
@@ -80,6 +92,8 @@ pub struct Order {
     pub directory: String,
     /// The order's URL; empty until the server has answered.
     pub url: String,
+    /// The token of its challenge. Empty until the server has answered, and without [`crate::Feature::OrderDetails`].
+    pub token: String,
     /// The key that is to be certified.
     pub key: PrivateKey,
     /// When it was begun.
@@ -114,6 +128,23 @@ pub struct AcmeAccount {
     pub key: PrivateKey,
     /// The key's JWK thumbprint, with which routers answer challenges. It is not secret.
     pub thumbprint: String,
+    /// The [`AccountBinding::id`] with which it was created; empty for none.
+    pub binding: String,
+}
+
+/// The credentials that tie a new ACME account to a customer of the CA (RFC 8555, 7.3.4).
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct AccountBinding {
+    /// The key's identifier, which is not secret.
+    pub id: String,
+    /// The MAC key.
+    pub key: Vec<u8>,
+}
+
+impl fmt::Debug for AccountBinding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "AccountBinding({:?}, …)", self.id)
+    }
 }
 
 /// A change that the leader makes to certificates.
@@ -156,10 +187,13 @@ pub enum CertificateSource {
 pub struct CertificateStatus {
     /// Where it comes from, or is to come from.
     pub source: CertificateSource,
-    /// The end of the served certificate's validity; absent if there is none.
+    /// The end of the served certificate's validity; absent if there is none, or only the swarm's own in place of an
+    /// ACME server's.
     pub not_after: Option<Timestamp>,
     /// Why there is no certificate, or no fresh or public one, and what to do; empty if nothing is wrong.
     pub problem: String,
     /// When the next order begins after a failure.
     pub retry_at: Option<Timestamp>,
+    /// Whether so little of the certificate's lifetime is left that a problem is an error.
+    pub ends_soon: bool,
 }

@@ -5,7 +5,7 @@ mod bundle;
 #[cfg(test)]
 mod tests;
 
-pub use bundle::{Bundle, UnusableBundle};
+pub use bundle::{Bundle, UnusableBundle, issuer_and_serial};
 
 use crate::root::{make_authority, set_validity};
 use crate::{BACKDATE, CaError, random, users};

@@ -110,6 +110,9 @@ impl Routing<'_> {
                 continue;
             }
             let problem = match (is_valid, status.problem.as_str()) {
+                (true, why) if status.ends_soon => {
+                    format!("the certificate of {host} expires soon ({why})")
+                }
                 (true, why) => format!("the certificate of {host} has a problem ({why})"),
                 (false, "") => format!("{host} has no valid certificate yet"),
                 (false, why) => format!("{host} has no valid certificate ({why})"),
@@ -119,7 +122,7 @@ impl Routing<'_> {
                     "name a secret with a valid chain and its key in the route's option cert".into()
                 }
                 CertificateSource::Acme => format!(
-                    "check that the name resolves to a router whose port 80 is open, then run 'starling route renew {host}'"
+                    "correct that cause (the leader must reach the ACME server, and that must reach a router under this name on port 80, directly or through a CDN), then run 'starling route renew {host}'"
                 ),
                 CertificateSource::Internal => {
                     "see 'starling route ls' and the log of the leader's daemon".into()
@@ -129,6 +132,7 @@ impl Routing<'_> {
                 (false, _) => Severity::Error,
                 // Browsers do not trust it, or it is not valid yet and is being replaced.
                 (true, CertificateSource::Internal) => Severity::Note,
+                (true, _) if status.ends_soon => Severity::Error,
                 (true, _) => Severity::Warning,
             };
             all.push(Problem {
@@ -230,6 +234,10 @@ mod tests {
             found(&routes, &state, |_| {}),
             ["the certificate of a.test has a problem (no DNS)"]
         );
+        let status = routes[0].certificate.as_mut().unwrap();
+        (status.source, status.ends_soon) = (CertificateSource::Acme, true);
+        let urgent = found(&routes, &state, |_| {});
+        assert_eq!(urgent, ["!the certificate of a.test expires soon (no DNS)"]);
         let expired = found(&routes, &state, |it| it.now = Timestamp(2));
         assert_eq!(expired, ["!a.test has no valid certificate (no DNS)"]);
     }

@@ -98,6 +98,12 @@ impl Debug for objects::PrivateKey {
     }
 }
 
+impl Debug for objects::AccountBinding {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.write_str("AccountBinding(…)")
+    }
+}
+
 impl Debug for objects::ReceiverAccess {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.write_str("ReceiverAccess(…)")

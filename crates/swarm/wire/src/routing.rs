@@ -106,8 +106,8 @@ impl Parts {
 
 messages! {
     RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate }
-    CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at }
-    RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint }
+    CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at, ends_soon }
+    RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint, acme_tokens, lists_tokens }
     RoutedService = pb::RoutedService { id, name, routes, canaries }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
     HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation }

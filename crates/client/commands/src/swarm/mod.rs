@@ -428,7 +428,7 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
     if args.autolock {
         unlock::print_key(session, false).await?;
     }
-    Ok(())
+    args.spec.routing.confirm(session).await
 }
 
 async fn print_join_command(session: &mut Session, node: &str, role: &str) -> Result<()> {
@@ -547,6 +547,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     args.spec.apply(&mut swarm.spec);
     swarm.spec.encryption_config.auto_lock_managers = args.autolock.unwrap_or(was_locked);
     write(session, &swarm, None).await?;
+    args.spec.routing.confirm(session).await?;
     session.console.line("Swarm updated.")?;
     if args.autolock == Some(!was_locked) {
         unlock::after_change(session, !was_locked).await?;

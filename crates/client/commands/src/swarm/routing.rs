@@ -1,9 +1,10 @@
 //! The flags of `swarm init` and `swarm update` for routers and certificates.
 
+use api_types::notify::Hidden;
 use api_types::starling::Change;
-use api_types::swarm::Spec;
+use api_types::swarm::{Spec, Swarm};
 use clap::Args;
-use client::Result;
+use client::{Error, Result};
 use console::session::Session;
 use ipnet::IpNet;
 use std::io::Read;
@@ -11,6 +12,8 @@ use std::net::IpAddr;
 
 /// The bytes that are read of the file of `--acme-ca`: the daemon's limit.
 const MAX_CA_BYTES: usize = 64 << 10;
+/// The bytes that are read of the file of `--acme-eab-key-file`. Real keys have fewer than 100.
+const MAX_KEY_BYTES: usize = 1024;
 
 /// An omitted flag keeps its setting, and an empty value clears it.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
@@ -24,6 +27,12 @@ pub(super) struct RoutingFlags {
     /// File with more CA certificates to trust for the connection to the ACME server; '' for none
     #[arg(long, value_name = "FILE", value_parser = certificates)]
     acme_ca: Option<String>,
+    /// Key ID of the external account binding that the ACME server requires; '' for none
+    #[arg(long, value_name = "ID")]
+    acme_eab_id: Option<String>,
+    /// File with the HMAC key of that binding, in base64url
+    #[arg(long, value_name = "FILE", value_parser = binding_key, requires = "acme_eab_id")]
+    acme_eab_key_file: Option<Hidden>,
     /// Set the subnets of the proxies whose forwarded headers routers believe; '' for none
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = subnet)]
     trusted_proxy: Vec<String>,
@@ -54,6 +63,20 @@ fn certificates(path: &str) -> std::result::Result<String, String> {
     Ok(blocks.certificates.concat())
 }
 
+fn binding_key(path: &str) -> std::result::Result<Hidden, String> {
+    let mut text = String::new();
+    std::fs::File::open(path)
+        .and_then(|file| {
+            file.take(MAX_KEY_BYTES as u64 + 1)
+                .read_to_string(&mut text)
+        })
+        .map_err(|err| format!("cannot read it: {err}"))?;
+    match text.len() <= MAX_KEY_BYTES && text.split_whitespace().count() == 1 {
+        true => Ok(text.trim().into()),
+        false => Err("it must contain only the key, on one line".to_owned()),
+    }
+}
+
 fn subnet(text: &str) -> std::result::Result<String, String> {
     match text.is_empty() || text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok() {
         true => Ok(text.to_owned()),
@@ -68,6 +91,7 @@ impl RoutingFlags {
             ("--acme-email", self.acme_email.is_some()),
             ("--acme-directory", self.acme_directory.is_some()),
             ("--acme-ca", self.acme_ca.is_some()),
+            ("--acme-eab-id", self.acme_eab_id.is_some()),
             ("--trusted-proxy", !self.trusted_proxy.is_empty()),
             ("--router-constraint", !self.router_constraint.is_empty()),
         ];
@@ -77,15 +101,31 @@ impl RoutingFlags {
         }
     }
 
+    /// Fails if the daemon has ignored the binding, as 0.4 does.
+    pub(super) async fn confirm(&self, session: &Session) -> Result<()> {
+        if self.acme_eab_key_file.is_none() {
+            return Ok(());
+        }
+        let swarm: Swarm = session.client.get("/swarm", &[]).await?;
+        match swarm.spec.starling.unwrap_or_default().acme_binding_id {
+            Change::Set(_) => Ok(()),
+            Change::Keep | Change::Clear => Err(Error::Failed(
+                "the daemon is too old for --acme-eab-id, and has applied only the other flags: upgrade it to this version of Starling".into(),
+            )),
+        }
+    }
+
     pub(super) fn apply(&self, spec: &mut Spec) {
         if *self == RoutingFlags::default() {
             return;
         }
         let ours = spec.starling.get_or_insert_default();
+        ours.acme_binding_key = self.acme_eab_key_file.clone().unwrap_or_default();
         for (setting, given) in [
             (&mut ours.acme_email, &self.acme_email),
             (&mut ours.acme_directory, &self.acme_directory),
             (&mut ours.acme_ca, &self.acme_ca),
+            (&mut ours.acme_binding_id, &self.acme_eab_id),
         ] {
             if let Some(text) = given {
                 *setting = Change::Set(text.clone());
@@ -105,6 +145,19 @@ impl RoutingFlags {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_file_of_a_binding_has_only_its_key() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            std::fs::write(file.path(), text).unwrap();
+            binding_key(file.path().to_str().unwrap())
+        };
+        assert_eq!(read("a-b_\r\n").unwrap().0, "a-b_");
+        for wrong in ["", "id key", &"a".repeat(MAX_KEY_BYTES + 1)] {
+            assert!(read(wrong).is_err());
+        }
+    }
 
     #[test]
     fn the_file_of_the_ca_has_only_certificates() {

@@ -211,6 +211,7 @@ fn cluster_lines(page: &mut Page, cluster: &ClusterInfo) {
     for (heading, value) in [
         ("ACME Email", ours.acme_email.value()),
         ("ACME Directory", ours.acme_directory.value()),
+        ("ACME Account Binding", ours.acme_binding_id.value()),
     ] {
         page.unless_empty(2, heading, value.map_or("", String::as_str));
     }

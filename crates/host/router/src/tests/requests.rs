@@ -110,6 +110,7 @@ async fn challenges_are_answered_before_all_rules_for_names_that_need_a_certific
             "https://a.test,allow=192.0.2.1,auth=users",
             "https://own.test,cert=own",
             "http://plain.test",
+            "https://inner.test,issuer=internal",
         ],
         &[],
     );
@@ -119,7 +120,16 @@ async fn challenges_are_answered_before_all_rules_for_names_that_need_a_certific
     })));
     let challenge = get("/.well-known/acme-challenge/to-ken", "");
     assert_eq!(router.ask(&challenge).await.text(), "to-ken.PRINT");
-    for (host, status) in [("own.test", 308), ("plain.test", 503), ("other.test", 404)] {
+    router.certify("a.test");
+    let mut secure = Peer::new(router.tls("a.test", "http/1.1").await.unwrap());
+    secure.send(&challenge).await;
+    assert_eq!(secure.message().await.text(), "to-ken.PRINT");
+    for (host, status) in [
+        ("own.test", 308),
+        ("inner.test", 308),
+        ("plain.test", 503),
+        ("other.test", 404),
+    ] {
         assert_eq!(
             router
                 .ask(&challenge.replace("a.test", host))
@@ -128,6 +138,28 @@ async fn challenges_are_answered_before_all_rules_for_names_that_need_a_certific
             status,
             "{host}"
         );
+    }
+}
+
+#[tokio::test]
+async fn a_route_for_challenges_gets_all_that_are_not_the_swarm_s() {
+    let router = Router::new();
+    let routes = ["https://a.test", "http://a.test/.well-known/acme-challenge"];
+    router.serve(&routes, &[]);
+    // Without a task, a request that passes gets 503.
+    for (lists_tokens, token, status) in [
+        (true, "ours", 200),
+        (true, "mail", 503),
+        (false, "mail", 200),
+    ] {
+        router.put(RoutingItem::Router(Arc::new(RouterSettings {
+            acme_thumbprint: "PRINT".into(),
+            acme_tokens: vec!["other".into(), "ours".into()],
+            lists_tokens,
+            ..RouterSettings::default()
+        })));
+        let challenge = get(&format!("/.well-known/acme-challenge/{token}"), "");
+        assert_eq!(router.ask(&challenge).await.status(), status, "{token}");
     }
 }
 

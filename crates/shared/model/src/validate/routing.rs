@@ -11,6 +11,8 @@ use std::net::IpAddr;
 const MAX_TEXT_BYTES: usize = 512;
 /// The maximum bytes of the roots for an ACME server: about 30 certificates. Every change of the cluster copies them.
 const MAX_ROOTS_BYTES: usize = 64 << 10;
+/// The maximum bytes of the key of an account binding. Real ones have 32 or 64.
+const MAX_BINDING_KEY_BYTES: usize = 512;
 /// The maximum trusted proxies. The large CDNs publish fewer ranges.
 const MAX_PROXIES: usize = 256;
 /// The maximum constraints of routers or of an address. They are evaluated whenever a node changes.
@@ -43,6 +45,15 @@ pub(super) fn settings(settings: &RoutingSettings) -> Result<(), Invalid> {
     if !roots.is_empty() && (!is_pem || roots.len() > MAX_ROOTS_BYTES) {
         return invalid(format!(
             "the ACME server's CA must be certificates in PEM, without a key, of at most {MAX_ROOTS_BYTES} bytes"
+        ));
+    }
+    if let Some(binding) = &settings.acme_binding
+        && (binding.id.is_empty()
+            || !is_plain(&binding.id)
+            || !(1..=MAX_BINDING_KEY_BYTES).contains(&binding.key.len()))
+    {
+        return invalid(format!(
+            "an account binding needs an ID of 1 to {MAX_TEXT_BYTES} ASCII characters without spaces, and a key of 1 to {MAX_BINDING_KEY_BYTES} bytes"
         ));
     }
     if settings.trusted_proxies.len() > MAX_PROXIES {

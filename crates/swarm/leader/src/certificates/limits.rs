@@ -1,5 +1,6 @@
 //! When a certificate is due, and the waits that keep the swarm within the limits of Let's Encrypt.
 
+use super::sources::directory;
 use model::Timestamp;
 use model::site_certificate::{Issued, OrderFailure, SiteCertificate};
 use std::time::Duration;
@@ -21,10 +22,12 @@ const RENEWAL_WAIT: Duration = Duration::from_secs(31 * 60);
 const MAX_RETRY_AFTER: Duration = WEEK;
 /// The certificates that Let's Encrypt issues for one name in a week.
 pub const MAX_WEEKLY_CERTIFICATES: usize = 5;
+/// The time after which Let's Encrypt allows one more of them.
+const REFILL: Duration = Duration::from_secs(34 * 3600);
 /// Certificates with a shorter lifetime come from a private CA, and are renewed however often that takes.
 const SHORT_LIFETIME: Duration = Duration::from_secs(14 * 24 * 3600);
 /// The least time between a certificate and its regular renewal, for servers whose certificates are due at once.
-const MIN_RENEWAL_GAP: Duration = MINUTE;
+pub(super) const MIN_RENEWAL_GAP: Duration = MINUTE;
 /// The new orders in [`ORDER_WINDOW`]. Let's Encrypt allows 300; the rest is for those that a new leader cannot count.
 pub const MAX_NEW_ORDERS: usize = 250;
 /// The period of [`MAX_NEW_ORDERS`].
@@ -34,29 +37,59 @@ pub const ORDER_WINDOW: Duration = Duration::from_secs(3 * 3600);
 pub(super) fn backoff(name: &str, count: u32) -> Duration {
     let step = (count.max(1) as usize).min(BACKOFF_SECONDS.len());
     let millis = BACKOFF_SECONDS[step - 1] * 1000;
-    // FNV-1a, which is the same in every process and release.
-    let bytes = count.to_be_bytes().into_iter().chain(name.bytes());
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    Duration::from_millis(millis + hash % (millis / 4))
+    Duration::from_millis(millis + spread(name, count) % (millis / 4))
 }
 
-/// The wait after a failure. With a `Retry-After` it always differs from [`backoff`], by which [`retry_at`] knows it.
-pub(super) fn wait(name: &str, count: u32, retry_after: Option<Duration>) -> Duration {
-    let own = backoff(name, count);
+/// FNV-1a of both, which is the same in every process and release.
+pub(super) fn spread(name: &str, count: u32) -> u64 {
+    let bytes = count.to_be_bytes().into_iter().chain(name.bytes());
+    bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    })
+}
+
+/// The shortest pause that may lie between any number of orders. Certificates that last under two days are not from
+/// Let's Encrypt, so theirs is in proportion.
+pub(super) fn pace(issued: &Issued) -> Duration {
+    (lifetime(issued) / 100).clamp(Duration::from_secs(BACKOFF_SECONDS[0]), RENEWAL_WAIT)
+}
+
+/// The longest wait after a failure at this time. Attempts become more frequent towards the expiry of the name's
+/// certificate, and rarer after it, because the name may have been given up.
+pub(super) fn longest_wait(site: &SiteCertificate, at: Timestamp) -> Duration {
+    let ordered = site.issued.as_ref().filter(|it| !it.directory.is_empty());
+    ordered.map_or(Duration::MAX, |issued| {
+        let distance = issued.not_after.since(at).max(at.since(issued.not_after));
+        pace(issued).max(distance / 4)
+    })
+}
+
+/// The wait after a failure of this name at this time, unless the server asks for one.
+pub(super) fn own_wait(site: &SiteCertificate, count: u32, at: Timestamp) -> Duration {
+    backoff(&site.host, count).min(longest_wait(site, at))
+}
+
+/// The wait after a failure. With a `Retry-After` it always differs from `own`, by which [`retry_at`] knows it.
+pub(super) fn wait(own: Duration, retry_after: Option<Duration>) -> Duration {
     retry_after.map_or(own, |asked| {
         asked.min(MAX_RETRY_AFTER).max(own + Duration::from_secs(1))
     })
 }
 
+/// Whether the server has asked for the wait after this failure. Version 0.4 did not shorten its own before an expiry.
+pub(super) fn is_asked_for(site: &SiteCertificate, failure: &OrderFailure) -> bool {
+    let (count, at) = (failure.count, failure.at);
+    let own = [own_wait(site, count, at), backoff(&site.host, count)];
+    !own.contains(&failure.retry_at.since(at))
+}
+
 /// When the wait after a failure of this name ends. An operator may shorten it, unless the server asked for it.
 fn retry_at(site: &SiteCertificate, failure: &OrderFailure) -> Timestamp {
-    let is_ours = failure.retry_at == failure.at + backoff(&site.host, failure.count);
-    match (site.renew && is_ours, failure.count <= PROMPT_RENEWALS) {
+    let is_shortened = site.renew && !is_asked_for(site, failure);
+    match (is_shortened, failure.count <= PROMPT_RENEWALS) {
         (false, _) => failure.retry_at,
         (true, true) => failure.at,
-        (true, false) => failure.at + RENEWAL_WAIT,
+        (true, false) => failure.retry_at.min(failure.at + RENEWAL_WAIT),
     }
 }
 
@@ -90,12 +123,22 @@ pub fn needed_at(site: &SiteCertificate, directory: &str) -> Timestamp {
         && (failures(site, directory) > 0 || site.order.iter().any(|it| it.directory == directory));
     match &site.issued {
         Some(issued) if issued.directory == directory && !site.renew && !is_begun => {
-            let regular = issued.not_before + lifetime(issued) / 3 * 2;
             let earliest = site.history.last().map(|at| *at + MIN_RENEWAL_GAP);
-            regular.max(earliest.unwrap_or_default())
+            regular_renewal(issued).max(earliest.unwrap_or_default())
         }
         _ => Timestamp::default(),
     }
+}
+
+pub(super) fn regular_renewal(issued: &Issued) -> Timestamp {
+    issued.not_before + lifetime(issued) / 3 * 2
+}
+
+/// When this server issued certificates for the name, newest first.
+pub(super) fn history(site: &SiteCertificate, directory: &str) -> Vec<Timestamp> {
+    let counted = site.counted().rev();
+    let own = counted.filter(|(_, by)| by.is_empty() || *by == directory);
+    own.map(|(at, _)| at).collect()
 }
 
 fn lifetime(issued: &Issued) -> Duration {
@@ -106,8 +149,11 @@ fn lifetime(issued: &Issued) -> Duration {
 pub fn weekly_limit_ends(site: &SiteCertificate, directory: &str) -> Timestamp {
     let mut issued = site.issued.iter();
     let is_short = issued.any(|it| it.directory == directory && lifetime(it) < SHORT_LIFETIME);
-    let oldest = site.history.iter().rev().nth(MAX_WEEKLY_CERTIFICATES - 1);
-    (oldest.filter(|_| !is_short)).map_or_else(Timestamp::default, |at| *at + WEEK + MINUTE)
+    let history = history(site, directory);
+    match history.get(MAX_WEEKLY_CERTIFICATES - 1) {
+        Some(oldest) if !is_short => (*oldest + WEEK + MINUTE).min(history[0] + REFILL),
+        _ => Timestamp::default(),
+    }
 }
 
 /// When this name may next go to the server, as far as its own state tells.
@@ -117,22 +163,24 @@ pub fn due_at(site: &SiteCertificate, directory: &str) -> Timestamp {
     needed_at(site, directory).max(allowed)
 }
 
-/// The times of the latest new orders, oldest first.
+/// The times of the latest new orders at one server, oldest first.
 #[derive(Clone, Debug, Default)]
 pub struct RecentOrders(Vec<Timestamp>);
 
 impl RecentOrders {
-    /// Those that the state shows. It lacks the failures that preceded a certificate.
+    /// Those that the state shows for the server in force. It lacks the failures that preceded a certificate.
     pub fn of(view: &Store) -> RecentOrders {
         let mut times = Vec::new();
+        let directory = directory(view);
         for site in view.site_certificates() {
-            times.extend(&site.history);
-            times.extend(site.order.iter().map(|order| order.begun_at));
-            if let Some(failure) = &site.failure {
+            times.extend(history(site, directory));
+            let order = site.order.iter().filter(|it| it.directory == directory);
+            times.extend(order.map(|it| it.begun_at));
+            if let Some(failure) = failure(site, directory) {
                 let mut at = failure.at;
                 for count in (0..failure.count).rev().take(BACKOFF_SECONDS.len()) {
                     times.push(at);
-                    at = at - backoff(&site.host, count);
+                    at = at - own_wait(site, count, at);
                 }
             }
         }

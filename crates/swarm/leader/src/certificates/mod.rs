@@ -7,23 +7,30 @@
 //!
 //! A certificate is replaced only by another. It is removed only while no route needs it.
 
+mod advice;
 mod limits;
+mod requested;
 mod sources;
 mod steps;
 #[cfg(test)]
 mod tests;
 
+pub use advice::{Advice, Question};
 pub use limits::{MAX_NEW_ORDERS, MAX_WEEKLY_CERTIFICATES, ORDER_WINDOW, RecentOrders};
 pub use limits::{due_at, failure, needed_at, weekly_limit_ends};
+pub use requested::why_not_renewed;
 pub use sources::{Pause, Source, WhyInternal, pause, sources};
-pub use steps::{Attempt, Failure, FailureKind, Step, Subject, begun, signed};
+pub(crate) use steps::open_tokens;
+pub use steps::{Attempt, Failure, FailureKind, Step, Subject, begun, signed, stands_in};
 
+use advice::Advised;
 use limits::{HOUR, WEEK};
 use model::routing::RoutingSettings;
 use model::site_certificate::{AcmeAccount, CertificateChange, OrderFailure, SiteCertificate};
 use model::{Cluster, Timestamp};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
 use steps::{MAX_ORDER_AGE, put};
 use store::{Event, Store};
 
@@ -36,15 +43,17 @@ pub const MAX_UNUSED: usize = 1000;
 /// The failures of the account after which its back-off stops growing, at an hour, because all names wait for it.
 const MAX_ACCOUNT_FAILURES: u32 = 4;
 
-/// What a step has learned about the account.
+/// What a step has learned that the state does not record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AccountNews {
+pub enum News {
     /// The server accepts the committed account.
     Confirmed,
     /// The server may no longer accept the account with this URL.
     Doubted(String),
-    /// It could not be created or updated with these settings.
+    /// The account could not be created or updated with these settings.
     Failed(Box<RoutingSettings>, Failure),
+    /// The server's advice on these certificates.
+    Advised(Vec<(Question, Advice)>),
 }
 
 /// What to do now.
@@ -61,7 +70,12 @@ pub struct NextSteps {
 pub struct Issuance {
     /// The steps in progress, each with whether it works on an order.
     running: BTreeMap<Subject, bool>,
+    /// The directory of the server that `recent` is about.
+    directory: String,
     recent: RecentOrders,
+    advised: Advised,
+    /// The longest wait after a failure of the account that the expiry of all certificates allows.
+    longest_wait: Duration,
     /// The last failure of the account, which holds only for these settings.
     account_failure: Option<(RoutingSettings, OrderFailure)>,
     /// The URL of an account that must be checked before it is used again.
@@ -122,7 +136,10 @@ impl Issuance {
         });
         Issuance {
             running: BTreeMap::new(),
+            directory: sources::directory(view).into(),
             recent: RecentOrders::of(view),
+            advised: Advised::default(),
+            longest_wait: Duration::MAX,
             account_failure,
             doubted: None,
         }
@@ -140,6 +157,10 @@ impl Issuance {
             running: &mut running,
             next: NextSteps::default(),
         };
+        if self.directory != sources::directory(view) {
+            self.directory = sources::directory(view).into();
+            self.recent = RecentOrders::of(view);
+        }
         self.recent.clamp_times(now);
         if let Some((_, failure)) = &mut self.account_failure {
             failure.clamp_to(now);
@@ -162,6 +183,9 @@ impl Issuance {
             match source {
                 Source::Secret(_) => {}
                 Source::Internal(_) => sign(&mut pass, &site),
+                Source::Acme(_) if needs_stand_in(&mut pass, &site, &sources) => {
+                    with_ca(&mut pass, &site, Step::StandIn);
+                }
                 Source::Acme(_) => ordered.push(site),
             }
         }
@@ -170,10 +194,13 @@ impl Issuance {
             && pause.is_none()
             && !ordered.is_empty()
         {
+            let waits = ordered.iter().map(|it| limits::longest_wait(it, now));
+            self.longest_wait = waits.min().unwrap_or(Duration::MAX);
             match self.account(&mut pass, directory) {
                 Some(account) => self.order(&mut pass, account, &ordered),
                 None => self.show_account_failure(&mut pass, directory, &ordered),
             }
+            self.advised.follow(&mut pass, directory, &ordered);
         }
         // Nodes may yet report services that the backup lacks.
         if crate::recovery::wait_until(view).is_none() {
@@ -185,19 +212,25 @@ impl Issuance {
     }
 
     /// Notes the end of a step, whose write is applied or has failed.
-    pub fn done(&mut self, subject: &Subject, news: Option<AccountNews>, now: Timestamp) {
+    pub fn done(&mut self, subject: &Subject, news: Option<News>, now: Timestamp) {
         self.running.remove(subject);
         match news {
             None => {}
-            Some(AccountNews::Confirmed) => self.doubted = None,
-            Some(AccountNews::Doubted(url)) => self.doubted = Some(url),
-            Some(AccountNews::Failed(settings, failure)) => {
+            Some(News::Confirmed) => self.doubted = None,
+            Some(News::Doubted(url)) => self.doubted = Some(url),
+            Some(News::Advised(answers)) => {
+                for (question, advice) in answers {
+                    self.advised.note(&question, advice, now);
+                }
+            }
+            Some(News::Failed(settings, failure)) => {
                 let earlier = self.account_failure.take().filter(|it| it.0 == *settings);
                 let count = earlier.map_or(1, |it| MAX_ACCOUNT_FAILURES.min(it.1.count + 1));
+                let own = limits::backoff(&settings.acme_email, count).min(self.longest_wait);
                 let failure = OrderFailure {
                     count,
                     at: now,
-                    retry_at: now + limits::wait(&settings.acme_email, count, failure.retry_after),
+                    retry_at: now + limits::wait(own, failure.retry_after),
                     directory: String::new(),
                     reason: failure.shown(),
                 };
@@ -210,7 +243,11 @@ impl Issuance {
     fn account<'a>(&mut self, pass: &mut Pass<'a>, directory: &str) -> Option<&'a AcmeAccount> {
         let cluster = pass.cluster;
         let settings = &cluster.spec.routing;
-        let known = (cluster.routing.account.as_ref()).filter(|it| it.directory == directory);
+        // Only a new account can be bound. One that is bound stays so if the binding is removed from the settings.
+        let known = cluster.routing.account.as_ref().filter(|account| {
+            let binding = settings.acme_binding.as_ref();
+            account.directory == directory && binding.is_none_or(|it| it.id == account.binding)
+        });
         let ready = known
             .filter(|it| it.email == settings.acme_email && self.doubted.as_ref() != Some(&it.url));
         (self.account_failure).take_if(|(tried, _)| ready.is_some() || tried != settings);
@@ -274,12 +311,14 @@ impl Issuance {
                     let (site, directory) = (Box::new(site.clone()), directory.clone());
                     return Step::Begin { site, directory };
                 };
+                let renewed = site.issued.as_ref().filter(|it| it.directory == *directory);
                 let attempt = Box::new(Attempt {
                     host: site.host.clone(),
                     order: order.clone(),
                     account: account.clone(),
                     roots_pem: cluster.spec.routing.acme_ca.clone(),
                     is_requested: site.renew,
+                    replaces: renewed.map(|it| it.chain_pem.clone()),
                 });
                 match is_placed {
                     true => Step::Finish(attempt),
@@ -295,12 +334,37 @@ impl Issuance {
 
 fn sign(pass: &mut Pass<'_>, site: &SiteCertificate) {
     let is_early = site.issued.iter().any(|it| it.not_before > pass.now);
-    if pass.cluster.routing.ca.is_none() {
-        pass.start(Subject::Ca, false, || Step::CreateCa);
-    } else if is_early || pass.is_due(needed_at(site, "")) {
-        let subject = Subject::Host(site.host.clone());
-        pass.start(subject, false, || Step::Sign(Box::new(site.clone())));
+    if pass.cluster.routing.ca.is_none() || is_early || pass.is_due(needed_at(site, "")) {
+        with_ca(pass, site, Step::Sign);
     }
+}
+
+/// Whether a name needs a certificate of the swarm's CA until it has one from the ACME server. A CDN that redirects
+/// the challenge to HTTPS needs some certificate to fetch the answer.
+fn needs_stand_in(
+    pass: &mut Pass<'_>,
+    site: &SiteCertificate,
+    sources: &BTreeMap<&str, Source<'_>>,
+) -> bool {
+    match &site.issued {
+        Some(issued) => {
+            issued.directory.is_empty()
+                && (issued.not_before > pass.now || pass.is_due(limits::regular_renewal(issued)))
+        }
+        // Routers serve the certificate of a wildcard meanwhile, which clients may trust.
+        None => (site.host.split_once('.'))
+            .is_none_or(|(_, parent)| !sources.contains_key(format!("*.{parent}").as_str())),
+    }
+}
+
+/// Starts a step that needs the CA for routes, or else the creation of that.
+fn with_ca(pass: &mut Pass<'_>, site: &SiteCertificate, step: fn(Box<SiteCertificate>) -> Step) {
+    match pass.cluster.routing.ca {
+        None => pass.start(Subject::Ca, false, || Step::CreateCa),
+        Some(_) => pass.start(Subject::Host(site.host.clone()), false, || {
+            step(Box::new(site.clone()))
+        }),
+    };
 }
 
 /// Removes the objects that no route needs, once they have nothing to serve and no limit to remember.

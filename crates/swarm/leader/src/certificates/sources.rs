@@ -48,6 +48,12 @@ pub fn sources(view: &Store) -> BTreeMap<&str, Source<'_>> {
     sources
 }
 
+/// The directory of the ACME server in force; empty while ACME is off.
+pub(super) fn directory(view: &Store) -> &str {
+    let directory = view.cluster().and_then(|it| it.spec.routing.acme());
+    directory.unwrap_or_default()
+}
+
 fn by_name<'a>(settings: &'a RoutingSettings, host: &str) -> Source<'a> {
     let parent = host.strip_prefix("*.");
     let public = is_public(parent.unwrap_or(host));
@@ -68,6 +74,20 @@ pub enum Pause {
     Suspended,
     /// The swarm was restored, and waits for its nodes.
     Recovering,
+}
+
+impl Pause {
+    /// What users are told.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Pause::Suspended => {
+                "this swarm is a clone, and orders no certificate until you run `starling route resume`"
+            }
+            Pause::Recovering => {
+                "no certificate is ordered while the restored swarm waits for its nodes"
+            }
+        }
+    }
 }
 
 /// Why nothing is ordered now, if so.

@@ -1,18 +1,21 @@
 //! The steps that the manager performs, and the changes that record their results.
 
-use super::AccountNews;
+use super::News;
+use super::advice::Question;
 use super::limits::{self, DAY, MAX_WEEKLY_CERTIFICATES, WEEK};
 use super::sources::{Source, pause, sources};
-use model::Timestamp;
 use model::routing::RoutingSettings;
 use model::site_certificate::{
     AcmeAccount, CertificateChange, Issued, Order, OrderFailure, PrivateKey, SiteCertificate,
 };
+use model::{Feature, Timestamp};
 use std::time::Duration;
 use store::Store;
 
 /// The age at which an order that neither ends nor can be read is given up. Servers end theirs in minutes.
 pub(super) const MAX_ORDER_AGE: Duration = DAY;
+/// The entries of a name's history: those that the limit needs, for four servers.
+const MAX_HISTORY: usize = 4 * MAX_WEEKLY_CERTIFICATES;
 /// The characters of a stored reason. It may quote a server.
 const MAX_REASON_CHARS: usize = 600;
 
@@ -23,6 +26,8 @@ pub enum Subject {
     Ca,
     /// The ACME account.
     Account,
+    /// The server's advice on renewals.
+    Advice,
     /// The certificate of this host name.
     Host(String),
 }
@@ -36,6 +41,17 @@ pub enum Step {
     CreateCa,
     /// Sign a certificate with the CA for routes, and write [`signed`].
     Sign(Box<SiteCertificate>),
+    /// Sign a certificate with the CA for routes, and write [`stands_in`].
+    StandIn(Box<SiteCertificate>),
+    /// Ask the server when to renew these certificates, and report [`News::Advised`] for all of them.
+    Ask {
+        /// The server's directory.
+        directory: String,
+        /// More roots for the connection to the server, in PEM.
+        roots_pem: String,
+        /// The certificates.
+        questions: Vec<Question>,
+    },
     /// Set the contact of the account, or create one if there is none or the server rejects it.
     Register {
         /// The settings in force.
@@ -115,6 +131,21 @@ pub fn signed(site: SiteCertificate, issued: Issued) -> CertificateChange {
     })
 }
 
+/// Records a certificate that is served until an ACME server has issued one, whose order goes on.
+pub fn stands_in(site: SiteCertificate, issued: Issued) -> CertificateChange {
+    let issued = Some(issued);
+    put(SiteCertificate { issued, ..site })
+}
+
+/// The tokens of all open orders, sorted.
+pub(crate) fn open_tokens(view: &Store) -> Vec<String> {
+    let orders = view.site_certificates().filter_map(|it| it.order.as_ref());
+    let tokens = orders.map(|it| &it.token).filter(|it| !it.is_empty());
+    let mut tokens = Vec::from_iter(tokens.cloned());
+    tokens.sort();
+    tokens
+}
+
 /// Records the key of an order that the server does not know yet.
 pub fn begun(
     mut site: SiteCertificate,
@@ -125,6 +156,7 @@ pub fn begun(
     site.order = Some(Order {
         directory,
         url: String::new(),
+        token: String::new(),
         key,
         begun_at: now,
     });
@@ -144,6 +176,8 @@ pub struct Attempt {
     pub roots_pem: String,
     /// Whether an operator had asked for a renewal when the step began.
     pub is_requested: bool,
+    /// The chain in PEM of this server's certificate that the order renews.
+    pub replaces: Option<String>,
 }
 
 impl Attempt {
@@ -160,18 +194,24 @@ impl Attempt {
             && sources(view).get(self.host.as_str()) == Some(&Source::Acme(&self.order.directory))
     }
 
-    /// The log index from which a router answers the challenge, for which it needs only the route and the account.
+    /// The log index from which a router answers the challenge, for which it needs only the route, the account, the
+    /// token and some certificate.
     /// That entry has changed an object, so [`crate::Output::RoutersFollow`] reaches it, unlike one that was refused.
     pub fn answered_from(&self, view: &Store) -> u64 {
         let routes = view.services_at(&self.host).map(|it| it.meta.changed);
         let account = view.cluster().map(|it| it.meta.changed);
-        routes.chain(account).max().unwrap_or_default()
+        let site = view.site_certificate(&self.host).map(|it| it.meta.changed);
+        routes.chain(account).chain(site).max().unwrap_or_default()
     }
 
-    /// Records the order's URL.
-    pub fn placed(&self, view: &Store, url: String) -> Option<CertificateChange> {
+    /// Records the order's URL, and the token of its challenge.
+    pub fn placed(&self, view: &Store, url: String, token: String) -> Option<CertificateChange> {
         let mut site = self.site(view)?;
-        site.order.as_mut()?.url = url;
+        let order = site.order.as_mut()?;
+        order.url = url;
+        if view.has(Feature::OrderDetails) {
+            order.token = token;
+        }
         Some(put(site))
     }
 
@@ -183,14 +223,14 @@ impl Attempt {
         now: Timestamp,
     ) -> Option<CertificateChange> {
         let mut site = self.site(view)?;
-        count_certificate(&mut site, now);
+        count_certificate(view, &mut site, &self.order.directory, now);
         Some(signed(site, issued))
     }
 
     /// What a failure of this order says about the account.
-    pub fn doubts(&self, failure: &Failure) -> Option<AccountNews> {
+    pub fn doubts(&self, failure: &Failure) -> Option<News> {
         let is_doubted = failure.kind == FailureKind::Unauthorized;
-        is_doubted.then(|| AccountNews::Doubted(self.account.url.clone()))
+        is_doubted.then(|| News::Doubted(self.account.url.clone()))
     }
 
     /// Records a failure. From then on, the failure stands for an operator's request to renew.
@@ -205,7 +245,7 @@ impl Attempt {
         let is_open = failure.kind == FailureKind::Transient && !order.url.is_empty();
         let is_given_up = is_open && now.since(order.begun_at) > MAX_ORDER_AGE;
         if is_given_up || failure.kind == FailureKind::Unusable {
-            count_certificate(&mut site, now);
+            count_certificate(view, &mut site, &order.directory, now);
         }
         if is_given_up || !is_open {
             site.order = None;
@@ -216,7 +256,7 @@ impl Attempt {
         site.failure = Some(OrderFailure {
             count,
             at: now,
-            retry_at: now + limits::wait(&self.host, count, failure.retry_after),
+            retry_at: now + limits::wait(limits::own_wait(&site, count, now), failure.retry_after),
             directory: order.directory.clone(),
             reason: failure.shown(),
         });
@@ -224,9 +264,25 @@ impl Attempt {
     }
 }
 
-fn count_certificate(site: &mut SiteCertificate, now: Timestamp) {
-    site.history.retain(|at| now.since(*at) <= WEEK);
-    site.history.push(now);
-    let surplus = site.history.len().saturating_sub(MAX_WEEKLY_CERTIFICATES);
-    site.history.drain(..surplus);
+fn count_certificate(view: &Store, site: &mut SiteCertificate, directory: &str, now: Timestamp) {
+    let has_directories = view.has(Feature::OrderDetails);
+    let is_kept = |at: Timestamp, by: &str| {
+        now.since(at) <= WEEK && (has_directories || by.is_empty() || by == directory)
+    };
+    let kept = site.counted().filter(|(at, by)| is_kept(*at, by));
+    let mut all = Vec::from_iter(
+        kept.chain([(now, directory)])
+            .map(|(at, by)| (at, by.to_owned())),
+    );
+    // Short certificates would otherwise displace the entries of other servers.
+    if all.iter().filter(|it| it.1 == directory).count() > MAX_WEEKLY_CERTIFICATES
+        && let Some(oldest) = all.iter().position(|it| it.1 == directory)
+    {
+        all.remove(oldest);
+    }
+    all.drain(..all.len().saturating_sub(MAX_HISTORY));
+    (site.history, site.history_directories) = all.into_iter().unzip();
+    if !has_directories {
+        site.history_directories.clear();
+    }
 }

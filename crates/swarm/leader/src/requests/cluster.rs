@@ -28,6 +28,9 @@ pub(super) fn update(
     if spec.routing != cluster.spec.routing {
         super::ensure_managers_have(context.view, Feature::Routes)?;
     }
+    if spec.routing.acme_binding.is_some() {
+        super::ensure_managers_have(context.view, Feature::AccountBindings)?;
+    }
     in_sequence(cluster.meta.version, version)?;
     let adopted = match spec.volume_claims && !cluster.spec.volume_claims {
         true => claims::adopt(context.view)?,

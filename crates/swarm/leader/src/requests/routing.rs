@@ -31,7 +31,7 @@ pub(super) fn write(context: &RequestContext<'_>, write: RoutingWrite) -> Planne
             known(state, address)?;
             only(RoutingChange::RemoveAddress(address))
         }
-        RoutingWrite::Renew(host) => renew(context.view, &route::normal_host(&host))?,
+        RoutingWrite::Renew(host) => renew(context, &route::normal_host(&host))?,
         RoutingWrite::Resume => only(RoutingChange::Resume),
         RoutingWrite::Certificate(change) => only(RoutingChange::Certificate(change)),
     };
@@ -142,7 +142,8 @@ fn unsuited(view: &Store, address: &FloatingAddress, node: &Node) -> Option<Stri
     Some(format!("node {name} {why}: choose another"))
 }
 
-fn renew(view: &Store, host: &str) -> Changes {
+fn renew(context: &RequestContext<'_>, host: &str) -> Changes {
+    let view = context.view;
     let services = view.services_at(host);
     let mut routes = services.flat_map(|it| &it.serving_spec().routes);
     let Some(route) = routes.find(|it| it.https && it.host == host) else {
@@ -160,6 +161,11 @@ fn renew(view: &Store, host: &str) -> Changes {
         renew: true,
         ..old.map(|it| SiteCertificate::clone(it)).unwrap_or_default()
     };
+    if let Some(why) = crate::certificates::why_not_renewed(view, &certificate, context.now) {
+        return precondition(format!(
+            "no certificate can be ordered for {host} now: {why}"
+        ));
+    }
     Ok(only(RoutingChange::Certificate(CertificateChange::Put {
         expected: certificate.meta.changed,
         certificate: Box::new(certificate),

@@ -3,7 +3,7 @@
 use model::routing::{
     RoutedService, RouterSettings, RoutingItem, RoutingKey, RoutingUpdate, ServedCertificate,
 };
-use model::{Service, Task};
+use model::{Feature, Service, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
@@ -39,6 +39,12 @@ impl Table {
             return RoutingUpdate::default();
         }
         let (mut services, mut others) = (BTreeSet::new(), BTreeSet::new());
+        // A new log format has no event.
+        if let Some(RoutingItem::Router(settings)) = self.items.get(&RoutingKey::Router)
+            && settings.lists_tokens != view.has(Feature::OrderDetails)
+        {
+            others.insert(RoutingKey::Router);
+        }
         for event in events {
             match event {
                 Event::Service(Changed { id, .. }) => {
@@ -57,7 +63,7 @@ impl Table {
                     others.insert(RoutingKey::Secret(id.clone()));
                 }
                 Event::SiteCertificate(Changed { id, .. }) => {
-                    others.insert(RoutingKey::Certificate(id.clone()));
+                    others.extend([RoutingKey::Certificate(id.clone()), RoutingKey::Router]);
                 }
                 Event::Node(_) | Event::Network(_) | Event::Claim(_) | Event::Stack(_) => {}
             }
@@ -145,6 +151,8 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
             RoutingItem::Router(Arc::new(RouterSettings {
                 trusted_proxies: cluster.spec.routing.trusted_proxies.clone(),
                 acme_thumbprint: account.map(|it| it.thumbprint.clone()).unwrap_or_default(),
+                acme_tokens: crate::certificates::open_tokens(view),
+                lists_tokens: view.has(Feature::OrderDetails),
             }))
         }
         RoutingKey::Service(id) => {

@@ -371,6 +371,36 @@ fn a_renewal_is_recorded_for_a_host_with_an_https_route() {
         h.store.audit_records().last().unwrap().action,
         "route.renew"
     );
+
+    let update = |h: &Harness, acme_binding| {
+        let cluster = h.store.cluster().unwrap();
+        let (version, mut spec) = (cluster.meta.version, cluster.spec.clone());
+        spec.routing.acme_directory = "https://ca.test".into();
+        spec.routing.acme_binding = acme_binding;
+        Write::UpdateCluster {
+            version,
+            spec,
+            rotate_worker_token: false,
+            rotate_manager_token: false,
+        }
+    };
+    let (id, key) = ("id".into(), vec![1]);
+    let bound = update(
+        &h,
+        Some(model::site_certificate::AccountBinding { id, key }),
+    );
+    refused(&mut h, bound, "external account bindings");
+    h.execute(update(&h, None)).unwrap();
+    let mut site = (**h.store.site_certificate("a.b").unwrap()).clone();
+    site.history = vec![h.store.cluster().unwrap().meta.updated_at; 5];
+    let (expected, certificate) = (site.meta.changed, Box::new(site));
+    let put = model::site_certificate::CertificateChange::Put {
+        expected,
+        certificate,
+    };
+    h.execute(routing(RoutingWrite::Certificate(put))).unwrap();
+    let renew = routing(RoutingWrite::Renew("a.b".into()));
+    refused(&mut h, renew, "5 certificates");
 }
 
 #[test]

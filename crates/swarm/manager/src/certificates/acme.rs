@@ -1,14 +1,15 @@
 //! The requests to an ACME server (RFC 8555). Each function may be repeated after it was interrupted.
 
+use super::advice::identifier;
 use super::transport::Transport;
 use crate::clock::wall;
 use http::StatusCode;
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, NewAccount,
-    NewOrder, Order, OrderStatus, Problem,
+    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, ExternalAccountKey,
+    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
 };
 use leader::certificates::{Attempt, Failure, FailureKind};
-use model::site_certificate::{AcmeAccount, Issued};
+use model::site_certificate::{AccountBinding, AcmeAccount, Issued};
 use pki::sites::{self, Bundle};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
@@ -22,14 +23,16 @@ const FIRST_POLL_PAUSE: Duration = Duration::from_millis(200);
 const MAX_POLL_PAUSE: Duration = Duration::from_secs(5);
 /// The bytes of a URL that is stored.
 const MAX_URL_BYTES: usize = 2048;
+/// The bytes of a challenge's token that is stored. Routers answer no longer one.
+const MAX_TOKEN_BYTES: usize = 256;
 
 /// An ACME server, for one step.
 pub(super) struct Server {
-    directory: String,
-    transport: Transport,
+    pub(super) directory: String,
+    pub(super) transport: Transport,
 }
 
-fn transient(reason: impl ToString) -> Failure {
+pub(super) fn transient(reason: impl ToString) -> Failure {
     Failure::new(FailureKind::Transient, reason.to_string())
 }
 
@@ -61,6 +64,7 @@ impl Server {
     pub(super) async fn register(
         self,
         email: &str,
+        binding: Option<&AccountBinding>,
         known: Option<AcmeAccount>,
     ) -> Result<AcmeAccount, Failure> {
         let contact = format!("mailto:{email}");
@@ -80,7 +84,9 @@ impl Server {
             only_return_existing: false,
         };
         let builder = Account::builder_with_http(Box::new(self.transport.clone()));
-        let created = builder.create(&new, self.directory.clone(), None).await;
+        let external = binding.map(|it| ExternalAccountKey::new(it.id.clone(), &it.key));
+        let created = builder.create(&new, self.directory.clone(), external.as_ref());
+        let created = created.await;
         let (account, credentials) = created.map_err(|error| self.failure(error))?;
         let key = sites::key_from_der(credentials.private_key().secret_pkcs8_der());
         Ok(AcmeAccount {
@@ -89,15 +95,47 @@ impl Server {
             url: bounded(account.id())?,
             key: key.map_err(transient)?,
             thumbprint: account.key_thumbprint().to_owned(),
+            binding: binding.map(|it| it.id.clone()).unwrap_or_default(),
         })
     }
 
-    /// Creates an order, and returns its URL.
-    pub(super) async fn place(self, attempt: &Attempt) -> Result<String, Failure> {
+    /// Creates an order, and returns its URL and the token of its challenge, which is empty if it needs none.
+    pub(super) async fn place(self, attempt: &Attempt) -> Result<(String, String), Failure> {
         let names = [Identifier::Dns(attempt.host.clone())];
         let account = self.open(&attempt.account).await?;
-        let order = account.new_order(&NewOrder::new(&names)).await;
-        bounded(order.map_err(|error| self.failure(error))?.url())
+        let mut order = self.create(&account, &names, attempt).await?;
+        let url = bounded(order.url())?;
+        if order.state().status != OrderStatus::Pending {
+            return Ok((url, String::new()));
+        }
+        let mut authorizations = order.authorizations();
+        let first = authorizations.next().await.transpose();
+        let first = first.map_err(|error| self.failure(error))?;
+        let mut challenges = first.iter().flat_map(|it| &it.challenges);
+        let token = challenges
+            .find(|it| it.r#type == ChallengeType::Http01 && it.token.len() <= MAX_TOKEN_BYTES);
+        Ok((url, token.map(|it| it.token.clone()).unwrap_or_default()))
+    }
+
+    /// Names the certificate that the order replaces, which exempts it from the limits of Let's Encrypt. Servers refuse
+    /// that in many ways, as for a certificate of another account or one with an open order, so it is then left out.
+    async fn create(
+        &self,
+        account: &Account,
+        names: &[Identifier],
+        attempt: &Attempt,
+    ) -> Result<Order, Failure> {
+        if let Some(old) = attempt.replaces.as_deref().and_then(identifier) {
+            let created = account.new_order(&NewOrder::new(names).replaces(old)).await;
+            let last = self.transport.last();
+            let is_busy =
+                last.retry_after.is_some() || last.status == StatusCode::TOO_MANY_REQUESTS;
+            if created.is_ok() || is_busy {
+                return created.map_err(|error| self.failure(error));
+            }
+        }
+        let created = account.new_order(&NewOrder::new(names)).await;
+        created.map_err(|error| self.failure(error))
     }
 
     /// Takes an order to its certificate. A challenge is declared ready only after `routers_ready` has succeeded.
@@ -199,6 +237,10 @@ impl Server {
     fn failure(&self, error: Error) -> Failure {
         let last = self.transport.last();
         let (kind, reason) = match error {
+            Error::Api(problem) if problem_type(&problem) == "externalAccountRequired" => (
+                FailureKind::Refused,
+                "the ACME server requires an external account binding: get one from the CA, and run `starling swarm update --acme-eab-id ID --acme-eab-key-file FILE`".into(),
+            ),
             Error::Api(problem) => (
                 kind_of(&problem, last.status),
                 format!("the ACME server answered: {}", describe(&problem)),
@@ -249,7 +291,7 @@ async fn why_invalid(mut order: Order) -> Failure {
         && let Some(problem) = (authorization.challenges.iter()).find_map(|it| it.error.as_ref())
     {
         reason = format!(
-            "the ACME server could not validate the name, which must resolve to a router whose port 80 it can reach: {}",
+            "the ACME server could not validate the name, whose challenge a router must get, directly or through a CDN: {}",
             describe(problem)
         );
     }

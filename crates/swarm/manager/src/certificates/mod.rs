@@ -1,6 +1,7 @@
 //! Gets the certificates of routes while this manager leads. [`leader::certificates`] decides the steps.
 
 mod acme;
+mod advice;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -14,11 +15,11 @@ use acme::{Server, with_server};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use leader::certificates::{
-    self as decide, AccountNews, Attempt, Failure, FailureKind, Issuance, Step, Subject,
+    self as decide, Attempt, Failure, FailureKind, Issuance, News, Step, Subject,
 };
 use model::control::{ControlError, Write};
 use model::routing::{RoutingSettings, RoutingWrite};
-use model::site_certificate::{AcmeAccount, CertificateChange, PrivateKey};
+use model::site_certificate::{AcmeAccount, CertificateChange, Issued, PrivateKey};
 use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -66,7 +67,7 @@ async fn lead(here: &LocalControl) {
     }
 }
 
-async fn run(here: &LocalControl, subject: Subject, step: Step) -> (Subject, Option<AccountNews>) {
+async fn run(here: &LocalControl, subject: Subject, step: Step) -> (Subject, Option<News>) {
     let news = perform(here, step).await;
     if let Err(error) = &news
         && !matches!(error.downcast_ref(), Some(ControlError::OutOfSequence))
@@ -77,14 +78,25 @@ async fn run(here: &LocalControl, subject: Subject, step: Step) -> (Subject, Opt
     (subject, news.unwrap_or_default())
 }
 
-async fn perform(here: &LocalControl, step: Step) -> Result<Option<AccountNews>, StepError> {
+async fn perform(here: &LocalControl, step: Step) -> Result<Option<News>, StepError> {
     let change = match step {
         Step::Write(change) => Some(change),
         Step::CreateCa => Some(CertificateChange::CreateCa(pki::sites::create_ca()?)),
         Step::Sign(site) => {
-            let ca = (here.machine.view().cluster()).and_then(|it| it.routing.ca.clone());
-            let issued = pki::sites::issue(&ca.ok_or("the CA for routes is missing")?, &site.host)?;
+            let issued = sign(here, &site.host)?;
             Some(decide::signed(*site, issued))
+        }
+        Step::StandIn(site) => {
+            let issued = sign(here, &site.host)?;
+            Some(decide::stands_in(*site, issued))
+        }
+        Step::Ask {
+            directory,
+            roots_pem,
+            questions,
+        } => {
+            let answers = advice::ask(&directory, &roots_pem, questions).await;
+            return Ok(Some(News::Advised(answers)));
         }
         Step::Register { settings, known } => return register(here, settings, known).await,
         Step::Begin { site, directory } => {
@@ -94,7 +106,7 @@ async fn perform(here: &LocalControl, step: Step) -> Result<Option<AccountNews>,
         Step::Place(attempt) => {
             let place = |server: Server| server.place(&attempt);
             match with_server(&attempt.order.directory, &attempt.roots_pem, place).await {
-                Ok(url) => attempt.placed(&here.machine.view(), url),
+                Ok((url, token)) => attempt.placed(&here.machine.view(), url, token),
                 Err(failure) => return fail(here, &attempt, &failure).await,
             }
         }
@@ -114,24 +126,31 @@ async fn perform(here: &LocalControl, step: Step) -> Result<Option<AccountNews>,
     Ok(None)
 }
 
+fn sign(here: &LocalControl, host: &str) -> Result<Issued, StepError> {
+    let ca = (here.machine.view().cluster()).and_then(|it| it.routing.ca.clone());
+    let ca = ca.ok_or("the CA for routes is missing")?;
+    Ok(pki::sites::issue(&ca, host)?)
+}
+
 async fn register(
     here: &LocalControl,
     settings: RoutingSettings,
     known: Option<AcmeAccount>,
-) -> Result<Option<AccountNews>, StepError> {
+) -> Result<Option<News>, StepError> {
     let directory = settings.acme().ok_or("ACME is off")?;
-    let register = |server: Server| server.register(&settings.acme_email, known);
+    let binding = settings.acme_binding.as_ref();
+    let register = |server: Server| server.register(&settings.acme_email, binding, known);
     match with_server(directory, &settings.acme_ca, register).await {
         Ok(account) => {
             write(here, Some(CertificateChange::SetAccount(account))).await?;
-            Ok(Some(AccountNews::Confirmed))
+            Ok(Some(News::Confirmed))
         }
         Err(mut failure) => {
             failure
                 .reason
                 .insert_str(0, "cannot register the swarm's ACME account: ");
             tracing::warn!(reason = failure.shown(), "no certificate can be ordered");
-            Ok(Some(AccountNews::Failed(Box::new(settings), failure)))
+            Ok(Some(News::Failed(Box::new(settings), failure)))
         }
     }
 }
@@ -140,7 +159,7 @@ async fn fail(
     here: &LocalControl,
     attempt: &Attempt,
     failure: &Failure,
-) -> Result<Option<AccountNews>, StepError> {
+) -> Result<Option<News>, StepError> {
     let (host, reason) = (&attempt.host, failure.shown());
     tracing::warn!(host, reason, "the order of a certificate failed");
     let change = attempt.failed(&here.machine.view(), failure, wall());

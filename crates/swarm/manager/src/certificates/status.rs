@@ -1,6 +1,6 @@
 //! What users are told about the certificates of routes.
 
-use leader::certificates::{self as decide, Pause, RecentOrders, Source, WhyInternal};
+use leader::certificates::{self as decide, RecentOrders, Source, WhyInternal};
 use model::route::{Route, RouteSecret};
 use model::site_certificate::{CertificateSource, CertificateStatus, SiteCertificate};
 use model::{SecretOrConfigId, Timestamp};
@@ -12,6 +12,10 @@ use store::Store;
 
 /// How many days before its end a certificate in a secret is a problem, because nothing renews it.
 const WARNING_DAYS: u64 = 14;
+/// How long before its end such a certificate is an error.
+const SECRET_ERROR: Duration = Duration::from_secs(3 * 24 * 3600);
+/// How long before its end a certificate whose renewal fails is an error: after about half of the time for a renewal.
+const RENEWAL_ERROR: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The statuses of certificates in one state and at one time.
 pub(crate) struct Statuses<'a> {
@@ -50,18 +54,17 @@ impl<'a> Statuses<'a> {
                 (CertificateSource::Acme, problem, retry_at)
             }
         };
-        let not_after = site.issued.as_ref().map(|it| it.not_after);
+        // Clients do not trust the swarm's own certificate, which stands in for that of an ACME server.
+        let is_acme = source == CertificateSource::Acme;
+        let issued = (site.issued.as_ref()).filter(|it| !(is_acme && it.directory.is_empty()));
+        let not_after = issued.map(|it| it.not_after);
         let is_expired = not_after.is_some_and(|end| end <= self.now);
         let problem = match (is_expired, problem.is_empty()) {
             (true, true) => "the certificate has expired, and is being renewed".into(),
             (true, false) => format!("the certificate has expired; {problem}"),
             (false, _) => problem,
         };
-        let problem = match site
-            .issued
-            .iter()
-            .any(|it| it.not_before.is_future(self.now))
-        {
+        let problem = match issued.iter().any(|it| it.not_before.is_future(self.now)) {
             true => {
                 "the certificate is not valid yet by the leader's clock: check that clock".into()
             }
@@ -72,7 +75,14 @@ impl<'a> Statuses<'a> {
             not_after,
             problem,
             retry_at,
+            ends_soon: issued
+                .is_some_and(|it| self.ends_soon(it.not_before, it.not_after, RENEWAL_ERROR)),
         })
+    }
+
+    /// Whether at most `margin` is left of a validity, and at most a sixth of a short one.
+    fn ends_soon(&self, start: Timestamp, end: Timestamp, margin: Duration) -> bool {
+        end.since(self.now) <= margin.min(end.since(start) / 6)
     }
 
     /// Why a name does not get the certificate that it needs from an ACME server, and until when.
@@ -86,15 +96,7 @@ impl<'a> Statuses<'a> {
             return None;
         }
         if let Some(pause) = decide::pause(self.view) {
-            let problem = match pause {
-                Pause::Suspended => {
-                    "this swarm is a clone, and orders no certificate until you run `starling route resume`"
-                }
-                Pause::Recovering => {
-                    "no certificate is ordered while the restored swarm waits for its nodes"
-                }
-            };
-            return Some((problem.into(), None));
+            return Some((pause.reason().into(), None));
         }
         let is_placed = site.order.iter().any(|order| !order.url.is_empty());
         let turn = Some(self.next_order).filter(|_| !is_placed);
@@ -106,7 +108,7 @@ impl<'a> Statuses<'a> {
                 return Some((failure.reason.clone(), Some(at)));
             }
             None if decide::weekly_limit_ends(site, directory) > self.now => format!(
-                "the name has had {} certificates in a week, which is the limit of Let's Encrypt: the next is ordered when that allows",
+                "the name has had {} certificates from this server in a week, which is the limit of Let's Encrypt: the next is ordered when that allows",
                 decide::MAX_WEEKLY_CERTIFICATES
             ),
             None if due > self.now => format!(
@@ -152,6 +154,7 @@ impl<'a> Statuses<'a> {
             not_after,
             problem: problem.unwrap_or_default(),
             retry_at: None,
+            ends_soon: matches!(bundle, Some(Ok(it)) if self.ends_soon(it.not_before, it.not_after, SECRET_ERROR)),
         }
     }
 }

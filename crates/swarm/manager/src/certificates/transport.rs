@@ -4,7 +4,7 @@
 use crate::clock::wall;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
+use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{Method, Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
@@ -67,7 +67,16 @@ impl Transport {
         *isolation::lock(&self.last)
     }
 
-    async fn send(&self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, String> {
+    /// Reads a resource that needs no account.
+    pub(super) async fn get_json(&self, url: &str) -> Result<serde_json::Value, String> {
+        let request = Request::get(url).header(USER_AGENT, "starling");
+        let request = request.body(BodyWrapper::default());
+        let request = request.map_err(|_| "the ACME server has named an invalid URL")?;
+        let answer = self.send(request).await?;
+        serde_json::from_slice(answer.body()).map_err(|_| format!("{url} did not answer with JSON"))
+    }
+
+    async fn send(&self, request: Request<BodyWrapper<Bytes>>) -> Result<Response<Bytes>, String> {
         *isolation::lock(&self.last) = LastAnswer::default();
         let (head, body) = request.into_parts();
         let Ok(body) = body.collect().await;
@@ -106,8 +115,7 @@ impl Transport {
         }
         let (mut parts, ()) = Response::new(()).into_parts();
         (parts.status, parts.headers) = (status, headers);
-        let body = Box::new(Bytes::from(body));
-        Ok(BytesResponse { parts, body })
+        Ok(Response::from_parts(parts, body.into()))
     }
 }
 
@@ -119,7 +127,9 @@ impl HttpClient for Transport {
         let transport = self.clone();
         Box::pin(async move {
             let answer = transport.send(request).await;
-            answer.map_err(|why| Error::Other(why.into()))
+            let (parts, body) = answer.map_err(|why| Error::Other(why.into()))?.into_parts();
+            let body = Box::new(body);
+            Ok(BytesResponse { parts, body })
         })
     }
 }

@@ -7,7 +7,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use std::net::IpAddr;
-use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificate};
 
 /// What the certificate of the key says. Like a router, this finds it anywhere in the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +86,20 @@ impl Bundle {
         (self.names.iter())
             .any(|name| name == host || (parent.is_some() && name.strip_prefix("*.") == parent))
     }
+}
+
+/// The key identifier of the issuer of a chain's first certificate, and its serial number. An ACME server knows a
+/// certificate by them (RFC 9773, 4.1).
+pub fn issuer_and_serial(chain_pem: &str) -> Option<(Vec<u8>, Vec<u8>)> {
+    let der = CertificateDer::from_pem_slice(chain_pem.as_bytes()).ok()?;
+    let (_, first) = X509Certificate::from_der(&der).ok()?;
+    let issuer = first
+        .iter_extensions()
+        .find_map(|it| match it.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref(),
+            _ => None,
+        })?;
+    Some((issuer.0.to_vec(), first.raw_serial().to_vec()))
 }
 
 fn host_name(name: &GeneralName<'_>) -> Option<String> {

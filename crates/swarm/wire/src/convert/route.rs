@@ -7,7 +7,8 @@ use model::address::{AddressSpec, FloatingAddress};
 use model::route::{Route, RouteSecret};
 use model::routing::{RoutingChange, RoutingSettings, RoutingState};
 use model::site_certificate::{
-    AcmeAccount, CertificateChange, Issued, Order, OrderFailure, PrivateKey, SiteCertificate,
+    AccountBinding, AcmeAccount, CertificateChange, Issued, Order, OrderFailure, PrivateKey,
+    SiteCertificate,
 };
 
 pub(crate) const KEY: Required = Required("a private key");
@@ -19,19 +20,21 @@ messages! {
     }
     RouteSecret = pb::RouteSecret { name, id }
     RoutingSettings = pb::RoutingSettings {
-        acme_email, acme_directory, acme_ca, trusted_proxies: SUBNET, router_constraints,
+        acme_email, acme_directory, acme_ca, trusted_proxies: SUBNET, router_constraints, acme_binding,
     }
+    AccountBinding = pb::AccountBinding { id, key }
     RoutingState = pb::RoutingState { account, ca, addresses, suspended }
-    AcmeAccount = pb::AcmeAccount { directory, email, url, key: KEY, thumbprint }
+    AcmeAccount = pb::AcmeAccount { directory, email, url, key: KEY, thumbprint, binding }
     AddressSpec = pb::AddressSpec { address: ADDRESS, interface, constraints, on_move }
     FloatingAddress = pb::FloatingAddress {
         spec: Required("the spec of a floating address"), holder, generation, moved_at, reason,
     }
     SiteCertificate = pb::SiteCertificate {
         host, meta: Required("the metadata of a certificate"), issued, order, failure, history, renew,
+        history_directories,
     }
     Issued = pb::IssuedCertificate { chain_pem, key: KEY, not_before, not_after, directory }
-    Order = pb::CertificateOrder { directory, url, key: KEY, begun_at }
+    Order = pb::CertificateOrder { directory, url, key: KEY, begun_at, token }
     OrderFailure = pb::OrderFailure { count, at, retry_at, directory, reason }
 }
 

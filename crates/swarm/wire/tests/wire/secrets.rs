@@ -203,6 +203,13 @@ fn certificates_and_updates_of_routes_hide_keys() {
         ca: cluster().ca,
         ..Default::default()
     });
+    keeps(&objects::RoutingSettings {
+        acme_binding: Some(objects::AccountBinding {
+            key: text().into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    });
     keeps(&objects::SiteCertificate {
         issued: Some(objects::IssuedCertificate {
             key: key(),

@@ -1,5 +1,6 @@
 //! Tests of the decisions, against a model of an ACME server.
 
+mod practice;
 mod world;
 
 use super::limits::{DAY, MINUTE};
@@ -73,7 +74,7 @@ fn a_swarm_without_routes_does_nothing_and_other_commits_do_not_matter() {
 }
 
 #[test]
-fn a_challenge_waits_only_for_its_route_and_the_account() {
+fn a_challenge_waits_only_for_its_route_its_order_and_the_account() {
     let mut w = shop();
     let attempt = Attempt {
         host: SHOP.into(),
@@ -81,6 +82,7 @@ fn a_challenge_waits_only_for_its_route_and_the_account() {
         account: AcmeAccount::default(),
         roots_pem: String::new(),
         is_requested: false,
+        replaces: None,
     };
     assert_eq!(attempt.answered_from(&w.store), w.store.index());
     w.commit(CertificateChange::SetAccount(AcmeAccount::default()));
@@ -89,6 +91,8 @@ fn a_challenge_waits_only_for_its_route_and_the_account() {
     assert_eq!(attempt.answered_from(&w.store), index);
     w.route(&["shop.com/api"]);
     assert_eq!(attempt.answered_from(&w.store), w.store.index());
+    w.run(MOMENT);
+    assert_eq!(attempt.answered_from(&w.store), w.site(SHOP).meta.changed);
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn the_back_off_starts_short_and_an_operator_shortens_it_within_the_limits() {
         w.renew(SHOP);
         w.run(HOUR);
     }
-    assert_eq!(w.server.issued.len(), 2 * MAX_WEEKLY_CERTIFICATES);
+    assert_eq!(w.server.issued.len(), MAX_WEEKLY_CERTIFICATES + 240 / 34);
     w.assert_within_the_limits_of_lets_encrypt();
     assert_ne!(limits::backoff("a.com", 3), limits::backoff("b.com", 3));
 }

@@ -34,10 +34,17 @@ pub(super) struct Server {
     pub(super) issued: Vec<(String, Timestamp)>,
     /// The names whose validation fails.
     pub(super) unreachable: BTreeSet<String>,
+    /// Whether every registration fails.
+    pub(super) is_down: bool,
     /// The answer to every new order.
     pub(super) refusal: Option<Failure>,
     /// That of its certificates; 90 days if absent.
     pub(super) lifetime: Option<Duration>,
+    /// Its advice for the certificates that it has issued up to a time. It has none for the others.
+    pub(super) advice: Option<(Timestamp, Advice)>,
+    pub(super) asked: Vec<Timestamp>,
+    /// The new orders that named a certificate to replace.
+    pub(super) replacements: usize,
 }
 
 /// An action did not happen.
@@ -79,7 +86,7 @@ impl World {
         cluster.spec.routing.acme_email = email.into();
         let store = Store::restore(Snapshot {
             cluster: Some(Arc::new(cluster)),
-            format: Feature::Routes.format(),
+            format: Feature::OrderDetails.format(),
             ..Snapshot::default()
         });
         World {
@@ -206,28 +213,41 @@ impl World {
         }
     }
 
-    fn perform(&mut self, step: Step) -> Result<Option<AccountNews>, Stop> {
+    fn perform(&mut self, step: Step) -> Result<Option<News>, Stop> {
         let key = PrivateKey(format!("key {}", self.actions));
         let (now, mut news) = (self.now, None);
         let change = match step {
             Step::Write(change) => Some(change),
             Step::CreateCa => Some(CertificateChange::CreateCa(empty_ca())),
             Step::Sign(site) => Some(signed(*site, self.certificate(key, ""))),
+            Step::StandIn(site) => Some(stands_in(*site, self.certificate(key, ""))),
+            Step::Ask { questions, .. } => {
+                let answer = |question: Question| {
+                    self.server.asked.push(now);
+                    let issued = self.site(&question.host).issued.unwrap();
+                    let advice = self.server.advice.filter(|it| issued.not_before <= it.0);
+                    (question, advice.unwrap_or_default().1)
+                };
+                return Ok(Some(News::Advised(
+                    questions.into_iter().map(answer).collect(),
+                )));
+            }
             Step::Begin { site, directory } => Some(begun(*site, directory, key, now)),
             Step::Register { settings, known } => {
                 self.act()?;
                 self.server.registrations += 1;
-                if settings.acme_email.starts_with("refused") {
+                if settings.acme_email.starts_with("refused") || self.server.is_down {
                     let failure = Failure::new(FailureKind::Refused, "invalid\ncontact");
-                    return Ok(Some(AccountNews::Failed(Box::new(settings), failure)));
+                    return Ok(Some(News::Failed(Box::new(settings), failure)));
                 }
                 let known = known.filter(|it| self.server.accounts.contains(&it.url));
                 let url = known.map_or(format!("account {}", self.actions), |it| it.url);
                 self.server.accounts.insert(url.clone());
-                news = Some(AccountNews::Confirmed);
+                news = Some(News::Confirmed);
                 Some(CertificateChange::SetAccount(AcmeAccount {
                     directory: settings.acme().unwrap().into(),
                     email: settings.acme_email,
+                    binding: settings.acme_binding.unwrap_or_default().id,
                     thumbprint: url.clone(),
                     url,
                     key,
@@ -258,13 +278,14 @@ impl World {
         }
         let Ok(number) = attempt.order.url.parse::<usize>() else {
             self.server.placed.push(self.now);
+            self.server.replacements += usize::from(attempt.replaces.is_some());
             if let Some(refusal) = &self.server.refusal {
                 return Err(Stop::Failed(refusal.clone()));
             }
             let url = self.server.orders.len().to_string();
             self.server.orders.push((account.clone(), Status::Pending));
             self.answered()?;
-            return Ok(attempt.placed(&self.store, url));
+            return Ok(attempt.placed(&self.store, url, format!("token of {host}")));
         };
         loop {
             let (owner, status) = self.server.orders[number].clone();
@@ -296,13 +317,25 @@ impl World {
             (times.windows(limit + 1)).all(|it| it[limit].since(it[0]) >= period)
         };
         assert!(within(&self.server.placed, 300, 3 * HOUR), "new orders");
-        for (events, period) in [(&self.server.invalid, HOUR), (&self.server.issued, WEEK)] {
+        for (events, refill) in [
+            (&self.server.invalid, None),
+            (&self.server.issued, Some(WEEK / 5)),
+        ] {
             let mut by_host: BTreeMap<&str, Vec<Timestamp>> = BTreeMap::new();
             for (host, at) in events {
                 by_host.entry(host).or_default().push(*at);
             }
             for (host, times) in by_host {
-                assert!(within(&times, 5, period), "{host} in {period:?}: {times:?}");
+                let Some(refill) = refill else {
+                    assert!(within(&times, 5, HOUR), "{host}: {times:?}");
+                    continue;
+                };
+                // Five at once, and one more after each refill.
+                let mut full_at = Timestamp::default();
+                for at in &times {
+                    full_at = full_at.max(*at) + refill;
+                    assert!(full_at <= *at + 5 * refill, "{host}: {times:?}");
+                }
             }
         }
     }

@@ -32,7 +32,7 @@ fn loopback_identity() -> (String, Issued) {
     (ca.cert_pem, issued)
 }
 
-fn attempt(host: &str, account: &AcmeAccount, roots: &str) -> Attempt {
+pub(super) fn attempt(host: &str, account: &AcmeAccount, roots: &str) -> Attempt {
     Attempt {
         host: host.into(),
         order: Order {
@@ -43,6 +43,7 @@ fn attempt(host: &str, account: &AcmeAccount, roots: &str) -> Attempt {
         account: account.clone(),
         roots_pem: roots.into(),
         is_requested: false,
+        replaces: None,
     }
 }
 
@@ -87,11 +88,18 @@ async fn pebble_issues_one_certificate_for_an_order_however_often_it_is_continue
     test_support::eventually("Pebble listens", || TcpStream::connect(address).is_ok()).await;
     let (directory, roots) = (&format!("https://{address}/dir"), &roots);
     let register = async |email: &str, known: Option<&AcmeAccount>| {
-        tried(async || with_server(directory, roots, |it| it.register(email, known.cloned())).await)
+        tried(async || {
+            with_server(directory, roots, |it| {
+                it.register(email, None, known.cloned())
+            })
             .await
+        })
+        .await
     };
     let place = async |order: &Attempt| {
-        tried(async || with_server(directory, roots, |it| it.place(order)).await).await
+        tried(async || with_server(directory, roots, |it| it.place(order)).await)
+            .await
+            .map(|(url, _)| url)
     };
     let finish = async |order: &Attempt, routers: Result<(), Failure>| {
         tried(async || {
@@ -103,7 +111,7 @@ async fn pebble_issues_one_certificate_for_an_order_however_often_it_is_continue
         .await
     };
 
-    let untrusted = with_server(directory, "", |it| it.register("", None)).await;
+    let untrusted = with_server(directory, "", |it| it.register("", None, None)).await;
     assert!(untrusted.unwrap_err().reason.contains("--acme-ca"));
     let refused = register("two@@signs", None).await.unwrap_err();
     assert_eq!(refused.kind, FailureKind::Refused, "{refused:?}");
@@ -119,6 +127,8 @@ async fn pebble_issues_one_certificate_for_an_order_however_often_it_is_continue
     assert_eq!(finish(&order, Err(late)).await.as_ref(), Ok(&issued));
 
     let mut renewal = attempt("shop.test", &account, roots);
+    // This Pebble gives no advice, and so takes no order that names a certificate.
+    renewal.replaces = Some(issued.chain_pem.clone());
     renewal.order.url = place(&renewal).await.unwrap();
     let renewed = finish(&renewal, Ok(())).await.unwrap();
     assert_ne!(renewed.chain_pem, issued.chain_pem);
@@ -142,8 +152,8 @@ async fn pebble_issues_one_certificate_for_an_order_however_often_it_is_continue
     assert_ne!(replaced.thumbprint, account.thumbprint);
 }
 
-/// The failure of a registration at a server that answers this.
-async fn failure_after(head: &str, body_bytes: usize) -> Failure {
+/// A root, and the TLS server that it certifies.
+pub(super) fn acceptor() -> (String, tokio_rustls::TlsAcceptor) {
     let (roots, identity) = loopback_identity();
     let chain = vec![CertificateDer::from_pem_slice(identity.chain_pem.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(identity.key.0.as_bytes()).unwrap();
@@ -151,7 +161,12 @@ async fn failure_after(head: &str, body_bytes: usize) -> Failure {
     let config = rustls::ServerConfig::builder_with_provider(provider);
     let config = config.with_safe_default_protocol_versions().unwrap();
     let config = config.with_no_client_auth().with_single_cert(chain, key);
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.unwrap()));
+    (roots, Arc::new(config.unwrap()).into())
+}
+
+/// The failure of a registration at a server that answers this.
+async fn failure_after(head: &str, body_bytes: usize) -> Failure {
+    let (roots, acceptor) = acceptor();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let directory = format!("https://{}/dir", listener.local_addr().unwrap());
     let body = " ".repeat(body_bytes);
@@ -165,7 +180,7 @@ async fn failure_after(head: &str, body_bytes: usize) -> Failure {
         let _ = stream.flush().await;
         stream
     };
-    let ask = with_server(&directory, &roots, |it| it.register("", None));
+    let ask = with_server(&directory, &roots, |it| it.register("", None, None));
     let both = async { tokio::join!(serve, ask) };
     test_support::in_time("the answer", both)
         .await
@@ -180,7 +195,7 @@ async fn answers_are_bounded_and_retry_after_is_passed_on() {
     assert_eq!(busy.retry_after, Some(Duration::from_secs(120)));
     let large = failure_after("200 OK", 100_000).await;
     assert!(large.reason.contains("more than 32768 bytes"), "{large:?}");
-    let invalid = with_server("https://a b/", "", |it| it.register("", None)).await;
+    let invalid = with_server("https://a b/", "", |it| it.register("", None, None)).await;
     assert!(invalid.unwrap_err().reason.contains("--acme-directory"));
     let past = parse_retry_after("Sun, 06 Nov 1994 08:49:37 GMT");
     assert_eq!(

@@ -1,4 +1,5 @@
 //! Tests of the client and of statuses.
 
+mod advice;
 mod client;
 mod statuses;

@@ -94,7 +94,7 @@ fn a_name_says_what_it_waits_for() {
     assert!(ordered(true, site.clone()).problem.contains("route resume"));
     site.history = vec![now; 5];
     let limited = ordered(false, site.clone());
-    assert!(limited.problem.contains("5 certificates") && limited.retry_at > Some(now + 7 * DAY));
+    assert!(limited.problem.contains("5 certificates") && limited.retry_at > Some(now + DAY));
     site.history.clear();
     for directory in [DIRECTORY, ""] {
         site.failure = Some(OrderFailure {
@@ -113,6 +113,34 @@ fn a_name_says_what_it_waits_for() {
 }
 
 #[test]
+fn a_certificate_ends_soon_in_proportion_and_the_swarm_s_own_does_not_count_for_acme() {
+    let found = |directory: &str, lifetime: Duration, left: Duration| {
+        let not_after = wall() + left;
+        let issued = model::site_certificate::Issued {
+            not_before: not_after - lifetime,
+            not_after,
+            directory: directory.into(),
+            ..Default::default()
+        };
+        let edit = |cluster: &mut Cluster, all: &mut Snapshot| {
+            cluster.spec.routing.acme_directory = DIRECTORY.into();
+            let (host, issued) = ("shop.com".into(), Some(issued));
+            all.site_certificates = vec![Arc::new(SiteCertificate {
+                host,
+                issued,
+                ..Default::default()
+            })];
+        };
+        status("https://shop.com", 0, edit).unwrap()
+    };
+    for (lifetime, margin) in [(90 * DAY, 14 * DAY), (6 * DAY, DAY), (DAY, DAY / 6)] {
+        assert!(found(DIRECTORY, lifetime, margin).ends_soon);
+        assert!(!found(DIRECTORY, lifetime, margin + DAY / 24).ends_soon);
+    }
+    assert_eq!(found("", 90 * DAY, 80 * DAY).not_after, None);
+}
+
+#[test]
 fn the_faults_of_a_secret_are_named() {
     let ca = pki::sites::create_ca().unwrap();
     let issued = pki::sites::issue(&ca, "*.shop.com").unwrap();
@@ -121,6 +149,7 @@ fn the_faults_of_a_secret_are_named() {
     for (host, data, days, fault) in [
         ("a.shop.com", Some(&*good), 75, ""),
         ("a.shop.com", Some(&*good), 77, "expires within 14 days"),
+        ("a.shop.com", Some(&*good), 88, "expires within 14 days"),
         ("a.shop.com", Some(&*good), 91, "has expired"),
         (
             "a.shop.com",
@@ -150,6 +179,7 @@ fn the_faults_of_a_secret_are_named() {
         let found = found.unwrap();
         assert!(found.problem.contains(fault), "{found:?}");
         assert_eq!(found.problem.is_empty(), fault.is_empty());
+        assert_eq!(found.ends_soon, days > 87);
         assert_eq!(found.not_after, (days > 0).then_some(issued.not_after));
     }
 }

@@ -63,7 +63,12 @@ pub fn route() -> BoxedStrategy<Route> {
 }
 
 pub fn settings() -> BoxedStrategy<RoutingSettings> {
+    let binding = fields!(AccountBinding {
+        id: text(),
+        key: vec(any::<u8>(), 0..8)
+    });
     let set = fields!(RoutingSettings {
+        acme_binding: of(binding),
         acme_email: text(),
         acme_directory: text(),
         acme_ca: text(),
@@ -83,7 +88,8 @@ fn account() -> BoxedStrategy<AcmeAccount> {
         email: text(),
         url: text(),
         key: key(),
-        thumbprint: text()
+        thumbprint: text(),
+        binding: text()
     })
 }
 
@@ -127,6 +133,7 @@ pub fn certificate() -> BoxedStrategy<SiteCertificate> {
         directory: text(),
         url: text(),
         key: key(),
+        token: text(),
         begun_at: time()
     });
     let failure = fields!(OrderFailure {
@@ -143,6 +150,7 @@ pub fn certificate() -> BoxedStrategy<SiteCertificate> {
         order: of(order),
         failure: of(failure),
         history: vec(time(), 0..3),
+        history_directories: texts(),
         renew: any::<bool>()
     })
 }
@@ -201,7 +209,8 @@ pub fn status() -> BoxedStrategy<RouteStatus> {
         source: source,
         not_after: of(time()),
         problem: text(),
-        retry_at: of(time())
+        retry_at: of(time()),
+        ends_soon: any::<bool>()
     });
     fields!(RouteStatus {
         service: id(),
@@ -216,7 +225,9 @@ pub fn status() -> BoxedStrategy<RouteStatus> {
 fn item() -> BoxedStrategy<RoutingItem> {
     let router = fields!(RouterSettings {
         trusted_proxies: vec(subnet(), 0..3),
-        acme_thumbprint: text()
+        acme_thumbprint: text(),
+        acme_tokens: texts(),
+        lists_tokens: any::<bool>()
     });
     let service = fields!(RoutedService {
         id: id(),
