@@ -6,7 +6,7 @@ use model::Timestamp;
 use model::site_certificate::SiteCertificate;
 use store::Store;
 
-/// Why a request to renew this certificate would have no effect, if so. A wait of under a minute is no reason.
+/// Why a request to renew this certificate would have no effect, if so. A wait of under a minute does not count.
 pub fn why_not_renewed(view: &Store, site: &SiteCertificate, now: Timestamp) -> Option<String> {
     let Source::Acme(directory) = *sources(view).get(site.host.as_str())? else {
         return None;

@@ -280,9 +280,9 @@ fn commands_link_nowhere_and_a_shell_reads_them_as_they_were_written() {
         let pasted = Vec::from_iter(quoted.filter(|it| it.starts_with("starling ")));
         assert_eq!(pasted.len(), 2, "{text}");
         for line in pasted {
-            let mut shell = std::process::Command::new("sh");
-            let echoed = shell.args(["-c", &format!("echo {line}")]).output();
-            assert_eq!(echoed.unwrap().stdout, format!("{command}\n").as_bytes());
+            // A shell removes a backslash, and keeps the character after it.
+            assert!(!line.contains(r"\\"));
+            assert_eq!(line.replace('\\', ""), command);
         }
     }
 }

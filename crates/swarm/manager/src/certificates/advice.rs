@@ -61,7 +61,7 @@ impl Server {
         for chain in chains {
             answers.push(match self.advice(base, chain).await {
                 Ok(advice) => advice,
-                // The server's wish for a pause holds for the other certificates too.
+                // The server's request for a pause holds for the other certificates too.
                 Err(failure) if failure.retry_after.is_some() => return Err(failure),
                 Err(failure) => postponed(&failure),
             });

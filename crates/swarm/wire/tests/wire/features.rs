@@ -45,6 +45,8 @@ fn evidence(feature: Feature) -> &'static str {
         Reasons => "UpdateStatus.reason ",
         Routes => "ServiceSpec.routes ",
         Addresses => "objects.FloatingAddress.",
+        AccountBindings => "RoutingSettings.acme_binding ",
+        OrderDetails => "CertificateOrder.token ",
         Unready => "TaskStatus.unready ",
         Notifications => "Change.receivers ",
         BackupChecks => "ClaimBackups.damage ",
@@ -53,6 +55,7 @@ fn evidence(feature: Feature) -> &'static str {
         NamedVolumes => "VolumeCopies.named ",
         ClampedTimes | BucketHosts => "Change.clamp_times ",
         FormerTargets => "Backups.predates_target ",
+        LabelAuthors => "ServiceSpec.labels_of ",
     }
 }
 
