@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 20] = [
+const CARRIERS: [(&str, &str); 21] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -21,6 +21,7 @@ const CARRIERS: [(&str, &str); 20] = [
     ("objects", "S3Access.secret_key"),
     ("objects", "BackupTarget.key"),
     ("objects", "ReceiverAccess.key"),
+    ("objects", "AccountBinding.key"),
     ("objects", "RootCa.key_pem"),
     ("objects", "PrivateKey.key_pem"),
     ("raft", "Entry.data"),
@@ -38,11 +39,13 @@ const OPEN: &[(&str, &str)] = &[
     ("logs", "Message.data"),
     ("ca", "RenewRequest.approval"),
     ("objects", "BackupTarget.salt"),
+    ("objects", "CertificateOrder.token"),
     ("objects", "Endorsement.signature"),
     ("objects", "NodeDescription.tunnel_key"),
     ("objects", "Seccomp.custom"),
     ("objects", "UserCertificate.fingerprint"),
     ("raft", "SealedBlocks.nonce_prefix"),
+    ("routing", "RouterSettings.acme_tokens"),
     ("routing", "RoutingKey.secret"),
 ];
 
