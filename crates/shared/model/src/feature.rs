@@ -128,6 +128,8 @@ features! {
     LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
     Readiness:        "ready and ready-timeout in routes",    V0_5, Managers | OwnNode;
     AddressChecks:    "checks of floating addresses",         V0_5, Managers | OwnNode;
+    AccountBindings:  "external account bindings",            V0_5, Managers;
+    OrderDetails:     "the tokens and servers of orders",     V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

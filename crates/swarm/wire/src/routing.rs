@@ -108,8 +108,8 @@ impl Parts {
 
 messages! {
     RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate }
-    CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at }
-    RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint }
+    CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at, ends_soon }
+    RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint, acme_tokens, lists_tokens }
     RoutedService = pb::RoutedService { id, name, routes, canaries, targets }
     TaskTargets = pb::TaskTargets { tasks, targets }
     Target = pb::Target { port, h2c }

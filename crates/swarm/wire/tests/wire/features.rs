@@ -46,6 +46,8 @@ fn evidence(feature: Feature) -> &'static str {
         Routes => "ServiceSpec.routes ",
         Addresses => "objects.FloatingAddress.",
         AddressChecks => "FloatingAddress.is_unserved ",
+        AccountBindings => "RoutingSettings.acme_binding ",
+        OrderDetails => "CertificateOrder.token ",
         Unready => "TaskStatus.unready ",
         Notifications => "Change.receivers ",
         BackupChecks => "ClaimBackups.damage ",
