@@ -2,6 +2,7 @@
 
 mod acme;
 mod failover;
+mod handover;
 mod maintenance;
 mod releases;
 mod serving;

@@ -149,6 +149,9 @@ fn a_release_is_one_unit() -> Result<()> {
     story.step("also without its client and its leader", || {
         abandoned(&cluster)
     })?;
+    story.step("a rollback asks a person, or takes only the code", || {
+        only_code(&Shop(cluster.leader()?))
+    })?;
     cluster.take_down()
 }
 
@@ -223,7 +226,11 @@ fn bad_release(cluster: &Cluster, shop: &Shop<'_>) -> Result<()> {
     shop.says(
         "stack rollback --to 1 shop",
         0,
-        &["as revision 4", "olumes", "has succeeded"],
+        &[
+            "as revision 4",
+            "from secret shop_key.v2 to secret shop_key,",
+            "has succeeded",
+        ],
     )?;
     ensure!(ids(&tasks(&shop.0.api(), "shop_migrate")?).is_subset(&migrations));
     shop.runs("one")
@@ -257,4 +264,45 @@ fn abandoned(cluster: &Cluster) -> Result<()> {
     })?;
     shop.says("stack history shop", 0, &["return to"])?;
     shop.runs("one")
+}
+
+fn only_code(shop: &Shop<'_>) -> Result<()> {
+    let program = shop.0.binary()?;
+    for what in [
+        "stack rollback --to 2 shop",
+        "service rollback --to 2 shop_web",
+    ] {
+        let line = format!(
+            "echo n | script -qec '{} {what}' /dev/null || echo code $?",
+            program.display()
+        );
+        let said = cluster_tests::hosts::registries::sh(shop.0, &line)?;
+        let parts = [
+            "to secret shop_key.v2",
+            "[y/N]",
+            "nothing was changed",
+            "code 1",
+        ];
+        ensure!(parts.iter().all(|it| said.contains(it)), "{said}");
+    }
+    let has = |expected: &str| {
+        let seen = shop
+            .0
+            .cli_words("service exec shop_web cat /version /run/secrets/key", &[])?;
+        ensure!(seen == expected, "{seen}");
+        Ok(())
+    };
+    let said = shop.says(
+        "stack rollback --code-only --to 2 shop",
+        0,
+        &["the code of stack shop"],
+    )?;
+    ensure!(!said.contains("WARNING"));
+    has("two+password-one")?;
+    shop.says(
+        "service rollback --code-only shop_web",
+        0,
+        &["its earlier code"],
+    )?;
+    has("one+password-one")
 }

@@ -516,11 +516,11 @@ fn failures_and_removal(shell: &Shell) -> Result<()> {
         host.cli_refuses(&crashes, &["--prune", "--detach=false"])?,
         &["shop_crash", "keep exiting", "(7)", "  | cannot open it"],
     )?;
-    ensure!(
-        host.cli_words("stack services shop --format {{.Name}}", &[])?
-            .trim()
-            == "shop_crash"
-    );
+    // A deploy that fails prunes nothing.
+    ensure_contains(
+        host.cli_words("stack services shop --format {{.Name}}", &[])?,
+        &["shop_crash", "shop_db"],
+    )?;
     ensure_contains(
         host.cli_words("stack rm --detach=false shop", &[])?,
         &["Removing service shop_crash"],

@@ -34,6 +34,8 @@ pub(crate) fn plan(plan: &WritePlan, diff: Vec<json::Difference>) -> json::DryRu
         unchanged: plan.unchanged,
         notes: plan.notes.clone(),
         image_note: None,
+        switches: Vec::new(),
+        code_only: false,
         fails: plan.fails,
     }
 }

@@ -4,7 +4,7 @@ use super::{differences, service_spec_out, timestamp};
 use crate::pins;
 use api_types::stack as json;
 use api_types::starling::Difference;
-use model::stack::{RollbackStep, Stack, StackCause, StackRevision};
+use model::stack::{RollbackStep, Stack, StackCause, StackRevision, switches};
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,25 +26,62 @@ fn service(spec: &ServiceSpec, action: &str) -> json::StackService {
     }
 }
 
-pub(crate) fn step(step: &RollbackStep<'_>) -> json::StackService {
-    let (action, diff) = match step {
-        RollbackStep::Remove(_) => ("remove", Vec::new()),
-        RollbackStep::Create(_) => ("create", Vec::new()),
-        RollbackStep::Update(old, new) => ("update", diff(&old.spec, new)),
-        RollbackStep::Keep(_) => ("keep", Vec::new()),
-        RollbackStep::Stay(_) => ("stay", Vec::new()),
-    };
-    json::StackService {
-        diff,
-        ..service(step.spec(), action)
+/// The volumes and secrets that change when `service` goes back to `spec`.
+pub(crate) fn switches_of(service: &Service, spec: &ServiceSpec) -> Vec<String> {
+    let running = service.in_force().map_or(&service.spec, |it| it.0);
+    switches(&[running], spec)
+}
+
+/// The same for a service that is created again, in the place of those that are `removed`.
+fn switches_from(removed: &[&ServiceSpec], spec: &ServiceSpec) -> Vec<String> {
+    match removed.is_empty() {
+        true => Vec::new(),
+        false => switches(removed, spec),
     }
+}
+
+pub(crate) fn steps(steps: &[RollbackStep<'_>]) -> Vec<json::StackService> {
+    let removed = steps
+        .iter()
+        .filter(|it| matches!(it, RollbackStep::Remove(_)));
+    let removed = Vec::from_iter(removed.map(RollbackStep::spec));
+    let shown = |step: &RollbackStep<'_>| {
+        let (action, diff, switches) = match step {
+            RollbackStep::Remove(_) => ("remove", Vec::new(), Vec::new()),
+            RollbackStep::Create(new) => ("create", Vec::new(), switches_from(&removed, new)),
+            RollbackStep::Update(old, new) => {
+                ("update", diff(&old.spec, new), switches_of(old, new))
+            }
+            RollbackStep::Keep(_) => ("keep", Vec::new(), Vec::new()),
+            RollbackStep::Stay(_) => ("stay", Vec::new(), Vec::new()),
+        };
+        json::StackService {
+            diff,
+            switches,
+            ..service(step.spec(), action)
+        }
+    };
+    steps.iter().map(shown).collect()
+}
+
+/// What a rollback of only the code to `target` leaves out.
+pub(crate) fn notes_on_code(target: &StackRevision, services: &[Arc<Service>]) -> Vec<String> {
+    let of_service = |service: &Arc<Service>| {
+        let (name, number) = (&service.spec.name, target.number);
+        match target.service(name) {
+            None => Some(format!("service {name} keeps its code, since revision {number} lacks it")),
+            Some(_) => target.has_other_volume(service).then(|| {
+                format!("service {name} keeps its code, since that of revision {number} had another volume")
+            }),
+        }
+    };
+    services.iter().filter_map(of_service).collect()
 }
 
 /// What a rollback leaves as it is.
 pub(crate) fn notes(steps: &[RollbackStep<'_>]) -> Vec<String> {
-    let mut notes = vec![
-        "volumes and finished migrations stay as they are: a rollback restores no data".to_owned(),
-    ];
+    let mut notes =
+        vec!["a rollback restores no data in volumes, and undoes no finished migration".to_owned()];
     for step in steps {
         let name = &step.spec().name;
         match step {
@@ -71,6 +108,10 @@ pub(crate) fn revision(
     with_diff: bool,
 ) -> json::StackRevision {
     let before = stack.revision(revision.number.saturating_sub(1));
+    let earlier = before.into_iter().flat_map(|it| &it.services);
+    let removed = earlier.filter(|it| revision.service(&it.spec.name).is_none());
+    let removed = Vec::from_iter(removed.map(|it| &*it.spec));
+    let goes_back = matches!(revision.cause, StackCause::Rollback | StackCause::Return);
     let mut services = Vec::from_iter(revision.services.iter().map(|member| {
         let old = before.and_then(|it| it.service(&member.spec.name));
         let changed = old.filter(|old| old.spec != member.spec);
@@ -84,13 +125,16 @@ pub(crate) fn revision(
         let changed = changed.filter(|_| with_diff);
         json::StackService {
             revision: member.revision,
+            switches: match old {
+                _ if !(goes_back && member.is_written) => Vec::new(),
+                Some(old) => switches(&[&old.spec], &member.spec),
+                None => switches_from(&removed, &member.spec),
+            },
             diff: changed.map_or_else(Vec::new, |old| diff(&old.spec, &member.spec)),
             ..service(&member.spec, action)
         }
     }));
-    let earlier = before.into_iter().flat_map(|it| &it.services);
-    let removed = earlier.filter(|it| revision.service(&it.spec.name).is_none());
-    services.extend(removed.map(|it| service(&it.spec, "remove")));
+    services.extend(removed.iter().map(|it| service(it, "remove")));
     services.sort_by(|a, b| a.name.cmp(&b.name));
     json::StackRevision {
         number: revision.number,

@@ -25,6 +25,7 @@ pub(super) fn object(spec: model::ServiceSpec) -> Service {
         previous_spec: None,
         hold: None,
         canary: None,
+        handover: Default::default(),
         spec_version: 1,
         update_status: None,
         history: Vec::new(),

@@ -18,6 +18,7 @@ struct UpdateParams {
     version: u64,
     /// The revision to roll back to, where 0 means the previous one. `None` for a new spec.
     back_to: Option<u64>,
+    code_only: bool,
     auth_of_previous: bool,
     auth: auth::SentCredentials,
     dry_run: bool,
@@ -47,6 +48,12 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
             )));
         }
     };
+    let code_only = call.query.boolean("codeOnly")?;
+    if code_only && back_to.is_none() {
+        return Err(ApiError::bad_request(
+            "codeOnly is for rollbacks: send rollback=previous with it",
+        ));
+    }
     let auth_of_previous = match call.query.get("registryAuthFrom") {
         "" | "spec" => false,
         "previous-spec" => true,
@@ -59,6 +66,7 @@ fn params(call: &Call) -> Result<UpdateParams, ApiError> {
     Ok(UpdateParams {
         version,
         back_to,
+        code_only,
         auth_of_previous,
         auth: auth::of_service(&call.headers)?,
         dry_run: call.query.boolean("dryRun")?,
@@ -80,6 +88,7 @@ pub(super) fn api_version(call: &Call) -> crate::version::Version {
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
 /// - Query `resolveImage` (`bool`): Looks up again which image the name means on the manager.
 /// - Query `revision` (`u64`): With `rollback=previous`, the revision to return to.
+/// - Query `codeOnly` (`bool`): With `rollback=previous`, returns only the image, command, working directory and health check.
 /// - Body (`service::ServiceSpec`)
 /// - Response 200 (`starling::DryRunPlan`): The body is a plan only with `dryRun`.
 pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
@@ -93,17 +102,28 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     let printed = |spec| convert::service_spec_out(spec, false);
     let sent = sent.map(|sent| sent.replacing(stored.into_iter().map(printed)));
     let sent = sent.transpose()?;
-    let mut note = None;
+    let (mut note, mut switches) = (None, Vec::new());
     let (write, new, mut warnings) = match params.back_to {
         Some(revision) => {
             // Docker requires a spec here too, but ignores it.
             if let Some(sent) = sent {
                 api_types::from_value::<json_service::ServiceSpec>(sent).map_err(malformed)?;
             }
-            let (write, spec) = rollback(&service, revision, params.version)?;
-            let is_plain = revision == 0;
+            let (mut write, mut spec) = rollback(&service, revision, params.version)?;
+            if params.code_only {
+                spec = Arc::new(service.spec.with_code_of(&spec));
+                write = Write::RollbackCode {
+                    id: service.id.clone(),
+                    version: params.version,
+                    to: (revision > 0).then_some(revision),
+                };
+            }
+            switches = convert::stack::switches_of(&service, &spec);
+            let is_plain = revision == 0 && !params.code_only;
             let warning = is_plain.then(|| convert::rollback_warning(&service));
-            (write, spec, Vec::from_iter(warning.flatten()))
+            let mut warnings = Vec::from_iter(warning.flatten());
+            warnings.extend(switches.iter().map(|it| format!("WARNING: {it}")));
+            (write, spec, warnings)
         }
         None => {
             let sent = sent.ok_or_else(|| malformed(api_types::DecodeError::Empty))?;
@@ -144,7 +164,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
         ));
         plan.notes
             .extend(note.as_ref().map(|it| it.message.clone()));
-        plan.image_note = note;
+        (plan.image_note, plan.switches, plan.code_only) = (note, switches, params.code_only);
         plan.notes.extend(convert::selinux_warning(&new));
         return Ok(json(&plan));
     }

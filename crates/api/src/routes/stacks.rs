@@ -191,12 +191,14 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
 
 /// Route `stack.rollback`: Returns all services of a stack to a revision, and records that as a new one.
 /// - Query `to` (`u64`): The revision. The default is the newest earlier one that did not fail.
+/// - Query `codeOnly` (`bool`): Returns only images, commands, working directories and health checks.
 /// - Query `after` (`u64`): Rolls back only if this is still the last revision.
 /// - Query `dryRun` (`bool`): Changes nothing, and returns the predicted effects.
 /// - Response 200 (`stack::StackRollbackResponse`)
 pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let (api, dry_run) = (&call.api, call.query.boolean("dryRun")?);
     let (to, after) = (call.query.number("to")?, call.query.number("after")?);
+    let code_only = call.query.boolean("codeOnly")?;
     let (stack, services) = find(api, name).await?;
     // If this repeats an applied request, the response describes that. Otherwise the leader refuses it.
     let later = after.filter(|it| *it < stack.number());
@@ -219,18 +221,30 @@ pub(crate) async fn rollback(call: Call, name: &str) -> Result<Response<Body>, A
         Vec::from_iter(all.filter(|it| it.service == service.id))
     };
     // The leader refuses a revision that does not exist.
-    let steps = stack
-        .revision(to)
-        .map(|it| it.steps_from(services.iter(), tasks_of));
+    let target = stack.revision(to);
+    let of_code = target.filter(|_| code_only);
+    let code = of_code.map(|it| it.code_for(services.iter()));
+    let steps = (code.as_ref().or(target)).map(|it| it.steps_from(services.iter(), tasks_of));
     let steps = steps.unwrap_or_default();
+    let mut notes = shown::notes(&steps);
+    notes.extend(
+        of_code
+            .into_iter()
+            .flat_map(|it| shown::notes_on_code(it, &services)),
+    );
     let mut answer = sent::StackRollbackResponse {
         to,
-        services: steps.iter().map(shown::step).collect(),
-        notes: shown::notes(&steps),
+        code_only,
+        services: shown::steps(&steps),
+        notes,
         ..Default::default()
     };
     let after = after.unwrap_or(stack.number());
-    let write = write(name, after, StackAction::Rollback(to));
+    let action = match code_only {
+        true => StackAction::RollbackCode(to),
+        false => StackAction::Rollback(to),
+    };
+    let write = write(name, after, action);
     if dry_run {
         answer.plan = Some(convert::plan(&planned(api, write).await?, Vec::new()));
     } else {

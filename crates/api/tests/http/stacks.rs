@@ -65,7 +65,7 @@ async fn the_history_and_a_dry_run_show_differences_and_no_credentials() {
         .await
         .expect(200);
     assert_eq!(plan.json()["Services"][0]["Diff"][0]["New"], "busybox:0");
-    assert!(plan.text().contains("volumes and finished migrations stay"));
+    assert!(plan.text().contains("restores no data in volumes"));
     assert_eq!(fake.state().writes.len(), 1);
     server
         .post("/stacks/shop/rollback", json!({}))

@@ -6,6 +6,7 @@ pub mod address;
 pub mod build;
 pub mod container;
 pub mod context;
+pub mod going_back;
 pub mod image;
 pub mod login;
 pub mod network;

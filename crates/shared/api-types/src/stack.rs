@@ -57,6 +57,8 @@ go_json! {
         image_id: String = "ImageID" omitempty,
         /// The changes of an update.
         diff: Vec<Difference> = "Diff" omitempty,
+        /// In a rollback or a return: the volumes and secrets that change, for the user.
+        switches: Vec<String> = "Switches" omitempty,
         /// In the last revision: the newest revision of the stack whose tasks the service starts now; 0 for none.
         runs: u64 = "Runs" omitempty,
     }
@@ -65,9 +67,9 @@ go_json! {
     pub struct StackDeployRequest {
         /// The number of the last revision that the client has read; 0 if there was none.
         after: u64 = "After",
-        /// The services to create or update, in this order.
+        /// The services to create or update.
         services: Vec<StackServiceWrite> = "Services",
-        /// The names of the services to remove first.
+        /// The names of the services to remove, if possible only once the revision has succeeded.
         remove: Vec<String> = "Remove" omitempty,
         /// Whether the leader returns the stack if a service fails, or after the timeout.
         atomic: bool = "Atomic" omitempty,
@@ -109,6 +111,8 @@ go_json! {
         revision: u64 = "Revision",
         /// The revision that it returns to.
         to: u64 = "To",
+        /// Confirms `codeOnly`, which daemons before 0.5.0 ignore.
+        code_only: bool = "CodeOnly" omitempty,
         services: Vec<StackService> = "Services",
         /// What does not go back, for the user.
         notes: Vec<String> = "Notes",

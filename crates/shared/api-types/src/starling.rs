@@ -341,6 +341,10 @@ go_json! {
         unchanged: u64 = "Unchanged",
         notes: Vec<String> = "Notes",
         image_note: Option<crate::swarm_images::ImageNote> = "ImageNote" omitempty,
+        /// For the rollback of a service: the volumes and secrets that would change, for the user. `Notes` has them too.
+        switches: Vec<String> = "Switches" omitempty,
+        /// Confirms `codeOnly`, which daemons before 0.5.0 ignore.
+        code_only: bool = "CodeOnly" omitempty,
         /// Whether tasks would be left without a node, or an update would not complete.
         fails: bool = "Fails" omitempty,
     }

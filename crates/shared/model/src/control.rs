@@ -56,6 +56,15 @@ pub enum Write {
         /// The revision number; the complete previous spec when absent.
         to: Option<u64>,
     },
+    /// Rolls back only the [code](ServiceSpec::with_code_of). Answers [`Written::Done`].
+    RollbackCode {
+        /// The service's ID.
+        id: ServiceId,
+        /// The version that the client read.
+        version: u64,
+        /// The revision number; the previous spec when absent.
+        to: Option<u64>,
+    },
     /// Lets an update continue beyond its canaries. Answers [`Written::Done`].
     PromoteService {
         /// The service's ID.

@@ -51,6 +51,7 @@ impl Write {
             Write::CreateService(spec) => ("service", "create", Name(&spec.name), None),
             Write::UpdateService { id, .. } => ("service", "update", Services(from_ref(id)), None),
             Write::RollbackService { id, .. } => ("service", "rollback", Services(from_ref(id)), None),
+            Write::RollbackCode { id, .. } => ("service", "rollback", Services(from_ref(id)), Some(Feature::CodeRollbacks)),
             Write::PromoteService { id, .. } => ("service", "promote", Services(from_ref(id)), Some(Canaries)),
             Write::RemoveService(id) => ("service", "remove", Services(from_ref(id)), None),
             Write::RestartTasks(ids) => ("service", "restart", Tasks(ids), None),
@@ -77,10 +78,15 @@ impl Write {
                 let verb = match write.action {
                     StackAction::Deploy(_) => "deploy",
                     StackAction::Rollback(_) => "rollback",
+                    StackAction::RollbackCode(_) => "rollback",
                     StackAction::Promote => "promote",
                     StackAction::Forget => "forget",
                 };
-                ("stack", verb, Name(&write.name), Some(Feature::Stacks))
+                let feature = match write.action {
+                    StackAction::RollbackCode(_) => Feature::CodeRollbacks,
+                    _ => Feature::Stacks,
+                };
+                ("stack", verb, Name(&write.name), Some(feature))
             }
             Write::User(write) => {
                 let verb = match write.action {

@@ -127,6 +127,8 @@ features! {
     BackupChecks:     "the results of checks of backups",     V0_5, Managers;
     LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
     Readiness:        "ready and ready-timeout in routes",    V0_5, Managers | OwnNode;
+    Handovers:        "handovers between services",           V0_5, Managers;
+    CodeRollbacks:    "rollbacks of only the code",           V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -23,6 +23,7 @@ pub mod describe;
 pub mod device;
 pub mod doctor;
 pub mod feature;
+pub mod handover;
 pub mod held_back;
 pub mod id;
 pub mod image;

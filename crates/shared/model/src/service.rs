@@ -7,6 +7,7 @@ pub use spec::{HostWait, STOP_DELAY_LABEL, ServiceSpec};
 
 use crate::canary::Canary;
 use crate::dependency::Hold;
+use crate::handover::Handover;
 use crate::network::{Endpoint, Port, PublishMode};
 use crate::schedule::ScheduleStatus;
 use crate::{Meta, ServiceId, Timestamp};
@@ -49,6 +50,8 @@ pub struct Service {
     pub hold: Option<Hold>,
     /// Set from an update with canaries until its promotion or rollback. Written by the store.
     pub canary: Option<Canary>,
+    /// The default unless its stack replaces it, or moves a route from or to it. Written by the leader and the store.
+    pub handover: Handover,
 }
 
 impl Service {

@@ -1,10 +1,13 @@
 //! The labels that assign an object to a stack, or share it with stacks, and the history of stacks.
 
+mod code;
 mod history;
 mod rollback;
+mod switches;
 
 pub use history::*;
 pub use rollback::RollbackStep;
+pub use switches::switches;
 
 use crate::Labels;
 use crate::actor::STACK_LABEL;

@@ -32,8 +32,8 @@ use std::collections::BTreeSet;
 use store::Store;
 
 pub use routes::resolve_routes;
-pub use service::{back_to, same_registry};
-pub use stacks::rollback_steps;
+pub use service::{back_to, code_of, same_registry};
+pub use stacks::{may_lend, may_return, rollback_steps};
 
 const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";
 
@@ -80,6 +80,7 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
             Write::CreateService(_)
             | Write::UpdateService { .. }
             | Write::RollbackService { .. }
+            | Write::RollbackCode { .. }
             | Write::PromoteService { .. }
             | Write::RemoveService(_)
             | Write::Stack(_)
@@ -146,6 +147,10 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
         Write::RollbackService { id, to, .. } => {
             let to = *to;
             existing(id, &|old| service::rollback(view, grant, old, to))?;
+        }
+        Write::RollbackCode { id, to, .. } => {
+            let to = *to;
+            existing(id, &|old| service::rollback_code(view, grant, old, to))?;
         }
         Write::PromoteService { id, .. } => existing(id, &manageable)?,
         Write::Stack(write) => stacks::write(view, grant, write)?,

@@ -4,10 +4,10 @@ use crate::{
     Verdict, aliases, backups, container, names, only_if, own_stack, owned, references, require,
     routes, settings, volumes,
 };
-use model::actor::Grant;
+use model::actor::{Grant, UserRole};
 use model::network::{FREE_PORTS, Port};
 use model::service::EndpointSpec;
-use model::{Feature, Service, ServiceSpec, TaskSpec};
+use model::{Feature, Service, ServiceSpec, TaskSpec, stack};
 use notation::reference::split_domain;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,6 +59,49 @@ pub(crate) fn rollback(view: &Store, grant: &Grant, old: &Service, to: Option<u6
         &target,
         later.map(|it| &*it.spec.task),
     )
+}
+
+pub(crate) fn rollback_code(
+    view: &Store,
+    grant: &Grant,
+    old: &Service,
+    to: Option<u64>,
+) -> Verdict {
+    existing(view, grant, old)?;
+    code_of(grant, old, to).map_or(Ok(()), |target| {
+        earlier(view, grant, Some(old), &target, std::iter::empty())
+    })
+}
+
+/// The spec after a rollback of only the code, to a revision or else to the previous spec; `None` if there is no such.
+/// The template is a new one, so a deployer's is marked as in an update.
+pub fn code_of(grant: &Grant, service: &Service, to: Option<u64>) -> Option<ServiceSpec> {
+    let then = match to {
+        None => service.previous_spec.as_ref()?,
+        Some(number) => &service.history.iter().find(|it| it.number == number)?.spec,
+    };
+    let mut spec = service.spec.with_code_of(then);
+    let has_volumes = volumes::named(&spec.task).next().is_some();
+    if grant.role != UserRole::Admin && has_volumes && spec.task != service.spec.task {
+        Arc::make_mut(&mut spec.task).volumes_of = stack::of(&spec.labels).map(str::to_owned);
+    }
+    Some(spec)
+}
+
+/// Checks the spec to which the leader returns a deployer's atomic deploy. Its volumes were the stack's when that began.
+pub(crate) fn returned(
+    view: &Store,
+    grant: &Grant,
+    old: Option<&Service>,
+    target: &ServiceSpec,
+) -> Verdict {
+    let stack = check(view, grant, target)?;
+    aliases::check(view, grant, old.map(|it| &*it.spec), target)?;
+    routes::check(view, grant, stack, old, &target.routes)?;
+    match old {
+        Some(_) => Ok(()),
+        None => names::new(view, grant, stack, &target.name),
+    }
 }
 
 /// Checks an earlier spec that replaces `old`, or creates its service again. `later` are the templates in between.

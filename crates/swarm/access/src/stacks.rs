@@ -1,7 +1,7 @@
 //! Writes of whole stacks. Each service passes the rules of the write that would change it alone.
 
 use crate::{Verdict, require, service, stacks, volumes};
-use model::actor::{Grant, UserRole};
+use model::actor::{Grant, ROOT, UserRole};
 use model::stack::{RollbackStep, StackAction, StackDeploy, StackRevision, StackWrite};
 use model::{Service, ServiceSpec, TaskSpec};
 use std::sync::Arc;
@@ -17,7 +17,15 @@ pub(crate) fn write(view: &Store, grant: &Grant, write: &mut StackWrite) -> Verd
     })?;
     match &mut write.action {
         StackAction::Deploy(plan) => deploy(view, grant, name, plan),
-        StackAction::Rollback(to) => rollback(view, grant, name, *to),
+        StackAction::Rollback(to) => {
+            let target = view.stack(name).and_then(|it| it.revision(*to));
+            target.map_or(Ok(()), |it| rollback(view, grant, name, it))
+        }
+        StackAction::RollbackCode(to) => {
+            let target = view.stack(name).and_then(|it| it.revision(*to));
+            let target = target.map(|it| it.code_for(view.services_in(name)));
+            target.map_or(Ok(()), |it| rollback(view, grant, name, &it))
+        }
         StackAction::Promote => {
             let mut waiting = view.services_in(name).filter(|it| it.canary.is_some());
             waiting.try_for_each(|it| service::existing(view, grant, it))
@@ -27,7 +35,7 @@ pub(crate) fn write(view: &Store, grant: &Grant, write: &mut StackWrite) -> Verd
 }
 
 fn deploy(view: &Store, grant: &Grant, stack: &str, plan: &mut StackDeploy) -> Verdict {
-    // The leader would create these again without asking for rights.
+    // A return could not create these again.
     let returning = plan.remove.iter().filter(|_| plan.timeout.is_some());
     for old in returning.filter_map(|name| view.service_in(stack, name)) {
         service::existing(view, grant, old)?;
@@ -74,10 +82,7 @@ pub fn rollback_steps<'a>(
     steps
 }
 
-fn rollback(view: &Store, grant: &Grant, name: &str, to: u64) -> Verdict {
-    let Some(target) = view.stack(name).and_then(|it| it.revision(to)) else {
-        return Ok(());
-    };
+fn rollback(view: &Store, grant: &Grant, name: &str, target: &StackRevision) -> Verdict {
     for step in rollback_steps(view, grant, name, target) {
         let (old, spec) = match &step {
             RollbackStep::Create(spec) => (None, spec),
@@ -90,4 +95,34 @@ fn rollback(view: &Store, grant: &Grant, name: &str, to: u64) -> Verdict {
             .map_err(|why| format!("service {}: {why}", spec.name))?;
     }
     Ok(())
+}
+
+/// Checks a step of the return of an atomic deploy against the rights that its `user` has now.
+///
+/// # Errors
+/// Fails with the reason, for the stack's history.
+pub fn may_return(view: &Store, user: &str, stack: &str, step: &RollbackStep<'_>) -> Verdict {
+    if user == ROOT {
+        return Ok(());
+    }
+    let known = view.cluster().and_then(|it| it.users.named(user));
+    let grant = match known.map(|it| &it.grant) {
+        Some(grant) if grant.role == UserRole::Admin => return Ok(()),
+        Some(grant) if grant.stacks.contains(stack) => grant,
+        _ => return Err(format!("user {user} may no longer deploy this stack")),
+    };
+    let checked = match step {
+        RollbackStep::Create(spec) => service::returned(view, grant, None, spec),
+        RollbackStep::Update(old, spec) => service::returned(view, grant, Some(old), spec),
+        RollbackStep::Remove(_) | RollbackStep::Keep(_) | RollbackStep::Stay(_) => Ok(()),
+    };
+    checked.map_err(|why| format!("user {user} lacks the rights for its earlier spec: {why}"))
+}
+
+/// Whether a service that the caller removes may stay until the revision has succeeded. Its routes could then get the
+/// caller's `auth` and `allow`, which is a change of the service.
+pub fn may_lend(view: &Store, grant: &Grant, old: &Service) -> bool {
+    grant.role == UserRole::Admin
+        || old.routes_in_force().is_empty()
+        || service::existing(view, grant, old).is_ok()
 }

@@ -18,6 +18,8 @@ pub struct Memory {
     last: BTreeMap<(NetworkId, IpNet), IpAddr>,
     /// Services whose allocation failed, with the reason.
     pub(crate) waiting: BTreeMap<ServiceId, Reason>,
+    /// Services that run without a port, until the service that they replace gives it up.
+    pub(crate) successors: BTreeSet<ServiceId>,
 }
 
 /// The allocations of a decision that has not been applied yet, on top of the stored state.
@@ -146,6 +148,10 @@ impl<'a> Allocation<'a> {
                 };
             }
             if port.mode == PublishMode::Ingress {
+                if self.is_with_predecessor(service, &port) {
+                    self.memory.successors.insert(service.id.clone());
+                    continue;
+                }
                 self.take_port(service, &port)?;
             }
             ports.push(port);
@@ -183,6 +189,20 @@ impl<'a> Allocation<'a> {
     }
 
     /// Reserves a port. A rolled-back update may need a port that another service has taken in the meantime.
+    /// Whether another service of the stack has the port and keeps it, which the leader allows for one that is pruned.
+    fn is_with_predecessor(&self, service: &Service, port: &Port) -> bool {
+        let publisher = self.view.publisher(port.protocol, port.published);
+        let other = publisher.filter(|it| **it != service.id);
+        let other = other.and_then(|id| self.view.service(id));
+        let stack = model::stack::of(&service.spec.labels);
+        other.is_some_and(|other| {
+            let mut asked = other.spec.endpoint.iter().flat_map(|it| &it.ports);
+            stack.is_some()
+                && stack == model::stack::of(&other.spec.labels)
+                && asked.any(|it| (it.protocol, it.published) == (port.protocol, port.published))
+        })
+    }
+
     fn take_port(&mut self, service: &Service, port: &Port) -> Result<(), Reason> {
         let publisher = self.view.publisher(port.protocol, port.published);
         let is_ours = publisher.is_none_or(|publisher| *publisher == service.id);

@@ -57,13 +57,14 @@ pub struct Decision {
 /// Allocates addresses and ports to services, and addresses to new tasks so that they can be scheduled.
 pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision {
     let mut decision = Decision::default();
-    let waiting = std::mem::take(&mut ctx.memory.waiting);
+    let mut waiting = std::mem::take(&mut ctx.memory.successors);
+    waiting.extend(std::mem::take(&mut ctx.memory.waiting).into_keys());
     let mut allocation = Allocation::new(view, ctx.memory);
     let services: Vec<&Service> = match dirty.everything {
         true => view.services().map(AsRef::as_ref).collect(),
         false => {
             // Any change may have freed what a waiting service needs.
-            let others = waiting.keys().filter(|id| !dirty.services.contains(*id));
+            let others = waiting.iter().filter(|id| !dirty.services.contains(*id));
             let services = dirty.services.iter().chain(others);
             let services = services.filter_map(|id| view.service(id));
             services.map(AsRef::as_ref).collect()

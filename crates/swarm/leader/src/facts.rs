@@ -526,7 +526,9 @@ fn standalone_container(
 fn is_on_ingress(service: &Service) -> bool {
     let spec = service.serving_spec();
     let endpoint = spec.endpoint.as_ref();
-    endpoint.is_some_and(EndpointSpec::publishes_everywhere) || !spec.routed_ports().is_empty()
+    endpoint.is_some_and(EndpointSpec::publishes_everywhere)
+        || !spec.routed_ports().is_empty()
+        || service.handover.lent_ports().next().is_some()
 }
 
 /// The networks on which a service has a name.

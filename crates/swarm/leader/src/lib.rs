@@ -24,6 +24,7 @@ pub mod copies;
 mod disks;
 mod facts;
 pub mod feed;
+mod handover;
 pub mod images;
 mod io;
 mod leaving;

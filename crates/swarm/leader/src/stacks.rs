@@ -4,11 +4,13 @@
 use crate::agenda::Agenda;
 use crate::requests::RequestContext;
 use crate::requests::stacks::{change, judge, undo};
-use crate::{Leader, Step};
+use crate::{Leader, Step, handover};
 use model::actor::{Grant, UserRole};
-use model::stack::{self, Stack, StackFailure, StackOutcome, StackRevision};
-use model::{Service, Timestamp};
+use model::handover::Handover;
+use model::stack::{self, Stack, StackCause, StackFailure, StackOutcome, StackRevision, StackStep};
+use model::{Change, Service, Timestamp};
 use orchestrator::{Readiness, failed_tasks, readiness};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use store::{Event, Store};
 
@@ -16,21 +18,83 @@ use store::{Event, Store};
 const JUDGE_DELAY: Duration = Duration::from_millis(200);
 /// How long a new leader lets no deadline end. Nodes must first reconnect and report what they have started meanwhile.
 const ELECTION_GRACE: Duration = Duration::from_secs(15);
+/// A host's router has a change within this time. It passes before a route moves to a new task, which a host must first add
+/// to its network, and again before the former service loses its tasks and ports.
+const ROUTERS_FOLLOW: Duration = Duration::from_secs(2);
 
-/// When the stacks with open revisions are judged next.
+/// When the stacks with open revisions or handovers are judged next.
 #[derive(Default)]
 pub(crate) struct Stacks {
     pub(crate) due: Agenda<String, Timestamp>,
     /// The end of [`ELECTION_GRACE`].
     grace: Timestamp,
+    /// The end of [`ROUTERS_FOLLOW`], for the stacks in which a route is about to move or has just moved.
+    moved: BTreeMap<String, Timestamp>,
+    /// When each route of a stack may leave its lender, if its owner stays ready.
+    passes: BTreeMap<String, BTreeMap<String, Timestamp>>,
 }
 
 impl Stacks {
-    fn soon(&mut self, now: Timestamp, stack: &Stack) {
-        let at = now + JUDGE_DELAY;
-        if stack.open().is_some() && self.due.get(&stack.name).is_none_or(|due| *due > at) {
+    fn at(&mut self, at: Timestamp, view: &Store, stack: &Stack) {
+        let is_watched = stack.open().is_some() || view.handing_over(&stack.name).next().is_some();
+        if is_watched && self.due.get(&stack.name).is_none_or(|due| *due > at) {
             self.due.insert(stack.name.clone(), at);
         }
+    }
+
+    fn soon(&mut self, now: Timestamp, view: &Store, stack: &Stack) {
+        self.at(now + JUDGE_DELAY, view, stack);
+    }
+
+    /// The next changes of the stack's handovers.
+    fn hand_over(&mut self, now: Timestamp, view: &Store, stack: &Stack) -> Vec<Change> {
+        self.moved.retain(|_, until| *until > now);
+        let name = &stack.name;
+        let blocking = handover::in_the_way(view, view, name);
+        if !blocking.is_empty() {
+            let services = blocking.iter().filter_map(|id| view.service(id));
+            let services = Vec::from_iter(services.map(|it| &**it));
+            // With a step of the stack, the removal does not end an atomic deploy.
+            let own = services
+                .iter()
+                .map(|it| hand(stack, it, it.handover.clone()));
+            return own.chain(handover::remove(view, name, &services)).collect();
+        }
+        let may_end = stack.open().is_none() && !self.moved.contains_key(name);
+        let mut steps = handover::advance(view, name, may_end);
+        let (known, mut passes) = (
+            self.passes.remove(name).unwrap_or_default(),
+            BTreeMap::new(),
+        );
+        steps.retain(|(service, next)| {
+            let (old, mut at) = (&service.handover, now);
+            for route in old
+                .serving()
+                .filter(|it| next.serving().all(|new| new != *it))
+            {
+                let due = known
+                    .get(&route.key())
+                    .copied()
+                    .unwrap_or(now + ROUTERS_FOLLOW);
+                passes.insert(route.key(), due);
+                at = at.max(due);
+            }
+            // A route whose owner has failed goes back at once.
+            at <= now || next.serving().any(|it| old.serving().all(|was| was != it))
+        });
+        if let Some(last) = passes.values().copied().max() {
+            let until = self.moved.entry(name.clone()).or_insert(last);
+            *until = last.max(*until);
+            self.passes.insert(name.clone(), passes);
+        }
+        // Each step changes what the store derives for other services, so they go one by one.
+        let Some((service, next)) = steps.into_iter().next() else {
+            return Vec::new();
+        };
+        if next.serving().ne(service.handover.serving()) {
+            self.moved.insert(name.clone(), now + ROUTERS_FOLLOW);
+        }
+        vec![hand(stack, service, next)]
     }
 
     pub(crate) fn start(&mut self, now: Timestamp, view: &Store) {
@@ -39,7 +103,7 @@ impl Stacks {
     }
 
     fn note_all(&mut self, now: Timestamp, view: &Store) {
-        view.stacks().for_each(|stack| self.soon(now, stack));
+        view.stacks().for_each(|stack| self.soon(now, view, stack));
     }
 
     pub(crate) fn note(&mut self, now: Timestamp, view: &Store, event: &Event) {
@@ -52,9 +116,48 @@ impl Stacks {
             _ => None,
         };
         if let Some(stack) = name.and_then(|name| view.stack(name)) {
-            self.soon(now, stack);
+            // A service that is in the way goes before the tasks of its successor get a node.
+            let is_released = matches!(event, Event::Service(it)
+                if it.old.as_ref().is_some_and(|it| it.hold.is_some())
+                    && it.new.as_ref().is_some_and(|it| it.hold.is_none()));
+            match is_released && view.handing_over(&stack.name).next().is_some() {
+                true => self.at(now, view, stack),
+                false => self.soon(now, view, stack),
+            }
         }
     }
+}
+
+fn hand(stack: &Stack, service: &Service, to: Handover) -> Change {
+    let (service, from) = (service.id.clone(), service.handover.clone());
+    change(stack, StackStep::Hand { service, from, to })
+}
+
+/// Whether a revision since the last one that succeeded has written the service.
+fn is_unproven(stack: &Stack, service: &str) -> bool {
+    let newest_first = stack.revisions.iter().rev();
+    let mut since = newest_first.take_while(|it| it.outcome != StackOutcome::Succeeded);
+    since.any(|it| it.service(service).is_some_and(|it| it.is_written))
+}
+
+/// Ends or pauses the open revision. A return that has left services as they are fails when the others are ready.
+fn conclude(
+    view: &Store,
+    stack: &Stack,
+    open: &StackRevision,
+    outcome: StackOutcome,
+) -> Vec<Change> {
+    let has_ended = outcome == StackOutcome::Succeeded;
+    let outcome = match open.failure {
+        Some(_) if has_ended => StackOutcome::Failed,
+        _ => outcome,
+    };
+    let mut changes = vec![change(stack, judge(outcome, open.failure.clone()))];
+    if has_ended {
+        let pruned = handover::pruned(view, &stack.name, open);
+        changes.extend(handover::remove(view, &stack.name, &pruned));
+    }
+    changes
 }
 
 enum Verdict {
@@ -66,7 +169,7 @@ enum Verdict {
 fn verdict(
     now: Timestamp,
     view: &Store,
-    stack: &str,
+    stack: &Stack,
     open: &StackRevision,
     deadline: Option<Timestamp>,
 ) -> Verdict {
@@ -80,9 +183,13 @@ fn verdict(
         })
     };
     let mut written = Vec::new();
+    // A repeated deploy writes nothing, and must not prune what its failed services were to replace.
+    let prunes =
+        open.cause == StackCause::Deploy && !handover::pruned(view, &stack.name, open).is_empty();
     for member in &open.services {
-        match view.service_in(stack, &member.spec.name) {
-            Some(service) => written.extend(member.is_written.then_some((&**service, member))),
+        let counts = member.is_written || (prunes && is_unproven(stack, &member.spec.name));
+        match view.service_in(&stack.name, &member.spec.name) {
+            Some(service) => written.extend(counts.then_some((&**service, member))),
             // A return would create services while the stack is being removed.
             None => return Verdict::Is(StackOutcome::Superseded, None),
         }
@@ -138,24 +245,38 @@ impl Leader {
     pub(super) fn judges_stacks(&mut self, step: &mut Step<'_>) -> bool {
         let (now, view) = (step.now, step.view);
         for name in Vec::from_iter(self.loop_state.stacks.due.due_by(now)) {
-            let due = &mut self.loop_state.stacks.due;
-            due.remove(&name);
-            let Some((stack, open)) = view.stack(&name).and_then(|it| Some((it, it.open()?)))
-            else {
+            let stacks = &mut self.loop_state.stacks;
+            stacks.due.remove(&name);
+            let Some(stack) = view.stack(&name) else {
                 continue;
             };
-            let deadline = open
-                .deadline()
-                .map(|at| at.max(self.loop_state.stacks.grace));
-            let changes = match verdict(now, view, &name, open, deadline) {
+            let handovers = stacks.hand_over(now, view, stack);
+            if !handovers.is_empty() {
+                stacks.at(now, view, stack);
+                self.propose_decision(step, handovers);
+                continue;
+            }
+            let moved = stacks.moved.get(&name).copied();
+            if let Some(at) = moved {
+                stacks.at(at, view, stack);
+            }
+            let Some(open) = stack.open() else {
+                continue;
+            };
+            let deadline = open.deadline().map(|at| at.max(stacks.grace));
+            let changes = match verdict(now, view, stack, open, deadline) {
+                Verdict::Is(StackOutcome::Succeeded, _) if moved.is_some() => continue,
                 Verdict::Is(outcome, wake) if outcome == open.outcome => {
                     if let Some(at) = wake {
-                        due.insert(name, at);
+                        stacks.at(at, view, stack);
                     }
                     continue;
                 }
-                Verdict::Is(outcome, _) => vec![change(stack, judge(outcome, None))],
-                Verdict::Failed(why) if open.timeout.is_none() => {
+                Verdict::Is(outcome, _) => conclude(view, stack, open, outcome),
+                Verdict::Failed(mut why) if open.timeout.is_none() => {
+                    if let Some(left) = &open.failure {
+                        why.message += &format!("; {}: {}", left.service, left.message);
+                    }
                     vec![change(stack, judge(StackOutcome::Failed, Some(why)))]
                 }
                 Verdict::Failed(why) => {
@@ -174,7 +295,7 @@ impl Leader {
                 }
             };
             // A refusal causes no event.
-            self.loop_state.stacks.soon(now, stack);
+            self.loop_state.stacks.soon(now, view, stack);
             self.propose_decision(step, changes);
         }
         self.awaits_outcome()

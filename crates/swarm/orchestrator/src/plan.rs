@@ -360,7 +360,8 @@ impl<'a> ServicePlan<'a> {
         }
         let stable = self.stable_in(slot);
         let spec = stable.map_or(&self.service.spec, |canary| &canary.stable);
-        if !spec.joins_ingress() && spec.task.joined_networks().next().is_none() {
+        let lends = self.service.handover.lent_ports().next().is_some();
+        if !lends && !spec.joins_ingress() && spec.task.joined_networks().next().is_none() {
             // The task needs no allocation, so the scheduler need not wait for another write.
             self.decision.changes.push(Change::SetTaskStatus {
                 id: id.clone(),

@@ -22,6 +22,12 @@ fn returned(stack: &Stack) -> Option<Problem> {
     if let Some(failure) = &revision.failure {
         text = format!("{text} ({}: {})", failure.service, failure.message);
     }
+    if let Some(left) = stack.last().and_then(|it| it.failure.as_ref()) {
+        text = format!(
+            "{text}, but not completely ({}: {})",
+            left.service, left.message
+        );
+    }
     let remedy = format!("see 'starling stack history {name}', and deploy a version that works");
     Some(since(
         revision.since,

@@ -3,6 +3,7 @@
 mod backup;
 mod claim;
 mod cluster;
+mod handover;
 mod moves;
 mod network;
 mod node;

@@ -5,7 +5,7 @@ use crate::tables::Tables;
 use model::network::{Port, Protocol};
 use model::route::{HTTP_PORT, HTTPS_PORT, MAX_ROUTES, Route};
 use model::site_certificate::SiteCertificate;
-use model::{Refusal, Service, ServiceId, ServiceSpec, Task};
+use model::{Refusal, Service, ServiceId, ServiceSpec, Task, stack};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -17,12 +17,28 @@ pub(crate) struct RouteIndex {
     hosts: BTreeMap<String, BTreeSet<ServiceId>>,
     /// The services that publish a port of the routers.
     publishers: BTreeSet<ServiceId>,
+    /// The services that take part in a handover.
+    handovers: BTreeSet<ServiceId>,
     /// The routes of all current specs.
     count: usize,
 }
 
 fn held(service: &Service) -> impl Iterator<Item = &Route> {
-    service.specs_in_use().flat_map(|spec| &spec.routes)
+    let lent = service.handover.lent.iter().map(|it| &it.route);
+    let own = service.specs_in_use().flat_map(|spec| &spec.routes);
+    own.chain(lent)
+}
+
+/// The routes of `service` that `spec` cannot have. Those that it only lends or has ceded are free within its stack.
+fn taken<'a>(
+    service: &'a Service,
+    spec: &ServiceSpec,
+) -> impl Iterator<Item = &'a Route> + use<'a> {
+    let is_foreign = stack::of(&service.spec.labels) != stack::of(&spec.labels);
+    let own = service.specs_in_use().flat_map(|spec| &spec.routes);
+    let lent = service.handover.lent.iter().map(|it| &it.route);
+    let own = own.filter(move |it| is_foreign || !service.has_ceded(it));
+    own.chain(lent.filter(move |_| is_foreign))
 }
 
 fn is_router_port(port: &Port) -> bool {
@@ -39,6 +55,7 @@ impl RouteIndex {
     pub(crate) fn service_changed(&mut self, old: Option<&Service>, new: Option<&Service>) {
         if let Some((old, new)) = old.zip(new)
             && (old.specs_in_use().map(Arc::as_ptr)).eq(new.specs_in_use().map(Arc::as_ptr))
+            && old.handover == new.handover
         {
             return;
         }
@@ -46,6 +63,7 @@ impl RouteIndex {
             self.count -= old.spec.routes.len();
             self.services.remove(&old.id);
             self.publishers.remove(&old.id);
+            self.handovers.remove(&old.id);
             for route in held(old) {
                 if let Some(services) = self.hosts.get_mut(&route.host) {
                     services.remove(&old.id);
@@ -61,6 +79,9 @@ impl RouteIndex {
                 self.services.insert(new.id.clone());
                 let services = self.hosts.entry(route.host.clone()).or_default();
                 services.insert(new.id.clone());
+            }
+            if !new.handover.is_empty() {
+                self.handovers.insert(new.id.clone());
             }
             if new.specs_in_use().any(|spec| router_port(spec).is_some()) {
                 self.publishers.insert(new.id.clone());
@@ -96,10 +117,22 @@ impl Store {
     pub fn is_routed(&self, task: &Task) -> bool {
         self.service(&task.service).is_some_and(|service| {
             match service.spec_for_tasks(task.spec_version) {
+                _ if service.handover.lent_ports().next().is_some() => true,
                 Some(spec) => spec.is_routed(),
                 None => service.specs_in_use().any(|spec| spec.is_routed()),
             }
         })
+    }
+
+    /// The services of a stack that take part in a handover, by ID.
+    pub fn handing_over<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Arc<Service>> {
+        let all = self.tables.handing_over();
+        all.filter(move |it| stack::of(&it.spec.labels) == Some(name))
+    }
+
+    /// The owner of the host and path of `route`, and its own route for them.
+    pub fn owner_of(&self, route: &Route) -> Option<(&Arc<Service>, &Route)> {
+        self.tables.owner_of(route)
     }
 
     /// The certificate of this host name, or the progress of getting one.
@@ -129,6 +162,15 @@ fn unnamed(_: &Service) -> String {
 }
 
 impl Tables {
+    pub(crate) fn handing_over(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.others(&self.indexes.routes.handovers, None)
+    }
+
+    pub(crate) fn owner_of(&self, route: &Route) -> Option<(&Arc<Service>, &Route)> {
+        let mut all = self.others(self.indexes.routes.hosts.get(&route.host)?, None);
+        all.find_map(|it| Some((it, it.owned_route(route)?)))
+    }
+
     fn others<'a>(
         &'a self,
         ids: &'a BTreeSet<ServiceId>,
@@ -189,7 +231,14 @@ impl Tables {
             ));
         }
         let mut by_host: BTreeMap<&str, BTreeMap<&str, &Route>> = BTreeMap::new();
-        for route in &spec.routes {
+        let stays_ceded = |route: &Route| {
+            old.is_some_and(|old| {
+                old.has_ceded(route)
+                    && old.spec.routes.iter().any(|it| it.is_at(route))
+                    && stack::of(&old.spec.labels) == stack::of(&spec.labels)
+            })
+        };
+        for route in spec.routes.iter().filter(|it| !stays_ceded(it)) {
             let paths = by_host.entry(&route.host).or_default();
             paths.insert(&route.path, route);
         }
@@ -204,7 +253,7 @@ impl Tables {
             // Services are updated one by one, so each may exchange one secret for the next while the others wait.
             let may_exchange = with_secret.contains(host);
             others.find_map(|other| {
-                held(other).filter(|it| it.host == *host).find_map(|theirs| {
+                taken(other, spec).filter(|it| it.host == *host).find_map(|theirs| {
                     if paths.contains_key(theirs.path.as_str()) {
                         return Some(format!(
                             "the route {} is already in use by {}: choose another host or path",

@@ -48,6 +48,7 @@ oneof! {
     messages {
         UpdateService = UpdateService(pb::UpdateService) { id, version, spec: Required("the spec of a service") }
         RollbackService = RollbackService(pb::RollbackService) { id, version, to }
+        RollbackCode = RollbackCode(pb::RollbackService) { id, version, to }
         PromoteService = PromoteService(pb::PromoteService) { id, version }
         Record = Record(pb::Record) { action, object }
         CreateSecretOrConfig = CreateSecretOrConfig(pb::CreateSecretOrConfig) { kind, spec: SECRET_OR_CONFIG_SPEC }

@@ -196,9 +196,9 @@ fn two_builds_of_a_tag_differ_in_the_history_and_in_a_rollback() {
     assert!(whole.contains(&first) && whole.contains(&second), "{whole}");
     let notice = run(&daemon, &["service", "rollback", "-d", "web"]).err;
     let expected =
-        "web goes back to revision 1 (shop:1, image ID aaaaaaaaaaaa)\n  ~ ImageID: \"sha256:bbb";
+        "web goes back to revision 1 (shop:1, image ID aaaaaaaaaaaa)\n  ~ ImageID: \"bbb";
     assert!(
-        notice.starts_with(expected) && notice.contains("-> \"sha256:aaa"),
+        notice.starts_with(expected) && notice.contains("-> \"aaa"),
         "{notice}"
     );
 }

@@ -2,10 +2,11 @@
 
 use super::progress::{self, Wait};
 use super::update;
+use crate::going_back::{BackFlags, described};
 use crate::parse::flag;
-use crate::plan::{PlanFlags, changed};
+use crate::plan::PlanFlags;
 use api_types::Timestamp;
-use api_types::starling::Revision;
+use api_types::starling::{DryRunPlan, Revision};
 use clap::Args;
 use client::{DRY_RUN, Error, Result};
 use console::listing::{Format, Layout, Row, row};
@@ -32,6 +33,8 @@ pub struct RollbackArgs {
     /// Suppress progress output
     #[arg(short = 'q', long)]
     pub quiet: bool,
+    #[command(flatten)]
+    pub(crate) back: BackFlags,
     #[command(flatten)]
     pub(crate) plan: PlanFlags,
 }
@@ -78,9 +81,12 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
     let revision = args.to.map(|number| number.to_string());
     let mut query = vec![("rollback", "previous")];
     query.extend(revision.as_deref().map(|number| ("revision", number)));
+    query.extend(args.back.query());
+    let trial = [&query[..], &[DRY_RUN]].concat();
+    let plan_in = |answer: &[u8]| api_types::from_json::<DryRunPlan>(answer).unwrap_or_default();
     if args.plan.dry_run {
-        query.push(DRY_RUN);
-        let answer = update::post(session, &service, &query).await?;
+        let answer = update::post(session, &service, &trial).await?;
+        args.back.ensure_understood(plan_in(&answer).code_only)?;
         let of = match args.to {
             Some(number) => format!("a rollback of {} to revision {number}", args.service),
             None => format!("a rollback of {}", args.service),
@@ -90,9 +96,27 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
             .write(session, &answer, &of, |_| String::new())
             .await;
     }
-    if !args.quiet {
+    let mut plan = DryRunPlan::default();
+    // Docker, which has no history, would ignore the parameter of the dry run, and roll back.
+    if (args.back.code_only || args.back.asks(session))
+        && read(session, &args.service).await.is_ok()
+    {
+        plan = plan_in(&update::post(session, &service, &trial).await?);
+    }
+    args.back.ensure_understood(plan.code_only)?;
+    if !args.quiet && args.back.code_only {
+        session
+            .console
+            .line_err(format!("{} gets its earlier code:", args.service));
+        for difference in &plan.diff {
+            session
+                .console
+                .line_err(format!("  {}", described(difference)));
+        }
+    } else if !args.quiet {
         print_target(session, args).await;
     }
+    args.back.confirm(session, &plan.switches)?;
     update::write(session, &service, &query).await?;
     session.console.line(&args.service)?;
     if args.detach == Some(true) {
@@ -136,7 +160,7 @@ fn destination(revisions: &[Revision], service: &str, to: Option<u64>) -> Vec<St
         format!("{service} goes back to {target}")
     }];
     let shown = diff.iter().take(MAX_CHANGES);
-    lines.extend(shown.map(|difference| format!("  {}", changed(difference))));
+    lines.extend(shown.map(|difference| format!("  {}", described(difference))));
     if let Some(more) = diff.len().checked_sub(MAX_CHANGES).filter(|more| *more > 0) {
         lines.push(format!("  and {more} more"));
     }

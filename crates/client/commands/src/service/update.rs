@@ -243,6 +243,7 @@ fn only_rollback(args: &UpdateArgs) -> Result<RollbackArgs> {
     Ok(RollbackArgs {
         service: args.service.clone(),
         to: None,
+        back: Default::default(),
         detach: args.shared.detach,
         quiet: args.shared.quiet,
         plan: args.shared.own.plan.clone(),

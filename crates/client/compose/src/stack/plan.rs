@@ -84,49 +84,62 @@ pub struct Step {
 /// The changes that a deploy makes to services.
 #[derive(Clone, Debug, Default)]
 pub struct DeployPlan {
-    /// The names of services that are no longer in the files. If they are pruned, that happens first.
+    /// The names of services that are no longer in the files.
     pub orphans: Vec<String>,
     /// Warnings to print first.
     pub warnings: Vec<Warning>,
     /// The steps, in the order in which they are written.
     pub steps: Vec<Step>,
+    /// Why the steps would fail one by one: a port or a route goes to a service that comes before its holder.
+    pub needs_revision: Option<String>,
 }
 
 /// Plans a deploy.
 pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Error> {
     let mut plan = DeployPlan::default();
-    let (mut holders, mut routed) = (BTreeMap::new(), BTreeMap::new());
+    // Who has each port and route after the steps so far, and whether a later step frees it.
+    let mut holders = BTreeMap::new();
     for Service { spec, .. } in &found.services {
-        let is_orphan = !stack.disabled.contains(&spec.name)
-            && !stack.services.iter().any(|it| it.name == spec.name);
+        let next = stack.services.iter().find(|it| it.name == spec.name);
+        let is_orphan = !stack.disabled.contains(&spec.name) && next.is_none();
         plan.orphans.extend(is_orphan.then(|| spec.name.clone()));
         if !(is_orphan && prunes) {
-            holders.extend(ingress(spec).map(|port| (port, &spec.name)));
-            routed.extend(route_keys(spec).map(|key| (key, &spec.name)));
+            let kept = BTreeSet::from_iter(exclusive(next.unwrap_or(spec)));
+            for held in exclusive(spec) {
+                let stays = kept.contains(&held);
+                // After a failed handover, two services have it.
+                let holder = holders.entry(held).or_insert((&spec.name, stays));
+                if stays {
+                    *holder = (&spec.name, stays);
+                }
+            }
         }
     }
     plan.orphans.sort();
     for wanted in &stack.services {
         let name = &wanted.name;
-        holders.retain(|_, holder| *holder != name);
-        for port @ (number, protocol) in ingress(wanted) {
-            if let Some(holder) = holders.insert(port, name) {
-                let why = match holder == name {
-                    true => "twice: keep one entry in its ports".to_owned(),
-                    false => format!("by {holder}: remove it from that service first"),
-                };
-                return Err(Error::new(format!(
-                    "service {name}: port {number}/{protocol} is published {why}"
-                )));
+        holders.retain(|_, (holder, _)| *holder != name);
+        for held in exclusive(wanted) {
+            let Some((holder, stays)) = holders.insert(held.clone(), (name, true)) else {
+                continue;
+            };
+            let why = match held {
+                Exclusive::Port(port) if holder == name => {
+                    format!("port {port} is published twice: keep one entry in its ports")
+                }
+                Exclusive::Port(port) => format!(
+                    "port {port} is published by {holder}: remove it from that service first"
+                ),
+                Exclusive::Route(_) if holder == name => continue,
+                Exclusive::Route(key) => {
+                    format!("{key} is routed to {holder}: remove the route from that service first")
+                }
+            };
+            let why = format!("service {name}: {why}");
+            if stays {
+                return Err(Error::new(why));
             }
-        }
-        routed.retain(|_, holder| *holder != name);
-        for key in route_keys(wanted) {
-            if let Some(holder) = routed.insert(key.clone(), name).filter(|it| *it != name) {
-                return Err(Error::new(format!(
-                    "service {name}: {key} is routed to {holder}: remove the route from that service first"
-                )));
-            }
+            plan.needs_revision.get_or_insert(why);
         }
         let mut spec = resolved(wanted.clone(), found);
         let action = match found.service(name) {
@@ -206,6 +219,18 @@ fn ingress(spec: &ServiceSpec) -> impl Iterator<Item = (u32, &str)> {
 /// The hosts and paths that only one service can have.
 fn route_keys(spec: &ServiceSpec) -> impl Iterator<Item = String> {
     routes::of(&spec.labels).map(|it| routes::key(it.1))
+}
+
+/// Something that only one service can have.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Exclusive {
+    Port(String),
+    Route(String),
+}
+
+fn exclusive(spec: &ServiceSpec) -> impl Iterator<Item = Exclusive> {
+    let ports = ingress(spec).map(|(number, protocol)| format!("{number}/{protocol}"));
+    (ports.map(Exclusive::Port)).chain(route_keys(spec).map(Exclusive::Route))
 }
 
 /// Replaces names with IDs, and pins the image.

@@ -60,7 +60,7 @@ fn a_trial_omits_a_route_whose_certificate_does_not_exist_yet() {
 }
 
 #[test]
-fn a_route_can_move_only_to_a_service_that_is_written_later() {
+fn a_route_moves_in_any_order_and_has_one_service() {
     let with = |a: &str, b: &str| {
         let (a, b) = (service("a", a), service("b", b));
         convert(&format!("services: {{{a}, {b}}}"))
@@ -76,7 +76,16 @@ fn a_route_can_move_only_to_a_service_that_is_written_later() {
     let plan = stack::plan(&with("http://z", "https://x/"), &found, false).unwrap();
     assert!(plan.steps[0].trial.labels.contains_key(LABEL));
     assert!(!plan.steps[1].trial.labels.contains_key(LABEL));
-    let why = stack::plan(&with("http://y", "http://z"), &found, false).unwrap_err();
+    assert_eq!(plan.needs_revision, None);
+    for b in ["http://z", "http://x"] {
+        let plan = stack::plan(&with("http://y", b), &found, false).unwrap();
+        assert!(
+            plan.needs_revision
+                .unwrap()
+                .contains("y is routed to app_b")
+        );
+    }
+    let why = stack::plan(&with("http://y", "http://y"), &found, false).unwrap_err();
     assert!(why.to_string().contains("y is routed to app_b"), "{why}");
 }
 

@@ -66,6 +66,8 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         (Some(number), false) => outcome::wait(session, &stack.name, number, args.quiet).await?,
         (Some(number), true) => outcome::detach(session, &stack.name, number).await?,
         (None, false) => {
+            let plan = stack::plan(&stack, &survey.found, args.prune).map_err(invalid)?;
+            let has_orphans = !plan.orphans.is_empty();
             let services = stack
                 .services
                 .iter()
@@ -75,6 +77,7 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
                 &stack.name,
                 services.collect(),
                 revision,
+                args.prune && has_orphans,
                 args.quiet,
             )
             .await?;

@@ -2,9 +2,8 @@
 
 use api_types::Timestamp;
 use api_types::stack::{StackHistory, StackRevision, StackService};
-use api_types::starling::Difference;
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{label, versions};
 use client::{Error, Result};
@@ -12,7 +11,6 @@ use commands::service::revision_cells;
 use console::listing::{Format, Layout, Row, row};
 use console::program;
 use console::session::{Session, object};
-use console::table::short_id;
 
 /// The query for a deploy and what may follow it, without differences.
 pub(super) const RECENT: &[(&str, &str)] = &[("last", "3")];
@@ -164,7 +162,7 @@ pub(super) fn changes(services: &[StackService], in_full: bool) -> String {
             action => format!("  {action} service {name}\n"),
         };
         for difference in service.diff.iter().take(limit) {
-            text += &format!("    {}\n", commands::plan::changed(&shortened(difference)));
+            text += &format!("    {}\n", commands::going_back::described(difference));
         }
         if service.diff.len() > limit {
             text += &format!("    and {} more\n", service.diff.len() - limit);
@@ -173,40 +171,13 @@ pub(super) fn changes(services: &[StackService], in_full: bool) -> String {
     text
 }
 
-/// Leaves out what would push the change itself off the line: equal items of lists, long IDs, the files of secrets.
-fn shortened(difference: &Difference) -> Difference {
-    let name = |item: &Value| {
-        item.get("SecretName")
-            .or(item.get("ConfigName"))
-            .unwrap_or(item)
-            .clone()
-    };
-    let short = |own: &Value, other: &Value| match own {
-        Value::Array(items) => {
-            let is_own = |item: &&Value| other.as_array().is_none_or(|it| !it.contains(item));
-            let items = Vec::from_iter(items.iter().filter(is_own).map(name));
-            if items.is_empty() {
-                Value::Null
-            } else {
-                Value::Array(items)
-            }
-        }
-        Value::String(text) => match text.split_once("sha256:") {
-            Some((image, hex)) => Value::String(format!("{image}{}", short_id(hex))),
-            None => own.clone(),
-        },
-        _ => own.clone(),
-    };
-    let Difference { path, old, new } = difference;
-    let (old, new) = (short(old, new), short(new, old));
-    if old == new {
-        return difference.clone();
-    }
-    Difference {
-        path: path.clone(),
-        old,
-        new,
-    }
+/// The volumes and secrets that a rollback or a return changes.
+pub(super) fn switches(services: &[StackService]) -> Vec<String> {
+    services
+        .iter()
+        .flat_map(|it| &it.switches)
+        .cloned()
+        .collect()
 }
 
 fn revision_row(stack: &str, history: &StackHistory, revision: &StackRevision) -> Row {

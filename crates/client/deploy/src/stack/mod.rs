@@ -131,7 +131,7 @@ pub struct DeployArgs {
     /// Build the images on the manager first; the nodes need no registry
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
-    /// Remove services that are no longer in the Compose file
+    /// Remove services that are no longer in the Compose file, once the others are ready
     #[arg(long)]
     prune: bool,
     /// Suppress progress output

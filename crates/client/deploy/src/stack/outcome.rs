@@ -91,12 +91,22 @@ pub(super) async fn wait_for_services(
     stack: &str,
     services: Vec<(&str, bool)>,
     revision: Option<u64>,
+    prunes: bool,
     quiet: bool,
 ) -> Result<()> {
     let result = progress::wait_for_all(session, services, quiet).await;
     let (Some(number), Ok(()) | Err(Error::Failed(_))) = (revision, &result) else {
         return result;
     };
+    // Pruned services go only with the outcome.
+    if prunes && result.is_ok() {
+        let begun = read_patiently(session, stack, number).await?;
+        if let Some(why) = history::failure(&follow(session, stack, &begun, true).await?) {
+            return Err(Error::Failed(format!(
+                "Revision {number} failed, so the services to prune stay: {why}"
+            )));
+        }
+    }
     // The next command should find the outcome in the history.
     let start = Instant::now();
     let outcome = poll(session, async |session: &mut Session| {
@@ -178,6 +188,9 @@ async fn wait_for_return(
     quiet: bool,
 ) -> Result<()> {
     let begun = read_patiently(session, stack, number).await?;
+    for switch in history::switches(&begun.services) {
+        session.console.line_err(format!("WARNING: {switch}"));
+    }
     let ended = follow(session, stack, &begun, quiet).await?;
     if ended.outcome != SUCCEEDED {
         versions::print(session, stack).await;
@@ -189,7 +202,7 @@ async fn wait_for_return(
         to => format!("is back at revision {to}"),
     };
     session.console.line_err(format!(
-        "Stack {stack} {state}. Volumes and finished migrations stay as they are."
+        "Stack {stack} {state}. No data in volumes was restored, and no migration undone."
     ));
     Ok(())
 }

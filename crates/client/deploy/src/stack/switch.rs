@@ -8,18 +8,21 @@ use serde::de::DeserializeOwned;
 
 use super::{history, outcome};
 use client::{DRY_RUN, Error, Result};
+use commands::going_back::{BackFlags, warnings};
 use commands::service::progress;
 use console::session::Session;
 
 /// Flags of `stack rollback`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Volumes and finished migrations stay as they are.\n\nExamples:\n  starling stack rollback --dry-run shop\n  starling stack rollback --to 3 shop"
+    after_help = "A rollback restores no data in volumes, and undoes no finished migration.\n\nExamples:\n  starling stack rollback --dry-run shop\n  starling stack rollback --to 3 shop\n  starling stack rollback --code-only shop"
 )]
 pub struct RollbackArgs {
     /// Return to this revision (default: the one that 'stack history' names)
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     to: Option<u64>,
+    #[command(flatten)]
+    back: BackFlags,
     #[command(flatten)]
     common: SwitchArgs,
 }
@@ -41,38 +44,55 @@ pub struct SwitchArgs {
 }
 
 impl SwitchArgs {
-    /// Returns the response, and the revision that was the last one before.
+    async fn last_revision(&self, session: &Session) -> Result<StackRevision> {
+        let read = history::read(session, &self.stack, history::RECENT).await;
+        let mut history = read.map_err(history::needed_by("this command"))?;
+        Ok(history.revisions.pop().unwrap_or_default())
+    }
+
+    /// Sends a request that is refused unless `last` is still the last revision.
     async fn send<T: DeserializeOwned>(
         &self,
         session: &Session,
         rest: &str,
-        to: Option<u64>,
-    ) -> Result<(T, StackRevision)> {
-        let read = history::read(session, &self.stack, history::RECENT).await;
-        let last = read
-            .map_err(history::needed_by("this command"))?
-            .revisions
-            .pop()
-            .unwrap_or_default();
-        let (to, after) = (to.map(|it| it.to_string()), last.number.to_string());
-        let mut query = Vec::from_iter(to.as_deref().map(|it| ("to", it)));
+        last: &StackRevision,
+        more: &[(&str, &str)],
+    ) -> Result<T> {
+        let (after, mut query) = (last.number.to_string(), more.to_vec());
         query.extend((last.number != 0).then_some(("after", after.as_str())));
-        query.extend(self.dry_run.then_some(DRY_RUN));
         let path = history::path(&self.stack, rest)?;
         match session.client.post_json(&path, &query, None::<&()>).await {
             Err(Error::Api { message, .. }) => {
                 Err(Error::Failed(without_rpc_prefix(&message).to_owned()))
             }
-            answer => Ok((answer?, last)),
+            answer => answer,
         }
     }
 }
 
 pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Result<()> {
-    let (to, args) = (args.to, &args.common);
-    let (answer, _): (StackRollbackResponse, _) = args.send(session, "/rollback", to).await?;
-    let what = format!("stack {} to revision {}", args.stack, answer.to);
+    let (to, back, args) = (args.to.map(|it| it.to_string()), &args.back, &args.common);
+    let last = args.last_revision(session).await?;
+    let mut query = Vec::from_iter(to.as_deref().map(|it| ("to", it)));
+    query.extend(back.query());
+    let mut answer = StackRollbackResponse::default();
+    if args.dry_run || back.code_only || back.asks(session) {
+        let trial = [&query[..], &[DRY_RUN]].concat();
+        answer = args.send(session, "/rollback", &last, &trial).await?;
+        back.ensure_understood(answer.code_only)?;
+    }
+    let tried = history::switches(&answer.services);
+    if !args.dry_run {
+        back.confirm(session, &tried)?;
+        answer = args.send(session, "/rollback", &last, &query).await?;
+    }
+    let part = if back.code_only { "the code of " } else { "" };
+    let what = format!("{part}stack {} to revision {}", args.stack, answer.to);
     let mut text = history::changes(&answer.services, args.dry_run);
+    let switches = history::switches(&answer.services);
+    if args.dry_run || switches != tried {
+        text += &warnings(&switches);
+    }
     text.extend(answer.notes.iter().map(|it| format!("Note: {it}\n")));
     if args.dry_run {
         return show(
@@ -94,7 +114,13 @@ pub(super) async fn rollback(session: &mut Session, args: &RollbackArgs) -> Resu
 }
 
 pub(super) async fn promote(session: &mut Session, args: &SwitchArgs) -> Result<()> {
-    let (answer, last): (StackPromoteResponse, _) = args.send(session, "/promote", None).await?;
+    let (last, query) = (
+        args.last_revision(session).await?,
+        args.dry_run.then_some(DRY_RUN),
+    );
+    let answer: StackPromoteResponse = args
+        .send(session, "/promote", &last, query.as_slice())
+        .await?;
     let lines = |verb: &str| {
         String::from_iter(
             answer

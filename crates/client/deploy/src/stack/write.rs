@@ -63,6 +63,9 @@ pub(super) async fn services(
         let request = request(session, args, survey, &plan, changed, after)?;
         recorded = record(session, args, &request, &[]).await?;
     }
+    if let Some(why) = plan.needs_revision.as_ref().filter(|_| recorded.is_none()) {
+        return Err(Error::Failed(why.clone()));
+    }
     let orphans = plan.orphans.iter().filter(|_| args.prune);
     for orphan in orphans.filter_map(|it| survey.found.service(it)) {
         let name = &orphan.spec.name;

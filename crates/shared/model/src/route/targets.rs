@@ -160,8 +160,13 @@ impl ServiceSpec {
 }
 
 impl Service {
-    /// The routes that routers have; see [`while_waiting`].
+    /// The routes that routers have for it.
     pub fn routes_in_force(&self) -> Cow<'_, [Route]> {
+        self.after_handover(self.routes_of_specs())
+    }
+
+    /// The same, apart from [handovers](crate::handover); see [`while_waiting`].
+    pub fn routes_of_specs(&self) -> Cow<'_, [Route]> {
         match &self.serving_spec().routes {
             same if *same == self.spec.routes => Cow::Borrowed(same),
             serving => Cow::Owned(while_waiting(&self.spec.routes, serving)),
@@ -171,7 +176,8 @@ impl Service {
     /// For each route in force, the one in a spec that says whether it has HTTPS, and with which certificate.
     pub fn certified_routes(&self) -> Vec<&Route> {
         let origin = |route: &Route| {
-            let mut all = self.specs_in_use().flat_map(|it| &it.routes);
+            let own = self.specs_in_use().flat_map(|it| &it.routes);
+            let mut all = self.handover.serving().chain(own);
             all.find(|it| it.has_key_of(route) && it.https == route.https)
         };
         match self.routes_in_force() {

@@ -3,6 +3,7 @@
 //! A deploy or a rollback is one proposal, which writes all services and records the revision. So no stack is half
 //! written, and the leader needs no client to finish or to return it. Only the last revision can be open.
 
+use crate::handover::Handover;
 use crate::{Meta, SecretOrConfigId, ServiceId, ServiceSpec, TaskId, Timestamp};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub struct StackRevision {
     pub outcome: StackOutcome,
     /// When it got that outcome (leader's clock).
     pub since: Timestamp,
-    /// Why it failed or was returned.
+    /// Why it failed or was returned. A return that is still open has the services that could not return.
     pub failure: Option<StackFailure>,
     /// By name.
     pub services: Vec<StackMember>,
@@ -126,6 +127,8 @@ pub enum StackAction {
     Deploy(StackDeploy),
     /// Returns to the revision with this number.
     Rollback(u64),
+    /// Gives the services the [code](StackRevision::code_for) of the revision with this number.
+    RollbackCode(u64),
     /// Promotes all canaries.
     Promote,
     /// Removes the history of a stack that has no services.
@@ -135,9 +138,9 @@ pub enum StackAction {
 /// The whole plan of a deploy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StackDeploy {
-    /// The names of the services to remove first.
+    /// The names of the services to remove, if possible only once the revision has succeeded.
     pub remove: Vec<String>,
-    /// The services to create or update, in this order.
+    /// The services to create or update.
     pub services: Vec<DeployedService>,
     /// Makes it atomic.
     pub timeout: Option<Duration>,
@@ -184,6 +187,15 @@ pub enum StackStep {
     },
     /// Lets a job that has just got an earlier spec count as completed, without a run.
     SkipRun(ServiceId),
+    /// Replaces a service's part in handovers.
+    Hand {
+        /// The service.
+        service: ServiceId,
+        /// Refused unless it has this one.
+        from: Handover,
+        /// The new one.
+        to: Handover,
+    },
     /// Removes the history.
     Forget,
 }

@@ -182,7 +182,7 @@ impl Subject {
             Write::UpdateService { id, .. } | Write::RollbackService { id, .. } => {
                 Ok(Subject::Service(id.clone()))
             }
-            Write::PromoteService { id, .. } => Ok(Subject::Service(id.clone())),
+            Write::PromoteService { id, .. } | Write::RollbackCode { id, .. } => Ok(Subject::Service(id.clone())),
             Write::UpdateNode { id, .. } => Ok(Subject::Node(id.clone())),
             // The dry runs of its services predict the tasks.
             Write::Stack(write) if matches!(write.action, StackAction::Deploy(_)) => Ok(Subject::NoTask),

@@ -319,6 +319,9 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         Write::CreateService(spec) => services::create(context, spec),
         Write::UpdateService { id, version, spec } => services::update(context, id, version, spec),
         Write::RollbackService { id, version, to } => services::rollback(context, id, version, to),
+        Write::RollbackCode { id, version, to } => {
+            services::rollback_code(context, id, version, to)
+        }
         Write::PromoteService { id, version } => services::promote(context, id, version),
         Write::RemoveService(id) => services::remove(context, id),
         Write::Stack(write) => stacks::write(context, write),

@@ -250,10 +250,15 @@ pub(super) fn ports_are_free(
         is_asked(PublishMode::Ingress)
             || (taken.mode == PublishMode::Ingress && is_asked(PublishMode::Host))
     };
+    let own = service
+        .and_then(|id| context.view.service(id))
+        .map(|it| &**it);
     for other in context.view.services().filter(|s| Some(&s.id) != service) {
         // The other service's requested ports may not be allocated yet.
         let requested = other.spec.endpoint.iter().flat_map(|e| &e.ports);
-        if let Some(port) = other.endpoint.ports.iter().chain(requested).find(conflicts) {
+        let taken = other.endpoint.ports.iter().chain(requested);
+        let mut taken = taken.filter(conflicts);
+        if let Some(port) = taken.find(|it| !crate::handover::may_share(own, spec, other, it)) {
             if !context.may_name(other) {
                 return invalid(format!(
                     "port '{}' is already in use by {FOREIGN_SERVICE}: publish another one",

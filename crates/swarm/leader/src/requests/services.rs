@@ -1,14 +1,14 @@
 //! Services: create, update, roll back, remove (`swarmkit/manager/controlapi/service.go`).
 
 use super::{
-    Planned, Rejected, RequestContext, in_sequence, invalid, networks, not_found, precondition,
-    routes, volume_backups,
+    Planned, Rejected, RequestContext, ensure_managers_have, in_sequence, invalid, networks,
+    not_found, precondition, routes, volume_backups,
 };
 use model::control::{ControlError, Written};
 use model::service::{RevisionCause, UpdateState};
 use model::{
-    Change, ContainerSpec, Refusal, SecretOrConfigId, SecretOrConfigKind, Service, ServiceId,
-    ServiceSpec, UpdateStatus, validate,
+    Change, ContainerSpec, Feature, Refusal, SecretOrConfigId, SecretOrConfigKind, Service,
+    ServiceId, ServiceSpec, UpdateStatus, validate,
 };
 use std::sync::Arc;
 use store::Store;
@@ -114,6 +114,30 @@ pub(super) fn rollback(
         }
     };
     go_back(context, service, spec, cause, message)
+}
+
+pub(super) fn rollback_code(
+    context: &mut RequestContext<'_>,
+    id: ServiceId,
+    version: u64,
+    to: Option<u64>,
+) -> Planned {
+    ensure_managers_have(context.view, Feature::CodeRollbacks)?;
+    let Some(service) = context.view.service(&id) else {
+        return not_found("service", id.as_str());
+    };
+    in_sequence(service.meta.version, version)?;
+    let spec = access::code_of(context.grant, service, to);
+    let Some(spec) = spec.filter(|it| it.task != service.spec.task) else {
+        let name = &service.spec.name;
+        return precondition(format!(
+            "service {name} has no other code there: choose a revision from 'starling service history {name}' with --to"
+        ));
+    };
+    is_within_limits(context.view, &spec, &service.last_specs())?;
+    let cause = RevisionCause::Rollback(to.unwrap_or(0));
+    let message = "manually requested rollback of the code".into();
+    go_back(context, service, Arc::new(spec), cause, message)
 }
 
 /// Gives a service a spec that it had before.

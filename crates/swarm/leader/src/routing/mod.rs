@@ -4,6 +4,7 @@
 //! no key. The tasks of a route come from the facts of the ingress network, which are always sent first.
 
 mod routers;
+mod servers;
 mod table;
 pub(crate) mod targets;
 

@@ -15,6 +15,7 @@ pub(super) struct Table {
     items: BTreeMap<RoutingKey, RoutingItem>,
     /// How often services use each item other than a service. A certificate may be in use before it exists.
     uses: BTreeMap<RoutingKey, usize>,
+    servers: super::servers::Servers,
 }
 
 impl Table {
@@ -76,7 +77,7 @@ impl Table {
         mut others: BTreeSet<RoutingKey>,
     ) -> RoutingUpdate {
         let mut changes = RoutingUpdate::default();
-        for key in services {
+        for key in self.servers.with_partners(view, services) {
             let (old, new) = (self.items.get(&key), find(view, &key));
             if old == new.as_ref() {
                 continue;

@@ -46,6 +46,7 @@ pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> V
 /// The ports on which the service's tasks admit routers, and their own nodes' checks of readiness.
 pub(crate) fn ports(view: &Store, service: &Service) -> Vec<u16> {
     let mut ports = BTreeSet::from_iter(service.specs_in_use().flat_map(|it| it.routed_ports()));
+    ports.extend(service.handover.lent_ports());
     let routes = service.routes_in_force();
     if !routes.is_empty() {
         let others = of_service(view, service, &routes).into_iter();

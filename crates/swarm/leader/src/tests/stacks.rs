@@ -1,6 +1,9 @@
 //! The history of stacks, and rollbacks.
 
 mod atomic;
+mod code;
+mod handovers;
+mod returns;
 mod rights;
 
 use super::*;
@@ -20,6 +23,47 @@ fn start() -> Harness {
     }]);
     h.agents.get_mut("a").unwrap().missing_image = Some("bad");
     h
+}
+
+/// The same with all managers and nodes of this version.
+fn start_current() -> Harness {
+    let mut h = super::routing::current(&["a"]);
+    let format = model::Feature::Handovers.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.agents.get_mut("a").unwrap().missing_image = Some("bad");
+    h
+}
+
+fn atomic(h: &mut Harness, specs: &[ServiceSpec], remove: &[&str]) {
+    h.execute(deployment(h, specs, remove, Some(LONG))).unwrap();
+}
+
+/// A service that finds no node, and so neither runs nor fails.
+fn pending(name: &str) -> ServiceSpec {
+    changed(&app(name, "v2"), |it| {
+        it.placement
+            .get_or_insert_default()
+            .constraints
+            .push("node.id==none".into())
+    })
+}
+
+fn routing(mut spec: ServiceSpec, route: &str) -> ServiceSpec {
+    spec.labels.insert("starling.route".into(), route.into());
+    spec.routes = model::route::of_labels(&spec.labels).unwrap();
+    spec
+}
+
+fn mounting(spec: ServiceSpec, volume: &str) -> ServiceSpec {
+    changed(&spec, |it| {
+        it.container.mounts.push(model::container::Mount {
+            kind: model::container::MountKind::Volume(None),
+            source: volume.into(),
+            target: "/data".into(),
+            read_only: false,
+            consistency: String::new(),
+        })
+    })
 }
 
 fn app(name: &str, image: &str) -> ServiceSpec {

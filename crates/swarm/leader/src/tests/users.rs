@@ -12,12 +12,12 @@ fn certificate(byte: u8) -> UserCertificate {
     }
 }
 
-fn write(name: &str, action: UserAction) -> Write {
+pub(super) fn write(name: &str, action: UserAction) -> Write {
     let name = name.into();
     Write::User(Box::new(UserWrite { name, action }))
 }
 
-fn create(name: &str, grant: Grant, ca: &str) -> Write {
+pub(super) fn create(name: &str, grant: Grant, ca: &str) -> Write {
     let action = UserAction::Create {
         id: format!("id-{name}"),
         grant,
@@ -30,7 +30,7 @@ fn create(name: &str, grant: Grant, ca: &str) -> Write {
     write(name, action)
 }
 
-fn deployer(stacks: &[&str], ports: &[(u16, u16)]) -> Grant {
+pub(super) fn deployer(stacks: &[&str], ports: &[(u16, u16)]) -> Grant {
     Grant {
         role: UserRole::Deployer,
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),

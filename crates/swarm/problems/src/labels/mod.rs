@@ -62,9 +62,9 @@ pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
             view.service_by_name(&spec.name).into_iter().collect(),
             false,
         ),
-        Write::UpdateService { id, .. } | Write::RollbackService { id, .. } => {
-            (view.service(id).into_iter().collect(), false)
-        }
+        Write::UpdateService { id, .. }
+        | Write::RollbackService { id, .. }
+        | Write::RollbackCode { id, .. } => (view.service(id).into_iter().collect(), false),
         Write::Stack(write) => (
             view.services_in(&write.name).collect(),
             matches!(write.action, StackAction::Deploy(_)),

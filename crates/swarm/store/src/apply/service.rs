@@ -6,6 +6,7 @@ use crate::guard::{ensure, exists, version};
 use model::canary::Canary;
 use model::change::{Change, Refusal};
 use model::dependency::Hold;
+use model::handover::Handover;
 use model::network::Endpoint;
 use model::schedule::ScheduleStatus;
 use model::service::{
@@ -95,8 +96,9 @@ impl Run<'_> {
                 Ok(())
             }
             Change::RemoveService { id } => {
-                self.tables.known_service(id)?;
+                let old = self.tables.known_service(id)?;
                 self.remove::<Service>(id);
+                self.give_up_routes(&old, false);
                 Ok(())
             }
             _ => unreachable!("Run::one sends only changes of services"),
@@ -123,8 +125,10 @@ impl Run<'_> {
             endpoint: Endpoint::default(),
             hold: Hold::at_first(spec).filter(|_| spec.schedule.is_none()),
             canary: None,
+            handover: Handover::default(),
         };
         self.put(new);
+        self.settle_handovers();
         Ok(())
     }
 
@@ -238,7 +242,9 @@ impl Run<'_> {
         let surplus = new.history.len().saturating_sub(MAX_REVISIONS);
         new.history.drain(..surplus);
         self.write_spec(&mut new.meta);
+        new.handover = super::handover::after_update(old, spec);
         self.put(new);
+        self.give_up_routes(old, cause == RevisionCause::FailedUpdate);
         Ok(())
     }
 

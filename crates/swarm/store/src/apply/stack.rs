@@ -61,6 +61,7 @@ impl Run<'_> {
                 service.hold = None;
                 self.put(service);
             }
+            StackStep::Hand { service, from, to } => self.hand(service, from, to)?,
             StackStep::Forget => {
                 ensure(
                     self.tables.services_in(name).next().is_none(),
@@ -76,7 +77,9 @@ impl Run<'_> {
 
     fn revision_of_stack(&self, name: &str, cause: StackCause) -> StackRevision {
         let is_found = cause == StackCause::Found;
-        let mut services = Vec::from_iter(self.tables.services_in(name).map(|service| {
+        let members = self.tables.services_in(name);
+        let members = members.filter(|it| is_found || !it.handover.is_leaving);
+        let mut services = Vec::from_iter(members.map(|service| {
             let is_written = !is_found && service.spec_version == self.index;
             // A rollback skips canaries and dependencies, so it must not find a spec that still waited for them.
             let spec = if is_written {
@@ -112,13 +115,13 @@ impl Run<'_> {
         }
     }
 
-    /// Whether the last revision has failed, and nobody has repaired its services.
+    /// Whether the last revision has not replaced a service, or has failed and nobody has repaired its services.
     fn is_still_failed(&self, name: &str) -> bool {
         let last = self.tables.stacks.get(name).and_then(|it| it.last());
         let failed = last.filter(|it| it.outcome == StackOutcome::Failed);
         self.tables.services_in(name).any(|service| {
             let member = failed.and_then(|it| it.service(&service.spec.name));
-            member.is_some_and(|it| is_behind(service, &it.spec))
+            service.handover.is_leaving || member.is_some_and(|it| is_behind(service, &it.spec))
         })
     }
 
@@ -129,14 +132,18 @@ impl Run<'_> {
         {
             return Ok(());
         }
-        let mut names = BTreeSet::new();
+        let (mut names, mut ended) = (BTreeSet::new(), BTreeSet::new());
         for event in &self.events {
             let labels = match event {
                 Event::Service(Changed {
                     old: Some(old),
                     new: None,
                     ..
-                }) => &old.spec.labels,
+                }) => {
+                    let stack = stack::of(&old.spec.labels).filter(|_| old.handover.is_leaving);
+                    ended.extend(stack.map(str::to_owned));
+                    &old.spec.labels
+                }
                 Event::SecretOrConfig(Changed {
                     old: Some(old),
                     new: None,
@@ -162,6 +169,15 @@ impl Run<'_> {
                 _ => continue,
             };
             names.extend(stack::of(labels).map(str::to_owned));
+        }
+        // No revision lists a service that was to be pruned, but a return would create it again.
+        for name in ended {
+            let stack = self.tables.stacks.get(&name);
+            if let Some(stack) = stack.filter(|it| it.fallback().is_some()) {
+                let mut stack = Stack::clone(stack);
+                stack.supersede(self.at);
+                self.put(stack);
+            }
         }
         for name in names {
             if self.tables.stacks.contains_key(&name)

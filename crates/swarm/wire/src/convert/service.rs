@@ -79,6 +79,7 @@ impl Wire<pb::Service> for Service {
             endpoint: OmitDefault.write(&self.endpoint),
             hold: self.hold.to_wire(),
             canary: self.canary.to_wire(),
+            handover: OmitDefault.write(&self.handover),
         }
     }
     fn from_wire(service: pb::Service) -> Result<Self, DecodeError> {
@@ -99,6 +100,7 @@ impl Wire<pb::Service> for Service {
             endpoint: OmitDefault.read(service.endpoint)?,
             hold: Wire::from_wire(service.hold)?,
             canary: Wire::from_wire(service.canary)?,
+            handover: OmitDefault.read(service.handover)?,
         })
     }
 }

@@ -1,7 +1,8 @@
 //! The history of stacks, its changes, and the requests for them.
 
-use super::rules::Required;
+use super::rules::{OmitDefault, Required};
 use crate::pb::{control, objects as pb};
+use model::handover::{Handover, LentRoute};
 use model::stack::{
     DeployedService, Stack, StackAction, StackChange, StackDeploy, StackFailure, StackMember,
     StackRevision, StackStep, StackWrite,
@@ -15,6 +16,8 @@ messages! {
         number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services,
     }
     StackMember = pb::StackMember { spec: SPEC, revision, is_written }
+    Handover = pb::Handover { is_leaving, ceded, lent, awaited }
+    LentRoute = pb::LentRoute { route: Required("a lent route"), is_serving }
     StackFailure = pb::StackFailure { service, task, message }
     StackChange = pb::StackChange { name, after, step: Required("a change of a stack (or it is unknown)") }
     StackWrite = control::StackWrite { name, after, action: Required("a write of a stack (or it is unknown)") }
@@ -27,6 +30,7 @@ oneof! {
     messages {
         Record = Record(pb::RecordStack) { cause, restores, timeout }
         Judge = Judge(pb::JudgeStack) { outcome, failure }
+        Hand = Hand(pb::HandOver) { service, from: OmitDefault, to: OmitDefault }
     }
     values { SkipRun.0 = SkipRun }
     units { Forget = Forget(true) }
@@ -34,6 +38,6 @@ oneof! {
 
 oneof! {
     StackAction = control::stack_write::Action;
-    values { Deploy.0 = Deploy, Rollback.0 = Rollback }
+    values { Deploy.0 = Deploy, Rollback.0 = Rollback, RollbackCode.0 = RollbackCode }
     units { Promote = Promote(true), Forget = Forget(true) }
 }

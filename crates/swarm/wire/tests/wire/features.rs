@@ -37,6 +37,7 @@ fn evidence(feature: Feature) -> &'static str {
         Backups => "Change.backup ",
         Canaries => "ServiceSpec.update_canary ",
         Pins => "TaskSpec.image_pin ",
+        Handovers | CodeRollbacks => "Service.handover ",
         Stacks => "Change.stack ",
         Users => "objects.User.",
         Copies => "Node.copies ",

@@ -264,6 +264,8 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
     prop_oneof![
         (id(), any::<u64>(), of(any::<u64>()))
             .prop_map(|(id, version, to)| { Write::RollbackService { id, version, to } }),
+        (id(), any::<u64>(), any::<Option<u64>>())
+            .prop_map(|(id, version, to)| Write::RollbackCode { id, version, to }),
         (id(), any::<u64>()).prop_map(|(id, version)| Write::PromoteService { id, version }),
         vec(id(), 0..3).prop_map(Write::RestartTasks),
         vec(id(), 0..3).prop_map(Write::Rebalance),

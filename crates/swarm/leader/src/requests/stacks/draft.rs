@@ -1,18 +1,20 @@
 //! One proposal for several services. Each is decided on a copy of the state that has the changes before it, so a port or
 //! a route can pass from one service to the next.
 
+use super::switch::{Refusals, Removal};
 use crate::requests::{Planned, Rejected, RequestContext, refused, services};
 use model::control::{ControlError, Written};
+use model::handover::Handover;
 use model::network::Endpoint;
 use model::service::RevisionCause;
 use model::stack::{RollbackStep, StackChange, StackStep};
-use model::{Change, Proposal};
+use model::{Change, Proposal, Service, ServiceId, TaskState};
 use std::sync::Arc;
 use store::Store;
 
 pub(super) struct Draft<'a, 'b> {
     context: &'a mut RequestContext<'b>,
-    name: &'a str,
+    pub(super) name: &'a str,
     pub(super) state: Store,
     pub(super) changes: Vec<Change>,
 }
@@ -42,6 +44,45 @@ impl<'a, 'b> Draft<'a, 'b> {
             name,
             state,
             changes: Vec::new(),
+        }
+    }
+
+    /// The state before the proposal, which has the tasks.
+    pub(super) fn view(&self) -> &'b Store {
+        self.context.view
+    }
+
+    /// Runs `steps`, and takes all of them back if one is refused.
+    pub(super) fn whole(&mut self, steps: impl FnOnce(&mut Self) -> Refusals) -> Refusals {
+        let (state, count) = (self.state.clone(), self.changes.len());
+        let refusals = steps(self);
+        if !refusals.is_empty() {
+            self.state = state;
+            self.changes.truncate(count);
+        }
+        refusals
+    }
+
+    /// Changes a service's part in handovers. If the store refuses that, it also refuses the write that needs it.
+    pub(super) fn hand(&mut self, id: &ServiceId, edit: impl FnOnce(&mut Handover)) {
+        let Some(from) = self.state.service(id).map(|it| it.handover.clone()) else {
+            return;
+        };
+        let mut to = from.clone();
+        edit(&mut to);
+        if to == from {
+            return;
+        }
+        let service = id.clone();
+        let step = StackStep::Hand { service, from, to };
+        // The copy of the state has no history.
+        let change = StackChange {
+            name: self.name.into(),
+            after: 0,
+            step: step.clone(),
+        };
+        if self.apply(vec![Change::Stack(Box::new(change))]).is_ok() {
+            self.note(step);
         }
     }
 
@@ -101,31 +142,38 @@ impl<'a, 'b> Draft<'a, 'b> {
             .push(Change::Stack(Box::new(StackChange { name, after, step })));
     }
 
-    /// Takes all steps that are possible, in an order that works. Returns the first other one's service and refusal.
+    /// Takes all steps, or none. Returns the refusals, with the names of their services.
     pub(super) fn go_back(
         &mut self,
-        mut steps: Vec<RollbackStep<'_>>,
+        steps: &[RollbackStep<'_>],
         message: &str,
-    ) -> Option<(String, Rejected)> {
-        loop {
-            let (before, mut first) = (steps.len(), None);
-            steps.retain(|step| {
-                let Err(why) = self.take(step, message) else {
-                    return false;
-                };
-                first.get_or_insert((step.spec().name.clone(), why));
-                true
-            });
-            if steps.len() == before {
-                return first;
+        may_lend: &dyn Fn(&Service) -> bool,
+    ) -> Refusals {
+        let (view, mut removals, mut writes) = (self.view(), Vec::new(), Vec::new());
+        for step in steps {
+            match step {
+                RollbackStep::Remove(old) => removals.push(Removal {
+                    id: old.id.clone(),
+                    may_wait: !old.spec.mode.is_job()
+                        && may_lend(old)
+                        && (view.tasks_of_service(&old.id))
+                            .any(|it| it.status.state == TaskState::Running),
+                }),
+                RollbackStep::Create(_) | RollbackStep::Update(..) => writes.push(step),
+                RollbackStep::Keep(_) | RollbackStep::Stay(_) => {}
             }
         }
+        let specs = Vec::from_iter(writes.iter().map(|it| it.spec()));
+        self.switch(&removals, &specs, &|draft, at| {
+            draft.take(writes[at], message)
+        })
     }
 
     fn take(&mut self, step: &RollbackStep<'_>, message: &str) -> Result<(), Rejected> {
         let written = match step {
-            RollbackStep::Keep(_) | RollbackStep::Stay(_) => return Ok(()),
-            RollbackStep::Remove(old) => self.add(|it| services::remove(it, old.id.clone()))?,
+            RollbackStep::Keep(_) | RollbackStep::Stay(_) | RollbackStep::Remove(_) => {
+                return Ok(());
+            }
             RollbackStep::Create(spec) => self.add(|it| {
                 model::validate::not_held_back(spec, None)?;
                 services::create_resolved(it, Arc::clone(spec))

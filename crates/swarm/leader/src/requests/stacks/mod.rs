@@ -1,6 +1,10 @@
 //! Whole stacks: deploy, roll back, promote, and the return of an atomic deploy. Each is one proposal.
 
 mod draft;
+mod switch;
+mod undo;
+
+pub(crate) use undo::undo;
 
 use super::{
     Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition, services,
@@ -11,12 +15,13 @@ use model::control::{ControlError, Written};
 use model::service::RevisionCause;
 use model::stack::{
     self, DeployedService, Stack, StackAction, StackCause, StackChange, StackDeploy, StackFailure,
-    StackOutcome, StackRevision, StackStep, StackWrite, TIMEOUTS,
+    StackOutcome, StackStep, StackWrite, TIMEOUTS,
 };
 use model::{Change, Feature, Service, validate};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
+use switch::Removal;
 
 /// The most bytes of specs in one revision. They must fit into one log entry, and ten revisions into one answer.
 const MAX_REVISION_BYTES: u64 = 3 << 20;
@@ -43,7 +48,11 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: StackWrite) -> Plan
     }
     let changes = match action {
         StackAction::Deploy(plan) => deploy(context, stack, plan)?,
-        StackAction::Rollback(to) => rollback(context, stack, to)?,
+        StackAction::Rollback(to) => rollback(context, stack, to, false)?,
+        StackAction::RollbackCode(to) => {
+            ensure_managers_have(context.view, Feature::CodeRollbacks)?;
+            rollback(context, stack, to, true)?
+        }
         StackAction::Promote => promote(context, stack)?,
         StackAction::Forget => vec![change(stack, StackStep::Forget)],
     };
@@ -85,7 +94,8 @@ fn ensure_fits(view: &Store, name: &str) -> Result<(), Rejected> {
 
 /// Whether the last revision describes the services. Unless that must be `exact`, they may have failed to reach it.
 fn is_recorded(view: &Store, stack: &Stack, exact: bool) -> bool {
-    let services = Vec::from_iter(view.services_in(&stack.name));
+    let services = view.services_in(&stack.name);
+    let services = Vec::from_iter(services.filter(|it| exact || !it.handover.is_leaving));
     let Some(last) = stack.last() else {
         return services.is_empty();
     };
@@ -171,32 +181,33 @@ fn deploy(
     if is_empty && !has_failed && is_recorded(context.view, stack, false) {
         return Ok(Vec::new());
     }
+    let (view, grant) = (context.view, context.grant);
     let mut draft = match is_empty {
         true => Draft::new(context, name),
         false => begin(context, stack, plan.timeout.is_some())?,
     };
-    for service in &plan.remove {
-        if let Some(id) = draft
-            .state
-            .service_in(name, service)
-            .map(|it| it.id.clone())
-        {
-            draft.add(|it| services::remove(it, id))?;
-        }
-    }
-    for DeployedService { version, spec } in plan.services {
-        let service = spec.name.clone();
-        let id = draft
-            .state
-            .service_in(name, &service)
-            .map(|it| it.id.clone());
+    let removed = plan.remove.iter();
+    let removed = removed.filter_map(|it| draft.state.service_in(name, it));
+    let removals = Vec::from_iter(removed.map(|it| Removal {
+        id: it.id.clone(),
+        may_wait: access::may_lend(view, grant, it),
+    }));
+    let specs = Vec::from_iter(plan.services.iter().map(|it| &*it.spec));
+    let refusals = draft.switch(&removals, &specs, &|draft, at| {
+        let DeployedService { version, spec } = plan.services[at].clone();
+        let old = draft.state.service_in(name, &spec.name);
+        let id = old.map(|it| it.id.clone());
         let added = draft.add(|it| match (version, id) {
             (0, _) => services::create(it, spec),
             (_, Some(id)) => services::update(it, id, version, spec),
             (_, None) => Err(Rejected(ControlError::OutOfSequence)),
         });
-        added.map_err(|why| about(&service, why))?;
+        added.map(drop)
+    });
+    if let Some((service, why)) = refusals.into_iter().next() {
+        return Err(about(&service, why));
     }
+    draft.end_ownerless_routes();
     ensure_fits(&draft.state, name)?;
     draft.note(StackStep::Record {
         cause: StackCause::Deploy,
@@ -210,6 +221,7 @@ fn rollback(
     context: &mut RequestContext<'_>,
     stack: &Stack,
     to: u64,
+    code_only: bool,
 ) -> Result<Vec<Change>, Rejected> {
     let name = &stack.name;
     let Some(target) = stack.revision(to) else {
@@ -222,14 +234,27 @@ fn rollback(
             "revision {to} of stack {name} has no services: use 'starling stack rm {name}'"
         ));
     }
-    let steps = access::rollback_steps(context.view, context.grant, name, target);
+    let (view, grant) = (context.view, context.grant);
+    let code = code_only.then(|| target.code_for(view.services_in(name)));
+    let target = code.as_ref().unwrap_or(target);
+    let steps = access::rollback_steps(view, grant, name, target);
     let mut draft = begin(context, stack, false)?;
     let message = format!("rollback of stack {name} to revision {to}");
-    if let Some((service, why)) = draft.go_back(steps, &message) {
+    let refusals = draft.go_back(&steps, &message, &|it| access::may_lend(view, grant, it));
+    if let Some((service, mut why)) = refusals.into_iter().next() {
+        let mut needed = target.secrets_and_configs();
+        if let Rejected(ControlError::InvalidArgument(text)) = &mut why
+            && needed.any(|id| view.secret_or_config(&id).is_none())
+        {
+            *text += "; --code-only keeps today's secrets and configs";
+        }
         return Err(about(
             &format!("{service} cannot return to revision {to}"),
             why,
         ));
+    }
+    if !code_only {
+        draft.end_ownerless_routes();
     }
     draft.note(record(StackCause::Rollback, to));
     Ok(draft.changes)
@@ -252,43 +277,4 @@ fn promote(context: &RequestContext<'_>, stack: &Stack) -> Result<Vec<Change>, R
         changes.push(change(stack, judge(StackOutcome::Running, None)));
     }
     Ok(changes)
-}
-
-/// Undoes what the open atomic deploy `failed` has written and removed. Nobody could correct a refusal, so a service that
-/// cannot go back stays, and the return records that as its failure.
-pub(crate) fn undo(
-    context: &mut RequestContext<'_>,
-    stack: &Stack,
-    failed: &StackRevision,
-    why: StackFailure,
-) -> Vec<Change> {
-    let empty = StackRevision::default();
-    let target = stack.fallback().unwrap_or(&empty);
-    let mut steps = context.view.rollback_steps(&stack.name, target);
-    steps.retain(|step| match failed.service(&step.spec().name) {
-        Some(member) => member.is_written,
-        // The deploy has removed it, and nobody has created it again.
-        None => context
-            .view
-            .service_in(&stack.name, &step.spec().name)
-            .is_none(),
-    });
-    let message = format!(
-        "stack {} was returned, because service {} failed",
-        stack.name, why.service
-    );
-    let mut draft = Draft::new(context, &stack.name);
-    draft.note(judge(StackOutcome::Returned, Some(why)));
-    let left = draft.go_back(steps, &message);
-    draft.note(record(StackCause::Return, target.number));
-    if let Some((service, Rejected(why))) = left {
-        let message = format!("it could not be returned: {why}");
-        let failure = StackFailure {
-            service,
-            task: None,
-            message,
-        };
-        draft.note(judge(StackOutcome::Failed, Some(failure)));
-    }
-    draft.changes
 }

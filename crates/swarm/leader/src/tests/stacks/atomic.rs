@@ -4,20 +4,6 @@ use super::*;
 
 const RETURNED: &str = "deploy succeeded, deploy returned, return succeeded";
 
-fn atomic(h: &mut Harness, specs: &[ServiceSpec], remove: &[&str]) {
-    h.execute(deployment(h, specs, remove, Some(LONG))).unwrap();
-}
-
-/// A service that finds no node, and so neither runs nor fails.
-fn pending(name: &str) -> ServiceSpec {
-    changed(&app(name, "v2"), |it| {
-        it.placement
-            .get_or_insert_default()
-            .constraints
-            .push("node.id==none".into())
-    })
-}
-
 /// A leader that knows only a snapshot takes over, and the proposals in flight are lost.
 fn elect(h: &mut Harness) {
     h.step(Input::LostLeadership);

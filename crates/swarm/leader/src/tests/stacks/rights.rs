@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::tests::deployers::ask;
-use model::container::{Mount, MountKind};
 
 #[track_caller]
 fn denied(h: &mut Harness, write: Write) {
@@ -86,15 +85,7 @@ fn no_rollback_brings_back_or_changes_a_refused_spec() {
 }
 
 fn db(image: &str) -> ServiceSpec {
-    changed(&app("db", image), |it| {
-        it.container.mounts.push(Mount {
-            kind: MountKind::Volume(None),
-            source: "shop_data".into(),
-            target: "/data".into(),
-            read_only: false,
-            consistency: String::new(),
-        })
-    })
+    mounting(app("db", image), "shop_data")
 }
 
 #[test]

@@ -28,6 +28,7 @@ use model::canary::Canary;
 use model::change::RequestId;
 use model::cluster::{JoinSecret, LabelledToken, NetworkDefaults, RootCa};
 use model::dependency::{Condition, Dependency, Hold};
+use model::handover::Handover;
 use model::secret_or_config::SecretOrConfigData;
 use model::service::{
     EndpointMode, EndpointSpec, FailureAction, JobStatus, Mode, RegistryAuth, Revision,
@@ -415,6 +416,10 @@ pub fn service() -> BoxedStrategy<Service> {
                         stable_version,
                         since,
                     }),
+                    handover: Handover {
+                        is_leaving: spec_version % 2 == 0,
+                        ..Handover::default()
+                    },
                 }
             },
         )

@@ -2,6 +2,7 @@
 
 use super::volume_backups::nanos;
 use super::{id, meta, service, text, texts, time};
+use model::handover::{Handover, LentRoute};
 use model::stack::*;
 use proptest::collection::vec;
 use proptest::option::of;
@@ -75,6 +76,19 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
         .boxed()
 }
 
+fn handover() -> BoxedStrategy<Handover> {
+    let lent = (super::routes::route(), any::<bool>())
+        .prop_map(|(route, is_serving)| LentRoute { route, is_serving });
+    (any::<bool>(), texts(), vec(lent, 0..2), texts())
+        .prop_map(|(is_leaving, ceded, lent, awaited)| Handover {
+            is_leaving,
+            ceded,
+            lent,
+            awaited,
+        })
+        .boxed()
+}
+
 pub fn change() -> BoxedStrategy<Box<StackChange>> {
     let record = (cause(), any::<u64>(), of(nanos())).prop_map(|(cause, restores, timeout)| {
         StackStep::Record {
@@ -87,6 +101,11 @@ pub fn change() -> BoxedStrategy<Box<StackChange>> {
         record,
         verdict().prop_map(|(outcome, failure)| StackStep::Judge { outcome, failure }),
         id().prop_map(StackStep::SkipRun),
+        (id(), handover(), handover()).prop_map(|(service, from, to)| StackStep::Hand {
+            service,
+            from,
+            to
+        }),
         Just(StackStep::Forget),
     ];
     (text(), any::<u64>(), step)
@@ -109,6 +128,7 @@ pub fn write() -> BoxedStrategy<StackWrite> {
     let action = prop_oneof![
         plan.prop_map(StackAction::Deploy),
         any::<u64>().prop_map(StackAction::Rollback),
+        any::<u64>().prop_map(StackAction::RollbackCode),
         Just(StackAction::Promote),
         Just(StackAction::Forget),
     ];

@@ -1,0 +1,146 @@
+//! What `service rollback` and `stack rollback` share: their flags, their question, and differences in plain words.
+
+use api_types::starling::Difference;
+use clap::Args;
+use client::{Error, Result};
+use console::session::Session;
+use console::table::short_id;
+use serde_json::Value;
+use std::io::IsTerminal as _;
+
+/// Flags of both rollbacks.
+#[derive(Debug, Clone, Default, Args)]
+pub struct BackFlags {
+    /// Return only the image, command, working directory and health check. Volumes, secrets and all else stay as they are now
+    #[arg(long)]
+    pub code_only: bool,
+    /// Do not ask on a terminal before a volume or a secret is switched
+    #[arg(short, long)]
+    pub yes: bool,
+}
+
+impl BackFlags {
+    /// The parameter of the request, if there is one.
+    pub fn query(&self) -> Option<(&'static str, &'static str)> {
+        self.code_only.then_some(("codeOnly", "1"))
+    }
+
+    /// Whether a person would be asked about a switch. A script never is.
+    pub fn asks(&self, session: &Session) -> bool {
+        !self.yes && session.console.terminal && std::io::stdin().is_terminal()
+    }
+
+    /// Fails unless the daemon has understood `--code-only`. An older one would roll back everything.
+    pub fn ensure_understood(&self, is_confirmed: bool) -> Result<()> {
+        match self.code_only && !is_confirmed {
+            true => Err(Error::Failed(
+                "--code-only needs Starling 0.5 or later on all managers: upgrade them first"
+                    .into(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Fails if there are `switches`, and the person who is asked declines them.
+    pub fn confirm(&self, session: &mut Session, switches: &[String]) -> Result<()> {
+        if switches.is_empty() || !self.asks(session) {
+            return Ok(());
+        }
+        let question =
+            warnings(switches) + "With --code-only, volumes and secrets stay as they are now.";
+        match console::confirm::confirmed(session, &question)? {
+            true => Ok(()),
+            false => Err(Error::Failed("nothing was changed".into())),
+        }
+    }
+}
+
+/// A line for each switch of a volume or a secret.
+pub fn warnings(switches: &[String]) -> String {
+    let lines = switches.iter().map(|it| notation::text::printable(it));
+    lines.map(|it| format!("WARNING: {it}\n")).collect()
+}
+
+/// A difference on one line that is never cut off. It leaves out equal items of lists, long IDs and the details of mounts
+/// and secrets, unless only those differ.
+pub fn described(difference: &Difference) -> String {
+    let short = |own: &Value, other: &Value| match own {
+        Value::Array(items) => {
+            let is_own = |item: &&Value| other.as_array().is_none_or(|it| !it.contains(item));
+            let items = Vec::from_iter(items.iter().filter(is_own).map(name));
+            if items.is_empty() {
+                Value::Null
+            } else {
+                Value::Array(items)
+            }
+        }
+        Value::String(text) => match text.split_once("sha256:") {
+            Some((image, hex)) => Value::String(format!("{image}{}", short_id(hex))),
+            None => own.clone(),
+        },
+        _ => own.clone(),
+    };
+    let Difference { path, old, new } = difference;
+    let (was, is) = (short(old, new), short(new, old));
+    let (was, is) = if was == is { (old, new) } else { (&was, &is) };
+    match (was, is) {
+        (Value::Null, _) => format!("+ {path}: {is}"),
+        (_, Value::Null) => format!("- {path}: {was}"),
+        _ => format!("~ {path}: {was} -> {is}"),
+    }
+}
+
+/// A mount as in a Compose file, or the name of a secret or config.
+fn name(item: &Value) -> Value {
+    if let (Some(source), Some(target)) = (item["Source"].as_str(), item["Target"].as_str()) {
+        let mode = if item["ReadOnly"] == true { ":ro" } else { "" };
+        return format!("{source}:{target}{mode}").into();
+    }
+    let name = item.get("SecretName").or(item.get("ConfigName"));
+    name.unwrap_or(item).clone()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_difference_names_volumes_and_is_not_cut_off() {
+        let mount = |source: &str| {
+            let options = json!({"Labels": {"com.docker.stack.namespace": "shop"}});
+            json!([{"Type": "volume", "Source": source, "Target": "/var/lib/postgresql/data", "VolumeOptions": options}])
+        };
+        let line = |old, new| {
+            described(&Difference {
+                path: "P".into(),
+                old,
+                new,
+            })
+        };
+        assert_eq!(
+            line(mount("shop_pg17"), mount("shop_pg16")),
+            r#"~ P: ["shop_pg17:/var/lib/postgresql/data"] -> ["shop_pg16:/var/lib/postgresql/data"]"#
+        );
+        let long = "x".repeat(200);
+        assert_eq!(
+            line(json!(["a"]), json!(["a", long])),
+            format!(r#"+ P: ["{long}"]"#)
+        );
+    }
+
+    #[test]
+    fn code_only_needs_a_daemon_that_confirms_it() {
+        for (code_only, is_confirmed, works) in [
+            (true, false, false),
+            (true, true, true),
+            (false, false, true),
+        ] {
+            let flags = BackFlags {
+                code_only,
+                yes: false,
+            };
+            assert_eq!(flags.ensure_understood(is_confirmed).is_ok(), works);
+        }
+    }
+}

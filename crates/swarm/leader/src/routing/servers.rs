@@ -1,0 +1,62 @@
+//! Which service the routers have for each route.
+//!
+//! The state may be ahead of the entry that the table follows. A service whose route has moved by then is read together
+//! with the other one, so that no update leaves a route with two services or with none.
+
+use model::ServiceId;
+use model::routing::RoutingKey;
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// A route's host and path.
+type Place = (String, String);
+
+#[derive(Default)]
+pub(super) struct Servers {
+    by_place: BTreeMap<Place, ServiceId>,
+    by_service: BTreeMap<ServiceId, BTreeSet<Place>>,
+}
+
+impl Servers {
+    /// Reads the routes of `services` again. Returns those, and the services to or from which one has moved.
+    pub(super) fn with_partners(
+        &mut self,
+        view: &Store,
+        mut services: BTreeSet<RoutingKey>,
+    ) -> BTreeSet<RoutingKey> {
+        let mut left = Vec::from_iter(services.iter().cloned());
+        while let Some(key) = left.pop() {
+            let RoutingKey::Service(id) = key else {
+                continue;
+            };
+            let partners = self.read(view, id).into_iter().map(RoutingKey::Service);
+            left.extend(partners.filter(|it| services.insert(it.clone())));
+        }
+        services
+    }
+
+    fn read(&mut self, view: &Store, id: ServiceId) -> Vec<ServiceId> {
+        let routes = view
+            .service(&id)
+            .map(|it| it.routes_in_force().into_owned());
+        let is = BTreeSet::from_iter(routes.into_iter().flatten().map(|it| (it.host, it.path)));
+        let was = self.by_service.remove(&id).unwrap_or_default();
+        let (mut partners, mut hosts) = (Vec::new(), BTreeSet::new());
+        for place in was.difference(&is) {
+            if self.by_place.get(place) == Some(&id) {
+                self.by_place.remove(place);
+            }
+            hosts.insert(&place.0);
+        }
+        for host in hosts {
+            partners.extend(view.services_at(host).map(|it| it.id.clone()));
+        }
+        for place in is.difference(&was) {
+            partners.extend(self.by_place.insert(place.clone(), id.clone()));
+        }
+        if !is.is_empty() {
+            self.by_service.insert(id, is);
+        }
+        partners
+    }
+}
