@@ -130,6 +130,8 @@ features! {
     AddressChecks:    "checks of floating addresses",         V0_5, Managers | OwnNode;
     AccountBindings:  "external account bindings",            V0_5, Managers;
     OrderDetails:     "the tokens and servers of orders",     V0_5, Managers;
+    Handovers:        "handovers between services",           V0_5, Managers;
+    CodeRollbacks:    "rollbacks of only the code",           V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

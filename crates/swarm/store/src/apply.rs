@@ -4,6 +4,7 @@ mod address_job;
 mod backup;
 mod claim;
 mod cluster;
+mod handover;
 mod moves;
 mod network;
 mod node;
