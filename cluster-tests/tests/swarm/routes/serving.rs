@@ -259,19 +259,21 @@ fn more_routes(browser: &Browser<'_>) -> Result<()> {
 
 fn counts_requests(browser: &Browser<'_>) -> Result<()> {
     let manager = browser.cluster.host("m1");
-    let counted = |expected: f64| {
-        eventually("the counter", DEADLINE, || {
-            let labels = r#"route="shop.example.com/lan",service="shop",code="4xx""#;
-            let values = Scrape::of(manager)?.values("starling_route_requests_total", labels);
-            ensure!(values.iter().sum::<f64>() == expected, "{values:?}");
-            Ok(())
-        })
+    let count = || -> Result<f64> {
+        let labels = r#"route="shop.example.com/lan",service="shop",code="4xx""#;
+        let values = Scrape::of(manager)?.values("starling_route_requests_total", labels);
+        values.first().copied().context("no counter")
     };
-    counted(0.0)?;
+    // The daemon keeps what it had read of the router that was killed.
+    let before = eventually("the counter exists", DEADLINE, count)?;
     for _ in 0..3 {
         browser.get("https://shop.example.com/lan", &[])?;
     }
-    counted(3.0)
+    eventually("the counter", DEADLINE, || {
+        let after = count()?;
+        ensure!(after == before + 3.0, "{before}, then {after}");
+        Ok(())
+    })
 }
 
 #[test]

@@ -258,6 +258,7 @@ impl FakeState {
             schedule_status: Default::default(),
             hold: None,
             canary: None,
+            handover: Default::default(),
             spec_version: self.index,
             update_status: None,
             history: vec![revision],

@@ -8,13 +8,12 @@ use model::routing::RoutingKey;
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
-/// A route's host and path.
-type Place = (String, String);
+type HostAndPath = (String, String);
 
 #[derive(Default)]
 pub(super) struct Servers {
-    by_place: BTreeMap<Place, ServiceId>,
-    by_service: BTreeMap<ServiceId, BTreeSet<Place>>,
+    by_place: BTreeMap<HostAndPath, ServiceId>,
+    by_service: BTreeMap<ServiceId, BTreeSet<HostAndPath>>,
 }
 
 impl Servers {
