@@ -154,7 +154,8 @@ impl Site<'_> {
             is_ok == failure.is_empty() && said.contains(failure),
             "{said}"
         );
-        ensure!(problems.is_empty() == is_ok, "{problems:?}\n{said}");
+        let expected = Vec::from_iter((!is_ok).then_some("stack-returned"));
+        ensure!(problems == expected, "{problems:?}\n{said}");
         let is_allowed = |it: &String| it.parse().is_ok_and(|it: u32| is_ok || it == version);
         ensure!(answers.keys().all(is_allowed), "{answers:?}\n{said}");
         for browser in self.browsers.iter().cycle().take(8) {

@@ -86,9 +86,10 @@ async fn a_name_on_two_images_belongs_to_the_later_one() {
     );
     let record = store.path("records").join(format!("{}.json", old.id.hex()));
     let text = std::fs::read_to_string(&record).unwrap();
-    let text = text.replace(
+    let text = text.replacen(
         r#""docker.io/library/a:1""#,
         r#""docker.io/library/a:1","docker.io/library/a:2""#,
+        1,
     );
     std::fs::write(&record, text).unwrap();
     let store = store.reopen();

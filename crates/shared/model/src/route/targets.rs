@@ -143,7 +143,7 @@ impl ServiceSpec {
     }
 
     /// Whether it asks something of tasks that those of `old` have not shown to be true.
-    fn retargets(&self, old: &ServiceSpec) -> bool {
+    pub(crate) fn retargets(&self, old: &ServiceSpec) -> bool {
         let is_new = |route: &Route| {
             let former = || old.routes.iter().filter(|it| it.forwards());
             let covers = |it: &Route| {

@@ -79,9 +79,9 @@ impl Service {
 /// The spec that takes a service from `current` back to `then`.
 fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
     let mut spec = then.clone();
-    // A restart since then is not a reason for another one.
+    // A restart since then is not a reason for another one, unless it was for other ports of routes.
     Arc::make_mut(&mut spec.task).force_update = current.task.force_update;
-    if spec.task != current.task {
+    if spec.task != current.task || current.retargets(then) || then.retargets(current) {
         spec.task = Arc::clone(&then.task);
     }
     // The earlier credentials may have expired, but the current ones must not reach another registry.

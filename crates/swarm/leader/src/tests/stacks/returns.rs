@@ -150,3 +150,21 @@ fn a_return_has_the_rights_that_its_user_has_now() {
         );
     }
 }
+
+#[test]
+fn a_deploy_with_a_wrong_port_returns_to_the_tasks_that_still_serve() {
+    let mut h = start_current();
+    let web = |route| {
+        let mut spec = routing(app("web", "v1"), route);
+        spec.update.get_or_insert_default().order = model::service::UpdateOrder::StartFirst;
+        spec
+    };
+    deploy(&mut h, &[web("http://shop.test,port=8000")], &[]);
+    let serving = h.running(&id(&h, "web"));
+    atomic(&mut h, &[web("http://shop.test,port=9,ready=/never")], &[]);
+    h.advance(LONG * 2);
+    let history = history(&h);
+    let expected = "deploy returned, return succeeded";
+    assert!(history.ends_with(expected), "{history}");
+    assert_eq!(h.running(&id(&h, "web")), serving);
+}
