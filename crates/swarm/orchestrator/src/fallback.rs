@@ -20,7 +20,11 @@ pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
         .find(|r| !r.is_unpromoted)
         .filter(|r| differs(&r.spec))?;
     let spec = service.spec.back_to(&older.spec);
-    let spec = spec.with_targets_of(&older.spec);
+    let mut spec = spec.with_targets_of(&older.spec);
+    if !(spec.routed_ports().into_iter()).all(|port| older.spec.listens_on(port)) {
+        // The update that failed added the first route.
+        spec = spec.with_routes_of(&older.spec);
+    }
     Some(Arc::new(ServiceSpec {
         // The current credentials may be for another registry.
         registry_auth: older.spec.registry_auth.clone(),

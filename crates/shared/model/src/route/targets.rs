@@ -6,6 +6,7 @@
 use super::{Route, is_route_label, of_labels};
 use crate::{Service, ServiceSpec, Task, TaskSpec};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 /// Where a task takes the requests of a route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +31,15 @@ impl Route {
 
     fn has_key_of(&self, other: &Route) -> bool {
         self.host == other.host && self.path == other.path
+    }
+
+    /// Whether its tasks would get the requests of `other` without that route.
+    fn covers(&self, other: &Route) -> bool {
+        let domain = other.host.split_once('.').map(|it| it.1);
+        let has_host = self.host == other.host
+            || (self.host.strip_prefix("*.")).is_some_and(|it| Some(it) == domain);
+        let rest = other.path.strip_prefix(self.path.trim_end_matches('/'));
+        self.forwards() && has_host && rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))
     }
 
     /// Whether it lacks a kind of restriction that `other` has.
@@ -86,7 +96,26 @@ pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
         route.allow.clone_from(&limited.allow);
         Some(route)
     };
-    wanted.iter().filter_map(in_force).collect()
+    let mut routes = Vec::from_iter(wanted.iter().filter_map(in_force));
+    // The requests of a removed route go to the one above it, which would lift its restrictions.
+    let is_exposed = |old: &&Route| {
+        routes.iter().all(|it| !it.has_key_of(old))
+            && (routes.iter()).any(|it| it.covers(old) && it.is_laxer_than(old))
+    };
+    let kept = Vec::from_iter(serving.iter().filter(is_exposed));
+    add_former(&mut routes, kept);
+    routes
+}
+
+/// Adds routes of an earlier spec, each under a free name.
+fn add_former(routes: &mut Vec<Route>, former: Vec<&Route>) {
+    for mut route in former.into_iter().cloned() {
+        let is_free = |name: &String| routes.iter().all(|it| it.name != *name);
+        let mut names = std::iter::once(route.name).chain((1..).map(|it| format!("former{it}")));
+        route.name = names.find(is_free).expect("the names never end");
+        routes.push(route);
+    }
+    routes.sort_by_cached_key(Route::label);
 }
 
 /// Whether a task of one template may stay under the other.
@@ -119,13 +148,14 @@ impl ServiceSpec {
     }
 
     /// Whether its tasks are meant to listen on this port.
-    fn listens_on(&self, port: u16) -> bool {
+    pub fn listens_on(&self, port: u16) -> bool {
         let mut published = self.endpoint.iter().flat_map(|it| &it.ports);
         self.routes.iter().any(|it| it.port == port) || published.any(|it| it.target == port)
     }
 
     /// This spec with routes that fit the code of `old`, whose template it has after a rollback. They keep their
-    /// restrictions. A route to a port that `old` did not have is left out, since no task would become ready.
+    /// restrictions. If `old` had routes, one to a port that it did not have is left out, since no task would become
+    /// ready. Those of `old` return if none is left.
     #[must_use]
     pub fn with_targets_of(&self, old: &ServiceSpec) -> ServiceSpec {
         let fitted = |route: &Route| {
@@ -136,26 +166,48 @@ impl ServiceSpec {
                     while_waiting(std::slice::from_ref(route), &old.routes).pop()
                 }
                 Some(it) => Some(route.with_target_of(it)),
-                None => old.listens_on(route.port).then(|| route.clone()),
+                None => (!old.is_routed() || old.listens_on(route.port)).then(|| Route {
+                    // The path may be newer than that code.
+                    ready: None,
+                    ..route.clone()
+                }),
             }
         };
-        self.with_routes(self.routes.iter().filter_map(fitted).collect())
+        self.with_routes_or_those_of(self.routes.iter().filter_map(fitted).collect(), old)
+    }
+
+    /// This spec with `routes`. If that would leave its tasks without any, it gets those of `old` too.
+    #[must_use]
+    pub fn with_routes_or_those_of(
+        &self,
+        mut routes: Vec<Route>,
+        old: &ServiceSpec,
+    ) -> ServiceSpec {
+        if self.is_routed() && !routes.iter().any(Route::forwards) {
+            routes.retain(|it| old.routes.iter().all(|old| !old.has_key_of(it)));
+            add_former(&mut routes, old.routes.iter().collect());
+        }
+        self.with_routes(routes)
     }
 
     /// Whether it asks something of tasks that those of `old` have not shown to be true.
     pub(crate) fn retargets(&self, old: &ServiceSpec) -> bool {
         let is_new = |route: &Route| {
             let former = || old.routes.iter().filter(|it| it.forwards());
-            let covers = |it: &Route| {
-                it.target() == route.target() && (route.ready.is_none() || it.ready == route.ready)
-            };
+            let covers = |it: &Route| it.target() == route.target();
             match former().find(|it| it.has_key_of(route)) {
                 Some(same) => !covers(same),
                 None if former().any(|it| it.port == route.port) => !former().any(covers),
-                None => route.ready.is_some() || !old.listens_on(route.port),
+                None => !old.listens_on(route.port),
             }
         };
-        self.routes.iter().filter(|it| it.forwards()).any(is_new)
+        // A task keeps the checks that it was created with, so one that fails a wrong check would never run.
+        let checks = |spec: &ServiceSpec| {
+            let all = spec.routes.iter().filter(|it| it.has_ready_options());
+            let kept = all.filter(|it| self.routes.iter().any(|own| own.port == it.port));
+            BTreeSet::from_iter(kept.map(|it| (it.port, it.ready.clone(), it.ready_seconds)))
+        };
+        self.routes.iter().filter(|it| it.forwards()).any(is_new) || checks(self) != checks(old)
     }
 }
 
@@ -287,6 +339,58 @@ mod tests {
         ];
         assert_eq!(labels, expected);
         assert_eq!(of_labels(&back.labels).unwrap(), back.routes);
+    }
+
+    #[test]
+    fn a_rollback_leaves_no_service_without_a_route() {
+        let new = spec(&["http://www.a.b,port=8"]);
+        for (old, expected) in [
+            (&[][..], "http://www.a.b,port=8"),
+            (&["http://a.b,port=1"], "http://a.b,port=1"),
+        ] {
+            assert_eq!(texts(&new.with_targets_of(&spec(old)).routes), expected);
+        }
+    }
+
+    #[test]
+    fn a_removal_that_would_lift_a_restriction_waits() {
+        let admin = "http://a.b/admin,port=1,auth=u";
+        let serving = spec(&[admin, "http://a.b,port=1"]).routes;
+        for (wanted, stays) in [
+            ("http://a.b,port=1", true),
+            ("http://*.b,port=1", true),
+            ("http://a.b,port=1,auth=v", false),
+            ("http://a.b/ad,port=1", false),
+        ] {
+            let wanted = spec(&[wanted]);
+            let spec = wanted.with_routes(while_waiting(&wanted.routes, &serving));
+            assert_eq!(texts(&spec.routes).contains(admin), stays, "{spec:?}");
+            assert_eq!(of_labels(&spec.labels).unwrap(), spec.routes);
+        }
+    }
+
+    #[test]
+    fn any_other_check_replaces_the_tasks() {
+        let old = spec(&["http://a.b,port=1,ready=/helth"]);
+        for (new, replaces) in [
+            (&["http://a.b,port=1"][..], true),
+            (&["http://a.b,port=1,ready=/helth,ready-timeout=5m"], true),
+            (&["http://c.d,port=1,ready=/helth,log"], false),
+            (&[], false),
+        ] {
+            assert_eq!(spec(new).retargets(&old), replaces, "{new:?}");
+        }
+    }
+
+    #[test]
+    fn earlier_code_gets_its_own_port_unless_a_variable_sets_it() {
+        let (then, mut now) = (
+            spec(&["http://a.b,port=1"]),
+            spec(&["http://a.b,port=90,ready=/new"]),
+        );
+        assert_eq!(texts(&now.with_code_of(&then).routes), "http://a.b,port=1");
+        std::sync::Arc::make_mut(&mut now.task).container.env = vec!["BIND=[::]:90".into()];
+        assert_eq!(texts(&now.with_code_of(&then).routes), "http://a.b,port=90");
     }
 
     #[test]

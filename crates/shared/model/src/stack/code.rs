@@ -7,8 +7,8 @@ use notation::reference::split_domain;
 use std::sync::Arc;
 
 impl ServiceSpec {
-    /// This spec with the image of `then`, and with what names files in that image: the command, the working directory and
-    /// the health check.
+    /// This spec with the image of `then`, and with what names files in that image: the command, the working directory,
+    /// the health check and the targets of routes.
     #[must_use]
     pub fn with_code_of(&self, then: &ServiceSpec) -> ServiceSpec {
         let (mut spec, from) = (self.clone(), &then.task.container);
@@ -28,7 +28,22 @@ impl ServiceSpec {
         to.args.clone_from(&from.args);
         to.dir.clone_from(&from.dir);
         to.healthcheck.clone_from(&from.healthcheck);
-        spec
+        // The variables stay, and so does a port that one of them names.
+        let is_in_variable = |port: u16| {
+            let mut words = (to.env.iter()).flat_map(|it| it.split(|c: char| !c.is_ascii_digit()));
+            words.any(|it| it.parse() == Ok(port))
+        };
+        let mut then = then.clone();
+        for route in then.routes.iter_mut().filter(|it| it.forwards()) {
+            let today = self
+                .routes
+                .iter()
+                .find(|it| it.is_at(route) && it.forwards());
+            if let Some(today) = today.filter(|it| is_in_variable(it.port)) {
+                route.port = today.port;
+            }
+        }
+        spec.with_targets_of(&then)
     }
 }
 

@@ -2,11 +2,11 @@
 
 use super::routing::{current, routed};
 use super::*;
-use model::Feature;
 use model::network::{Fact, ServiceFact};
 use model::route::Route;
 use model::routing::RoutedService;
 use model::service::{FailureAction, UpdateConfig, UpdateOrder, UpdateState};
+use model::{Feature, Task};
 
 const LONG: Duration = Duration::from_secs(30);
 const OLD: &str = "http://shop.test,port=8000";
@@ -131,6 +131,30 @@ fn a_task_that_routers_never_reach_fails_the_update() {
         let names_it = message.ends_with("/never answers 404");
         assert_eq!(names_it, action != Rollback, "{message}");
     }
+}
+
+#[test]
+fn a_stable_task_is_checked_by_its_own_routes_while_canaries_wait() {
+    let spec = |route: &str, image| ServiceSpec {
+        update_canary: 1,
+        ..web(route, image, FailureAction::Pause)
+    };
+    let (mut h, id) = started(spec(OLD, "image:1"));
+    // After this, no task has the stable spec's version.
+    let logged = format!("{OLD},log");
+    for spec in [spec(&logged, "image:1"), spec(NEW, "image:2")] {
+        h.update(&id, spec).unwrap();
+        h.advance(LONG);
+    }
+    let is_stable = |it: &&Arc<Task>| it.is_wanted() && it.spec.container.image == "image:1";
+    let stable = h.store.tasks_of_service(&id).find(is_stable).unwrap();
+    let (failed, slot) = (stable.id.clone(), stable.slot);
+    let status = TaskStatus::new(TaskState::Failed, h.now, "failed");
+    h.write(vec![Change::SetTaskStatus { id: failed, status }]);
+    h.advance(LONG);
+    let mut tasks = h.store.tasks_of_service(&id).filter(is_stable);
+    let next = tasks.find(|it| it.slot == slot).unwrap();
+    assert_eq!(next.service_labels["starling.route"], logged);
 }
 
 #[test]

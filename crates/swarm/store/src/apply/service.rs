@@ -194,10 +194,10 @@ impl Run<'_> {
                 if previous.routes != serving.routes {
                     previous = match Feature::Readiness.is_in(self.format) {
                         // A restriction that was added meanwhile outlasts the rollback.
-                        true => previous.with_routes(model::route::while_waiting(
-                            &current.routes,
-                            &serving.routes,
-                        )),
+                        true => previous.with_routes_or_those_of(
+                            model::route::while_waiting(&current.routes, &serving.routes),
+                            serving,
+                        ),
                         false => previous.with_routes_of(serving),
                     };
                 }

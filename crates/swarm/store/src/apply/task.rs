@@ -5,7 +5,7 @@ use crate::Holder;
 use crate::guard::ensure;
 use model::change::{Change, NewTask, Refusal};
 use model::task::GenericResource;
-use model::{DesiredState, Labels, NodeId, Service, Task, TaskId, TaskState, TaskStatus};
+use model::{DesiredState, Feature, Labels, NodeId, Service, Task, TaskId, TaskState, TaskStatus};
 use std::sync::Arc;
 
 impl Run<'_> {
@@ -128,10 +128,17 @@ impl Run<'_> {
             .filter(|t| t.spec_version == spec_version);
         match newest {
             Some(task) => (task.service_name.clone(), task.service_labels.clone()),
-            None => (
-                service.spec.name.as_str().into(),
-                Arc::new(service.spec.labels.clone()),
-            ),
+            None => {
+                // A node checks a task by the routes in these labels, so a stable task must not get those of a waiting spec.
+                let own = service.spec_for_tasks(spec_version).filter(|own| {
+                    own.routes != service.spec.routes && Feature::Readiness.is_in(self.format)
+                });
+                let labels = match own {
+                    Some(own) => service.spec.with_routes_of(own).labels,
+                    None => service.spec.labels.clone(),
+                };
+                (service.spec.name.as_str().into(), Arc::new(labels))
+            }
         }
     }
 
