@@ -18,10 +18,11 @@ fn unserved(view: &Store, address: &FloatingAddress) -> Option<Problem> {
     let holder = address.holder.as_ref().filter(|_| address.is_unserved)?;
     let (ip, name) = (address.spec.address.addr(), view.node(holder)?.hostname());
     let text = format!(
-        "node {name} does not serve the floating address {ip}, and no other node would ({})",
+        "node {name} does not serve the floating address {ip}, and no other node is known to do better ({})",
         address.reason
     );
-    let remedy = format!("repair {name}, or another node that meets the address's constraints");
+    let remedy =
+        format!("repair {name}, or try another node with 'starling address move {ip} NODE'");
     Some(Kind::AddressUnserved.error(&ip.to_string(), text, remedy))
 }
 

@@ -23,12 +23,16 @@ use rank::{Grade, Load, Said};
 use serving::{Fault, Serving};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 use store::{Event, Store};
 use watch::Watches;
 
 /// After this many refused proposals in a row, an address moves without its job. The first may only have met an update
 /// of the job.
 const ATTEMPTS_WITH_JOB: u32 = 2;
+/// How long an address does not return to a node that gave no answer, if its next holder gives none either. The cause
+/// then follows the address, as a flood of requests does, and each move breaks all connections.
+const HOLD_DOWN: Duration = Duration::from_secs(15 * 60);
 /// The reason of an address in a clone.
 const SUSPENDED: &str = "this swarm is a clone, and announces no address until routing is resumed";
 /// What is wrong with a holder that keeps an address although it refuses it.
@@ -58,8 +62,8 @@ struct Memory {
     /// The proposals in a row that were refused.
     failures: u32,
     serving: Serving,
-    /// The former holders at which the leader got no answer. Only holding the address again can clear a node.
-    doubted: BTreeSet<NodeId>,
+    /// The former holders at which the leader got no answer, and when. Only holding the address again can clear a node.
+    doubted: BTreeMap<NodeId, Timestamp>,
     /// Whether the holder had a [`Fault`] when the loop last ran.
     is_faulty: bool,
     /// The last generation that was noticed, with its holder.
@@ -204,9 +208,9 @@ impl Leader {
         let memory = memory.or_default();
         memory.is_faulty = fault.is_some();
         let is_other = |id: &NodeId| address.holder.as_ref() != Some(id);
-        (memory.doubted).retain(|id| is_other(id) && step.view.node(id).is_some());
+        (memory.doubted).retain(|id, _| is_other(id) && step.view.node(id).is_some());
         if fault == Some(Fault::Unreached) {
-            memory.doubted.extend(address.holder.clone());
+            (memory.doubted).extend(address.holder.clone().map(|id| (id, step.now)));
         }
     }
 
@@ -237,7 +241,7 @@ impl Leader {
             refuses: memory.is_some_and(|it| it.refused_by.contains_key(node))
                 || status.is_some_and(|it| it.unplugged.contains(&address.spec.address.addr())),
             is_doubted: address.holder.as_ref() != Some(node)
-                && memory.is_some_and(|it| it.doubted.contains(node)),
+                && memory.is_some_and(|it| it.doubted.contains_key(node)),
         })
     }
 
@@ -267,9 +271,15 @@ impl Leader {
         // If the leader's own link is the cause, its node is the one that cannot serve.
         let is_unreached = self.fault(view, address, now) == Some(Fault::Unreached);
         let suspect = self.own.as_ref().filter(|_| is_unreached);
+        let memory = self.addresses.memory.get(&address.spec.address.addr());
+        let has_just_failed = |id: &NodeId| {
+            let doubted_at = memory.and_then(|it| it.doubted.get(id));
+            is_unreached && doubted_at.is_some_and(|at| now < *at + HOLD_DOWN)
+        };
         let said = |id: &NodeId| {
-            let is_candidate =
-                ![holder, suspect].contains(&Some(id)) && !self.liveness.quiet().contains(id);
+            let is_candidate = !has_just_failed(id)
+                && ![holder, suspect].contains(&Some(id))
+                && !self.liveness.quiet().contains(id);
             self.said(address, id)
                 .filter(|it| is_candidate && (it.has_reported || !can_wait))
         };
@@ -289,7 +299,6 @@ impl Leader {
             None => "no node held it".to_owned(),
         };
         load.shift(holder, &to);
-        let memory = self.addresses.memory.get(&address.spec.address.addr());
         Some(
             match memory.is_some_and(|it| it.failures >= ATTEMPTS_WITH_JOB) {
                 true => change::moved_without_job(view, address, to, &reason, now),

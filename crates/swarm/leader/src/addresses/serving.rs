@@ -96,6 +96,8 @@ impl Addresses {
         if memory.serving.generation != address.generation {
             memory.serving = Serving {
                 generation: address.generation,
+                // Without a job, the checks keep their target, so a new holder that gives no answer is at fault.
+                has_answered: memory.serving.has_answered && address.spec.on_move.is_empty(),
                 ..Serving::default()
             };
         }
@@ -244,8 +246,9 @@ impl Leader {
         if !is_absent_for(patience) {
             return None;
         }
-        let is_dead = serving.is_refused || is_absent_for(patience + BENEFIT_OF_DOUBT);
-        if fails && !serving.has_answered && is_dead {
+        // The leader may have no route to the address, and so no check that fails.
+        let is_dead = (fails && serving.is_refused) || is_absent_for(patience + BENEFIT_OF_DOUBT);
+        if !serving.has_answered && is_dead && crate::routing::runs_router(view, holder) {
             return Some(Fault::Dead);
         }
         (serving.is_behind || self.leaving.waits_for(&holder.id)).then_some(Fault::Stale)

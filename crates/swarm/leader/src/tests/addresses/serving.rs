@@ -1,7 +1,7 @@
 //! An address stays only with a node that serves.
 
 use super::*;
-use crate::RouterAnswer::{Missing, Refused};
+use crate::RouterAnswer::{Missing, Refused, Unknown};
 
 fn moves_within(h: &mut Harness, seconds: u32, why: &str) {
     let before = address(h);
@@ -40,11 +40,25 @@ fn it_leaves_a_holder_that_stops_answering_and_does_not_flap() {
         .values_mut()
         .for_each(|it| it.check_fails = Some(Missing));
     moves_within(&mut h, 4, "gives the leader no answer");
+    // Each node is tried once.
+    h.advance(10 * SECOND);
     stays(&mut h);
-    // A drained node is better than the one that has failed.
+    assert_eq!((holder(&h).as_str(), address(&h).is_unserved), ("c", true));
+    // A drained node that answers is better than those that have failed.
+    agent(&mut h, "c").check_fails = None;
+    h.advance(SECOND);
     drain(&mut h, "c");
-    drain(&mut h, "b");
-    assert_eq!(holder(&h), "b");
+    assert_eq!((holder(&h).as_str(), address(&h).is_unserved), ("c", false));
+}
+
+#[test]
+fn it_leaves_a_new_holder_that_never_answers() {
+    let (mut h, _) = site();
+    h.advance(SECOND);
+    agent(&mut h, "b").check_fails = Some(Missing);
+    move_to(&mut h, "b");
+    h.advance(5 * SECOND);
+    assert_ne!(holder(&h), "b");
 }
 
 #[test]
@@ -58,10 +72,15 @@ fn a_leader_that_alone_gets_no_answer_does_not_take_it() {
 
 #[test]
 fn checks_that_a_firewall_stops_prove_nothing_until_the_daemon_stays_away() {
-    for (answer, seconds) in [(Refused, 4), (Missing, 11)] {
+    for (answer, seconds) in [(Refused, 4), (Missing, 11), (Unknown, 11)] {
         let (mut h, _) = site();
         agent(&mut h, "b").check_fails = Some(answer);
         move_to(&mut h, "b");
+        // This leader has never had an answer.
+        elect(&mut h);
+        for node in ["a", "b", "c"] {
+            h.connect(&node.into());
+        }
         stays(&mut h);
         kill_daemon(&mut h, "b");
         h.advance(2 * SECOND);
