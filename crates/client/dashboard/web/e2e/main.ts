@@ -195,7 +195,8 @@ async function drain(page: Page) {
 
 async function routes(page: Page) {
   const label = "starling.route=https://site.internal,port=80";
-  await starling(`service create -d --no-resolve-image --name site --label ${label}`, [IMAGE, "sh", "-c", PROGRAM]);
+  const program = `httpd -p 80; ${PROGRAM}`;
+  await starling(`service create -d --no-resolve-image --name site --label ${label}`, [IMAGE, "sh", "-c", program]);
   await go(page, "services/site");
   await page.getByRole("link", { name: "https://site.internal" }).waitFor();
   await page.getByRole("link", { name: "Details" }).click();
