@@ -47,7 +47,7 @@ export async function releases() {
   await inspect(page, "stack with two versions");
   await act(page, {
     button: "Roll back",
-    dryRun: /volumes.*migrations.*shop_report.*RELEASE=bad.*RELEASE=second/is,
+    dryRun: /volumes.*migration.*shop_report.*RELEASE=bad.*RELEASE=second/is,
     isApplied: async () =>
       (await starling("service inspect shop_report --format {{.Spec.TaskTemplate.ContainerSpec.Env}}")).includes("second"),
   });
