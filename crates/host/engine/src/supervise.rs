@@ -293,17 +293,16 @@ impl Engine {
         let grace = Duration::from_millis(graces.max().unwrap_or(0));
         if let Err(error) = self.0.supervisor().stop_all().await {
             tracing::error!(%error, "cannot send the stop request to the supervisor");
-            return;
         }
         // The supervisor drops each container once its exit is persisted and acknowledged.
         let ended = async {
-            while self
-                .0
-                .supervisor()
-                .list()
-                .await
-                .is_ok_and(|held| !held.is_empty())
-            {
+            loop {
+                // One without containers exits at once, while an older one may still stop its own. The list then fails.
+                let held = self.0.supervisor().list().await;
+                let runs = (self.0.all().iter()).any(|c| c.phase() == Phase::Running);
+                if !runs && !held.is_ok_and(|held| !held.is_empty()) {
+                    break;
+                }
                 tokio::time::sleep(END_POLL).await;
             }
         };
