@@ -64,10 +64,15 @@ fn wait_until_healthy(cluster: &Cluster) -> Result<()> {
     cluster.wait_all_ready()?;
     let api = cluster.leader()?.api();
     settled(&api, "web", REPLICAS, DEADLINE)?;
+    wait_for_containers(cluster, REPLICAS)
+}
+
+fn wait_for_containers(cluster: &Cluster, replicas: usize) -> Result<()> {
+    let api = cluster.leader()?.api();
     eventually("one container runs for each replica", DEADLINE, || {
         let shells: usize = cluster.hosts().map(|host| web_shells(host).len()).sum();
         ensure!(
-            shells == REPLICAS,
+            shells == replicas,
             "{shells} containers:\n{}",
             summary(&api, "web")?
         );
@@ -288,13 +293,21 @@ fn a_worker_is_cut_off(cluster: &Cluster) -> Result<()> {
     settled(&api, "pinned", 1, DEADLINE)?;
     force_update(&api, "web")?;
     update_over(&api, "web", DEADLINE)?;
-    let (id, before) = (id_of(cluster, worker)?, worker.container_processes().len());
-    ensure!(before > 0, "nothing runs on w2");
+    // An update is over before the last task that it has replaced has exited.
+    wait_for_containers(cluster, REPLICAS + 1)?;
+    let (id, before) = (id_of(cluster, worker)?, web_shells(worker));
+    ensure!(!before.is_empty(), "nothing runs on w2");
     worker.cut()?;
+    eventually("w2 is down", DEADLINE, || {
+        let state = &api.get(&format!("/nodes/{id}"))?["Status"]["State"];
+        ensure!(state == "down", "{state}");
+        Ok(())
+    })?;
     recovered_without(cluster, worker, &id)?;
+    let ended = Vec::from_iter(before.iter().filter(|shell| !shell.id.alive()));
     ensure!(
-        worker.container_processes().len() == before,
-        "the partitioned host did not keep its containers running"
+        ended.is_empty(),
+        "the partitioned host did not keep its containers running: {ended:#?}"
     );
     worker.heal()?;
     api.delete("/services/pinned")?;
