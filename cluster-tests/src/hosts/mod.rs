@@ -24,6 +24,7 @@ mod helper;
 mod host;
 mod image;
 mod keeper;
+pub mod manual;
 pub mod packets;
 mod process;
 pub mod registries;
