@@ -10,12 +10,14 @@ same_features="-p starling -p test-support"
 # dependencies a second time. Clippy leaves out some of the compiler's optimizations, so this is not for benchmarks.
 compile_with_clippy() { export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/lib/clippy-wrapper; }
 
-# build_without_warnings CARGO-ARGUMENTS...  Cargo repeats the warnings of crates that it does not build again.
-build_without_warnings() {
-    run cargo build --locked "$@"
-    messages=$(cargo build --locked --quiet --message-format json "$@")
+# without_warnings CARGO-COMMAND ARGUMENTS...  Cargo repeats the warnings of crates that it does not build again.
+without_warnings() {
+    run cargo "$@" --locked
+    messages=$(cargo "$@" --locked --quiet --message-format json)
     case $messages in *'"level":"warning"'*) die "the warnings above count as errors; scripts/fix corrects some of them" ;; esac
 }
+
+build_without_warnings() { without_warnings build "$@"; }
 
 has_nextest() { cargo nextest --version >/dev/null 2>&1; }
 
