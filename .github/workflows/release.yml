@@ -1,0 +1,73 @@
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+
+permissions:
+  contents: read
+
+jobs:
+  gate:
+    uses: ./.github/workflows/ci.yml
+
+  packages:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 350
+    container: rust:1.95.0-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # With the tag.
+          persist-credentials: false
+      - run: |
+          export RUSTUP_TOOLCHAIN="$RUST_VERSION"
+          version=${GITHUB_REF_NAME#v}
+          git config --global --add safe.directory "$PWD"
+          rustup target add aarch64-unknown-linux-gnu
+          scripts/release --build "$version"
+          mv "target/starling-$version" packages
+          awk -v version="$version" '/^## / { is_own = $2 == version; next } is_own' CHANGELOG.md >notes.md
+          test -s notes.md
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: |
+            packages
+            notes.md
+          if-no-files-found: error
+
+  install:
+    needs: packages
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - working-directory: packages
+        shell: bash
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          sha256sum --check SHA256SUMS
+          sudo apt-get install -y --no-install-recommends "./starling_${version}_$(dpkg --print-architecture).deb"
+          test "$(starling --version | awk '{ print $NF }')" = "$version"
+
+  # The only job that may write runs nothing from the checkout or the packages.
+  publish:
+    needs: [gate, install]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --title "Starling ${GITHUB_REF_NAME#v}" --notes-file notes.md packages/*
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
