@@ -146,3 +146,9 @@ pub(crate) fn image_error(kind: ErrorKind, text: String) -> ApiError {
     };
     ApiError::new(status, text)
 }
+
+impl From<isolation::Unfinished> for ApiError {
+    fn from(why: isolation::Unfinished) -> Self {
+        ApiError::internal(why.to_string())
+    }
+}

@@ -4,24 +4,38 @@ use crate::support::{root, sources};
 
 /// The files that may search a message, by the ends of their paths.
 const READERS: &[&str] = &[
-    // What older versions and Docker send.
+    // What older versions, Docker and other programs send.
     "notation/src/reason/released.rs",
-    // The output of git and of the kernel.
-    "builder/src/context/git.rs",
-    "builder/src/error.rs",
+    "notation/src/reason/released/programs.rs",
     // These add a line number or a name to an error unless it is there.
     "api/src/build/text.rs",
     "deploy/src/compose/containers.rs",
 ];
 
 fn searches_a_message(line: &str) -> bool {
-    let methods = [".contains(", ".starts_with(", ".ends_with("];
+    let methods = [
+        ".contains(",
+        ".starts_with(",
+        ".ends_with(",
+        ".strip_prefix(",
+    ];
     let searches = |name: &str| {
         methods
             .iter()
             .any(|it| line.contains(&format!("{name}{it}")))
     };
-    ["message", ".error", ".err"].into_iter().any(searches)
+    let names = [
+        "message",
+        "message()",
+        "error",
+        ".err",
+        "why",
+        "said",
+        "stderr",
+        "causes",
+        ".reason",
+    ];
+    names.into_iter().any(searches)
 }
 
 #[test]

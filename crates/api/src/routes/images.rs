@@ -163,7 +163,7 @@ pub(crate) async fn tag(call: Call, name: &str) -> Result<Response<Body>, ApiErr
     };
     let (images, source) = (call.api.images.clone(), name.to_owned());
     let shown = target.clone();
-    let id = blocking(move || {
+    let id = isolation::blocking(move || {
         images
             .tag(&source, &target)
             .map_err(|e| image_error(e.kind(), e.to_string()))
@@ -171,17 +171,6 @@ pub(crate) async fn tag(call: Call, name: &str) -> Result<Response<Body>, ApiErr
     .await?;
     publish_image_event(&call.api, "tag", id.as_str(), &shown);
     Ok(body::empty(StatusCode::CREATED))
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ApiError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let done = isolation::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| {
-        Err(ApiError::internal(format!(
-            "the operation ended unexpectedly: {error}"
-        )))
-    })
 }
 
 /// Publishes an event about an image, with its labels if it still exists.

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use images::Images;
 
 use crate::cache::Cache;
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::context::Contexts;
 use crate::export::Exporter;
 use crate::files::Files;
@@ -58,7 +58,7 @@ impl Builder {
         budget: Budget,
     ) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
-            let open = blocking(move |_| {
+            let open = cancelable(move |_| {
                 // The directory contains source code and the contents of cache mounts.
                 let made = std::fs::DirBuilder::new()
                     .recursive(true)
@@ -175,7 +175,7 @@ impl Builder {
     pub fn usage<'a>(&'a self, filters: &'a [String]) -> BoxFuture<'a, Result<Vec<Record>>> {
         Box::pin(async move {
             let (cache, filters) = (self.0.cache.clone(), filters.to_vec());
-            blocking(move |_| cache.usage(&filters)).await
+            cancelable(move |_| cache.usage(&filters)).await
         })
     }
 
@@ -183,7 +183,7 @@ impl Builder {
     pub fn prune(&self, prune: Prune) -> BoxFuture<'_, Result<Vec<Record>>> {
         Box::pin(async move {
             let cache = self.0.cache.clone();
-            blocking(move |_| cache.prune(&prune)).await
+            cancelable(move |_| cache.prune(&prune)).await
         })
     }
 }

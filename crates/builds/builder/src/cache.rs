@@ -19,7 +19,7 @@ use isolation::lock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedMutexGuard};
 
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::snapshot::Snapshot;
 use crate::usage::RecordStore;
 use crate::{Error, Result};
@@ -370,7 +370,7 @@ impl Cache {
                 .is_err();
             tokio::time::sleep(SETTLE).await;
             let cache = self.clone();
-            let round = blocking(move |_| {
+            let round = cancelable(move |_| {
                 let due = std::mem::take(&mut lock(&cache.index).collect) || idle;
                 let collected = if due { cache.collect() } else { Ok(()) };
                 cache.save();

@@ -4,7 +4,7 @@ use std::io;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 
 /// Signals to work on a thread that its result is no longer awaited.
 #[derive(Clone, Default)]
@@ -21,11 +21,10 @@ impl Cancel {
 }
 
 /// Runs `work` on a thread that may block.
-pub(crate) async fn blocking<T: Send + 'static>(
+pub(crate) async fn cancelable<T: Send + 'static>(
     work: impl FnOnce(&Cancel) -> Result<T> + Send + 'static,
 ) -> Result<T> {
     let cancel = Cancel::default();
     let _when_dropped = cancel.0.clone().drop_guard();
-    let done = isolation::spawn_blocking(move || work(&cancel)).await;
-    done.map_err(Error::failed)?
+    isolation::blocking(move || work(&cancel)).await
 }

@@ -3,9 +3,6 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-/// The text of the kernel's error for a full disk, whichever error wraps it.
-const NO_SPACE: &str = "No space left on device";
-
 /// The result of a build operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -104,7 +101,7 @@ impl Error {
 
     /// Adds advice if the cause is a full disk.
     pub(crate) fn with_advice(mut self) -> Self {
-        if self.message.contains(NO_SPACE) {
+        if notation::reason::released::is_full_disk(&self.message) {
             self.message += "; `starling builder prune` frees what earlier builds have left";
         }
         self
@@ -114,5 +111,11 @@ impl Error {
 impl From<std::io::Error> for Error {
     fn from(error: std::io::Error) -> Self {
         Self::failed(error)
+    }
+}
+
+impl From<isolation::Unfinished> for Error {
+    fn from(why: isolation::Unfinished) -> Self {
+        Self::failed(why)
     }
 }

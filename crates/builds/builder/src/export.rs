@@ -13,7 +13,7 @@ use tokio_util::io::SyncIoBridge;
 use crate::attributes::tag;
 use crate::builder::Shared;
 use crate::cache::{FIELD, layers};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::progress::Vertex;
 use crate::session::credentials;
 use crate::solve::{Origin, Outcome};
@@ -123,7 +123,7 @@ impl Exporter<'_> {
             return self.archive(number, image.clone(), &names).await;
         };
         let (images, bundle, tags) = (self.shared.images.clone(), image.clone(), names.clone());
-        let id = blocking(move |_| {
+        let id = cancelable(move |_| {
             let created = images.create(&bundle, &tags, stack.as_deref());
             created.map_err(Error::failed)
         })
@@ -143,7 +143,7 @@ impl Exporter<'_> {
     /// Persists the layers. The build usually has, but not those that were pruned or fetched since.
     async fn keep(&self, bundle: &Bundle) -> Result<()> {
         let (images, layers) = (self.shared.images.clone(), bundle.layers.clone());
-        blocking(move |_| images.keep(&layers).map_err(Error::failed)).await
+        cancelable(move |_| images.keep(&layers).map_err(Error::failed)).await
     }
 
     /// Pushes the bundle itself, because another build may have taken over the local tag by now.
@@ -178,7 +178,7 @@ impl Exporter<'_> {
 
     async fn directory(&self, number: usize) -> Result<()> {
         let (images, root) = (self.shared.images.clone(), self.outcome.root.clone());
-        let view = blocking(move |_| Ok(snapshot::view(&images, &root)?)).await?;
+        let view = cancelable(move |_| Ok(snapshot::view(&images, &root)?)).await?;
         Ok(self
             .session
             .write_directory(number, &rooted::proc_path(view.root(), b"."))
@@ -188,7 +188,7 @@ impl Exporter<'_> {
     async fn tar(&self, number: usize) -> Result<()> {
         let file = SyncIoBridge::new(self.session.write_file(number).await?);
         let (files, root) = (self.shared.files.clone(), self.outcome.root.clone());
-        blocking(move |cancel| {
+        cancelable(move |cancel| {
             let mut file = BufWriter::with_capacity(BUFFER, file);
             files.write_tar(&root, &mut file, cancel)?;
             file.flush()?;

@@ -25,7 +25,7 @@ use images::tarball::EntryKind;
 use images::{Digest, Images};
 use sandbox::View;
 
-use crate::cancel::{Cancel, blocking};
+use crate::cancel::{Cancel, cancelable};
 use crate::context::{Context, Contexts, GitSource};
 use crate::error::{Error, ErrorKind, Result};
 use crate::progress::Vertex;
@@ -204,7 +204,7 @@ impl Files {
         }
         let is_in_context = matches!(source, Source::Context(_));
         let (files, source) = (self.clone(), source.clone());
-        let hashed = blocking(move |cancel| work(&*files.tree(&source)?, cancel)).await;
+        let hashed = cancelable(move |cancel| work(&*files.tree(&source)?, cancel)).await;
         let hashed = hashed.map_err(|error| match error.kind {
             ErrorKind::NotFound => Error {
  message: format!(
@@ -228,7 +228,7 @@ impl Files {
     /// COPY and ADD.
     pub(crate) async fn copy(&self, prepared: Prepared, onto: &Snapshot) -> Result<Snapshot> {
         let (files, onto) = (self.clone(), onto.clone());
-        blocking(move |cancel| {
+        cancelable(move |cancel| {
             let (below, owner) = files.destination(&prepared, &onto)?;
             let layer = files.place(&prepared, &below, owner, cancel)?;
             files.commit(&layer, &onto, cancel)
@@ -244,7 +244,7 @@ impl Files {
         vertex: &Vertex,
     ) -> Result<String> {
         let (files, prepared, onto) = (self.clone(), prepared.clone(), onto.clone());
-        let (hash, replaced) = blocking(move |cancel| {
+        let (hash, replaced) = cancelable(move |cancel| {
             let (below, owner) = files.destination(&prepared, &onto)?;
             let below = Consulted::new(&below);
             let replaced = files.place(&prepared, &below, owner, cancel)?.replaced;
@@ -292,7 +292,7 @@ impl Files {
     /// WORKDIR.
     pub(crate) async fn workdir(&self, step: &Mkdir, onto: &Snapshot) -> Result<Snapshot> {
         let (files, step, onto) = (self.clone(), step.clone(), onto.clone());
-        blocking(move |cancel| {
+        cancelable(move |cancel| {
             let view = snapshot::view(&files.images, &onto)?;
             // As in Docker, USER may name a user that a later step creates. Root then owns the directory.
             let owner = owner(&view, &step.user)
@@ -315,7 +315,7 @@ impl Files {
             Source::Snapshot(snapshot) => return Ok(snapshot.clone()),
             Source::Context(context) => context.0.clone(),
         };
-        blocking(move |cancel| {
+        cancelable(move |cancel| {
             let chosen = Selector {
                 tree: &*tree,
                 exclude: &Patterns::default(),

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::builder::Shared;
 use crate::cache::{Cached, Imported, Offer, hash, now};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::export::document;
 use crate::progress::Vertex;
 use crate::session::credentials;
@@ -158,7 +158,7 @@ impl<'a> Build<'a> {
             .flat_map(|done| &done.cached)
             .any(|step| cache.is_unsaved(step));
         let kept = if unsaved {
-            blocking(move |_| cache.flush()).await
+            cancelable(move |_| cache.flush()).await
         } else {
             Ok(())
         };
@@ -234,7 +234,7 @@ impl<'a> Build<'a> {
         };
         let images = self.shared.images.clone();
         if let Ok(here) = images.inspect(&notation::reference::never_a_short_id(name)) {
-            return blocking(move |_| Imported::of_image(&images, &here.id)).await;
+            return cancelable(move |_| Imported::of_image(&images, &here.id)).await;
         }
         let auth = credentials(&*self.session, name, vertex).await;
         let peeked = images.peek(name, auth, &bases::wanted(platform)?).await;

@@ -1,6 +1,6 @@
 //! `.env`, `env_file` and `label_file`. Messages never quote a line of these files, because it may be a secret.
 
-use crate::interpolate::{LookUp, MISSING, expand};
+use crate::interpolate::{ExpandError, LookUp, expand};
 use crate::yaml::SourceLocation;
 use crate::{Error, Texts, Warning};
 
@@ -100,7 +100,7 @@ impl Reader<'_> {
         is_raw: bool,
         location: &SourceLocation,
         unset: &mut Vec<Warning>,
-    ) -> Result<(&'t str, Option<String>), String> {
+    ) -> Result<(&'t str, Option<String>), ExpandError> {
         let line = line
             .strip_prefix("export")
             .filter(|it| it.starts_with([' ', '\t']))
@@ -114,7 +114,8 @@ impl Reader<'_> {
         {
             return Err(
                 "this is not NAME=value: a name may contain only letters, digits and _ . -"
-                    .to_owned(),
+                    .to_owned()
+                    .into(),
             );
         }
         let value = match parts {
@@ -149,7 +150,7 @@ impl Reader<'_> {
     fn instead<'t>(
         &mut self,
         line: &'t str,
-        why: &str,
+        ExpandError { why, is_required }: &ExpandError,
         location: &SourceLocation,
     ) -> Result<(&'t str, Option<String>), Error> {
         let written = as_written(line);
@@ -158,8 +159,7 @@ impl Reader<'_> {
             Dialect::StackEnvFile(_) => written.is_some(),
             Dialect::StackDefaults => true,
         };
-        // `${NAME:?}` asks for the failure.
-        if why.starts_with(MISSING) && !matches!(self.dialect, Dialect::Compose) {
+        if *is_required && !matches!(self.dialect, Dialect::Compose) {
             // The variable and the message in `why` may be parts of a password.
             let start = line.split(['=', ':']).next().unwrap_or_default();
             let name = start.split_whitespace().last().unwrap_or_default();

@@ -8,8 +8,20 @@ const MAX_DEPTH: usize = 32;
 /// The bytes that variables may add to one value, since each `.env` line can double the last. No config may be larger.
 const MAX_ADDED: usize = 1 << 20;
 
-/// How the error of `${NAME:?}` begins.
-pub(crate) const MISSING: &str = "required variable";
+/// Why a text cannot be expanded.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ExpandError {
+    pub(crate) why: String,
+    /// Whether the text has asked for the failure, with `${NAME:?}`.
+    pub(crate) is_required: bool,
+}
+
+impl From<String> for ExpandError {
+    fn from(why: String) -> ExpandError {
+        let is_required = false;
+        ExpandError { why, is_required }
+    }
+}
 
 /// How a file uses a variable.
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize)]
@@ -111,7 +123,7 @@ pub(crate) fn expand(
     look_up: LookUp,
     location: &SourceLocation,
     warnings: &mut Vec<Warning>,
-) -> Result<String, String> {
+) -> Result<String, ExpandError> {
     expand_at(text, 0, look_up, &mut |name| {
         let message = format!("The {name:?} variable is not set. Defaulting to a blank string.");
         if !warnings.iter().any(|it| it.message == message) {
@@ -125,7 +137,7 @@ fn expand_at(
     depth: usize,
     look_up: LookUp,
     unset: &mut dyn FnMut(&str),
-) -> Result<String, String> {
+) -> Result<String, ExpandError> {
     let (mut rest, mut out) = (text, String::new());
     while !rest.is_empty() {
         let (before, found) = next(&mut rest, depth)?;
@@ -150,7 +162,10 @@ fn expand_at(
             (Some('?'), None) => {
                 let why = expand_at(argument, depth + 1, look_up, unset)?;
                 let colon = if why.is_empty() { "" } else { ": " };
-                return Err(format!("{MISSING} {name} is missing a value{colon}{why}"));
+                return Err(ExpandError {
+                    why: format!("required variable {name} is missing a value{colon}{why}"),
+                    is_required: true,
+                });
             }
             (Some(_), None) => {}
             (None, None) => unset(name),
@@ -159,7 +174,8 @@ fn expand_at(
             return Err(format!(
                 "variables make the value longer than {} MiB",
                 MAX_ADDED >> 20
-            ));
+            )
+            .into());
         }
     }
     Ok(out)

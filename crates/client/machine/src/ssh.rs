@@ -208,21 +208,16 @@ pub(crate) fn excerpt(output: &str) -> String {
 
 /// Adds what to do to an error of ssh.
 fn explain(said: String) -> Failure {
-    if said.contains("connect to host") {
-        return Failure::Unreachable(said);
-    }
-    Failure::Ssh(if said.contains("HOST IDENTIFICATION HAS CHANGED") {
-        "the host's SSH key has changed, so it may be another host: if it was reinstalled, remove the old key with 'ssh-keygen -R'".into()
-    } else if said.contains("Host key verification failed") {
-        "the host's SSH key is unknown: log in once with ssh to verify it".into()
-    } else if said.contains("Permission denied") {
-        format!(
+    use notation::reason::released::{SshFailure, ssh_failure};
+    Failure::Ssh(match ssh_failure(&said) {
+        Some(SshFailure::Unreachable) => return Failure::Unreachable(said),
+        Some(SshFailure::KeyChanged) => "the host's SSH key has changed, so it may be another host: if it was reinstalled, remove the old key with 'ssh-keygen -R'".into(),
+        Some(SshFailure::KeyUnknown) => "the host's SSH key is unknown: log in once with ssh to verify it".into(),
+        Some(SshFailure::Denied) => format!(
             "{said} Check --generic-ssh-user and --generic-ssh-key. Passwords are not used, and a key with a passphrase needs 'ssh-add'."
-        )
-    } else if said.is_empty() {
-        "the SSH connection was closed".into()
-    } else {
-        said
+        ),
+        None if said.is_empty() => "the SSH connection was closed".into(),
+        None => said,
     })
 }
 

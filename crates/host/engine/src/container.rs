@@ -114,7 +114,7 @@ impl Container {
         let mut record = ContainerRecord::clone(&self.record());
         edit(&mut record);
         let container = Arc::clone(self);
-        blocking(move || {
+        isolation::plain::blocking::<_, io::Error>(move || {
             let _changing = changing;
             let turn = container.file.turn();
             let line = file::line(&record, &container.state.borrow());
@@ -123,6 +123,7 @@ impl Container {
             Ok(())
         })
         .await
+        .map_err(|error| error.to_string())
     }
 
     /// Keeps its secrets and configs in memory until it starts.
@@ -172,7 +173,8 @@ impl Container {
     /// Persists the record and the state. Returns when they are on disk.
     pub(crate) async fn write(self: &Arc<Self>) -> Result<(), String> {
         let container = Arc::clone(self);
-        blocking(move || container.add(true)).await
+        let written = isolation::plain::blocking(move || container.add(true)).await;
+        written.map_err(|error| error.to_string())
     }
 
     /// Persists in the background, for changes that can be recovered after a crash.
@@ -197,13 +199,4 @@ impl Container {
         let line = file::line(&self.record(), &self.state.borrow());
         turn.add(&line, durably)
     }
-}
-
-/// Runs file I/O on a blocking thread.
-pub(crate) async fn blocking(
-    work: impl FnOnce() -> io::Result<()> + Send + 'static,
-) -> Result<(), String> {
-    let done = isolation::plain::spawn_blocking(work).await;
-    let done = done.unwrap_or_else(|error| Err(io::Error::other(error)));
-    done.map_err(|error| error.to_string())
 }

@@ -124,7 +124,7 @@ impl Engine {
         Box::pin(async move {
             let _timer = metrics::RECORDED.container_actions.time("changes");
             let layers = self.layers(&*self.0.find(reference)?)?;
-            blocking(move || Ok(layers.changes()?)).await
+            isolation::blocking::<_, FilesError>(move || Ok(layers.changes()?)).await
         })
     }
 
@@ -139,7 +139,8 @@ impl Engine {
         Box::pin(async move {
             let record = self.0.find(reference)?.record();
             let upper = self.0.paths.rootfs(&record.id).join("upper");
-            let writable = blocking(move || Ok(size_below(&upper))).await?;
+            let writable =
+                isolation::blocking::<_, FilesError>(move || Ok(size_below(&upper))).await?;
             let image = self.0.images.inspect(&record.image_id);
             let total = writable.saturating_add(image.map_or(0, |image| image.size));
             Ok(ContainerSize { writable, total })
@@ -163,14 +164,14 @@ impl Volume {
     /// The size of the volume's files in bytes. `None` if it is backed by a device or a server.
     pub async fn size(&self) -> Option<u64> {
         let content = self.options.is_empty().then(|| self.mountpoint.clone())?;
-        blocking(move || Ok(size_below(&content))).await.ok()
+        isolation::blocking::<_, FilesError>(move || Ok(size_below(&content)))
+            .await
+            .ok()
     }
 }
 
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, FilesError> + Send + 'static,
-) -> Result<T, FilesError> {
-    isolation::spawn_blocking(work)
-        .await
-        .map_err(FilesError::host)?
+impl From<isolation::Unfinished> for FilesError {
+    fn from(why: isolation::Unfinished) -> Self {
+        FilesError::Host(why.into())
+    }
 }

@@ -1,6 +1,6 @@
 //! Removing containers, with the slow part in the background.
 
-use crate::container::{Container, blocking, run_to_completion};
+use crate::container::{Container, run_to_completion};
 use crate::engine::{Engine, Inner};
 use crate::error::{RemoveError, StopError};
 use crate::events::ContainerAction;
@@ -135,8 +135,9 @@ impl Engine {
     /// Removes a container that does not run. The caller holds `busy`.
     async fn forget(&self, container: &Arc<Container>, volumes: bool) -> Result<(), RemoveError> {
         let (engine, removed) = (self.clone(), Arc::clone(container));
-        let work = blocking(move || engine.remove_files(&removed, volumes));
-        work.await.map_err(RemoveError::Record)?;
+        let work = isolation::plain::blocking(move || engine.remove_files(&removed, volumes));
+        work.await
+            .map_err(|error| RemoveError::Record(error.to_string()))?;
         self.0.forget(&container.record());
         container.state.send_modify(|state| {
             state.phase = Phase::Removed;

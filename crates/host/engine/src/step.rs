@@ -113,7 +113,7 @@ impl Engine {
             let ended = self.execute_step(&id, Arc::new(step), output).await;
             if self.0.get(&id).is_none() {
                 let engine = self.clone();
-                blocking(move || {
+                isolation::blocking::<_, StepError>(move || {
                     engine.0.volumes.started(&id);
                     engine.discard(&id);
                     Ok(())
@@ -156,7 +156,7 @@ impl Engine {
                 .cloned()
                 .collect();
             let images = self.0.images.clone();
-            let base = blocking(move || {
+            let base = isolation::blocking::<_, StepError>(move || {
                 images.keep(&chains).map_err(ChainError::from)?;
                 Ok(Base {
                     id: id.to_string(),
@@ -177,7 +177,8 @@ impl Engine {
         output: mpsc::Sender<Piece>,
     ) -> Result<Ended, StepError> {
         let (engine, id, prepared) = (self.clone(), id.to_owned(), Arc::clone(&step));
-        let (container, own_sources) = blocking(move || engine.make_step(id, &prepared)).await?;
+        let (container, own_sources) =
+            isolation::blocking::<_, StepError>(move || engine.make_step(id, &prepared)).await?;
         self.0.insert(Arc::clone(&container));
         let ended = container.wait(WaitCondition::NextExit);
         let started = self.start_step(&container, &step.root, own_sources).await;
@@ -206,7 +207,7 @@ impl Engine {
         }
         let (images, record) = (self.0.images.clone(), container.record());
         let upper = self.0.paths.rootfs(&record.id).join("upper");
-        let files = blocking(move || {
+        let files = isolation::blocking::<_, StepError>(move || {
             let mounts = record.config.mounts.iter().map(|mount| &*mount.target);
             let files = step.injected.files.iter().map(|file| &*file.target);
             let targets: Vec<_> = mounts.chain(files).collect();
@@ -315,9 +316,8 @@ impl HostMount {
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, StepError> + Send + 'static,
-) -> Result<T, StepError> {
-    let done = isolation::spawn_blocking(work).await;
-    done.map_err(io::Error::other)?
+impl From<isolation::Unfinished> for StepError {
+    fn from(why: isolation::Unfinished) -> Self {
+        StepError::Host(why.into())
+    }
 }

@@ -1,7 +1,7 @@
 //! Updates the limits or the restart policy of an existing container.
 
 use crate::config::{ContainerConfig, ResourceConfig, RestartPolicy};
-use crate::container::{Container, blocking, run_to_completion};
+use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::events::ContainerAction;
@@ -70,13 +70,13 @@ impl Engine {
                 container.id.clone(),
                 resources.limits(),
             );
-            blocking(move || {
+            isolation::plain::blocking(move || {
                 sandbox::change_limits(&parent, &id, &limits).map_err(std::io::Error::other)
             })
         };
         let changed = async {
             if at_once {
-                apply(&resources).await?;
+                apply(&resources).await.map_err(|error| error.to_string())?;
             }
             container
                 .change(|record| {
@@ -92,7 +92,7 @@ impl Engine {
         {
             tracing::warn!(
                 container = container.id,
-                error,
+                %error,
                 "some limits of a failed update stay in effect until the container exits"
             );
         }

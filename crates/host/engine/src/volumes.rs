@@ -135,7 +135,7 @@ impl Engine {
     ) -> BoxFuture<'_, Result<VolumeView, VolumeError>> {
         Box::pin(async move {
             let engine = self.clone();
-            blocking(move || engine.0.volumes.create(request)).await
+            isolation::blocking::<_, VolumeError>(move || engine.0.volumes.create(request)).await
         })
     }
 
@@ -150,7 +150,8 @@ impl Engine {
     ) -> BoxFuture<'a, Result<(), VolumeError>> {
         Box::pin(async move {
             let (engine, name) = (self.clone(), name.to_owned());
-            let removed = blocking(move || engine.0.volumes.remove(&name)).await;
+            let removed =
+                isolation::blocking::<_, VolumeError>(move || engine.0.volumes.remove(&name)).await;
             self.0.trash.notify_one();
             match removed {
                 Err(VolumeError::NotFound(_)) if force => Ok(()),
@@ -162,7 +163,8 @@ impl Engine {
     /// Removes the unused volumes for which `wanted` returns true.
     pub async fn prune_volumes(&self, wanted: impl Fn(&Volume) -> bool + Send + 'static) -> Pruned {
         let engine = self.clone();
-        let pruned = blocking(move || Ok(engine.0.volumes.prune(wanted))).await;
+        let pruned =
+            isolation::blocking::<_, VolumeError>(move || Ok(engine.0.volumes.prune(wanted))).await;
         self.0.trash.notify_one();
         pruned.unwrap_or_else(|error| {
             tracing::error!(%error, "cannot prune volumes");
@@ -176,11 +178,10 @@ impl Engine {
     }
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, VolumeError> + Send + 'static,
-) -> Result<T, VolumeError> {
-    let done = isolation::spawn_blocking(work).await;
-    done.unwrap_or_else(|error| Err(VolumeError::Invalid(error.to_string())))
+impl From<isolation::Unfinished> for VolumeError {
+    fn from(why: isolation::Unfinished) -> Self {
+        VolumeError::Invalid(why.to_string())
+    }
 }
 
 /// The volumes among a container's mounts.

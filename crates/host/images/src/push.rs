@@ -62,7 +62,9 @@ impl Images {
             let mut pushed = Vec::new();
             for (name, id) in tags {
                 let (inner, target) = (self.inner.clone(), name.clone());
-                let plan = blocking(move || PushPlan::of(&inner, id, &target)).await?;
+                let plan =
+                    isolation::blocking::<_, PushError>(move || PushPlan::of(&inner, id, &target))
+                        .await?;
                 pushed.push(
                     self.execute_push(plan, name, auth.clone(), &progress)
                         .await?,
@@ -82,10 +84,13 @@ impl Images {
     ) -> BoxFuture<'a, Result<Pushed, PushError>> {
         Box::pin(async move {
             let (inner, target, copy) = (self.inner.clone(), name.clone(), bundle.clone());
-            let plan = blocking(move || PushPlan::of_bundle(&inner, &copy, &target)).await?;
+            let plan = isolation::blocking::<_, PushError>(move || {
+                PushPlan::of_bundle(&inner, &copy, &target)
+            })
+            .await?;
             let pushed = self.execute_push(plan, name, auth, &progress).await;
             let (inner, config) = (self.inner.clone(), bundle.id().0);
-            blocking(move || Ok(inner.discard(vec![config])?)).await?;
+            isolation::blocking::<_, PushError>(move || Ok(inner.discard(vec![config])?)).await?;
             pushed
         })
     }
@@ -200,7 +205,9 @@ impl Push<'_> {
             names: vec![self.name.with_digest(digest.clone())],
         };
         let inner = self.inner.clone();
-        if let Err(error) = blocking(move || remember(&inner, naming, &manifest)).await {
+        if let Err(error) =
+            isolation::blocking::<_, PushError>(move || remember(&inner, naming, &manifest)).await
+        {
             // The push itself has succeeded.
             tracing::warn!(%error, "the digest of a pushed image could not be recorded");
         }
@@ -242,7 +249,10 @@ impl Push<'_> {
                 part.layer.clone(),
                 self.progress.clone(),
             );
-            packed = blocking(move || Ok(pack::pack(&store, &layer, &progress)?)).await?;
+            packed = isolation::blocking::<_, PushError>(move || {
+                Ok(pack::pack(&store, &layer, &progress)?)
+            })
+            .await?;
             (Blob::of(&packed), packed.path().to_owned())
         } else {
             (
@@ -305,9 +315,8 @@ fn remember(inner: &Inner, naming: Naming, manifest: &[u8]) -> Result<(), PushEr
     Ok(())
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, PushError> + Send + 'static,
-) -> Result<T, PushError> {
-    let done = isolation::spawn_blocking(work).await;
-    done.map_err(|error| StoreError::new("push the image", error.into()))?
+impl From<isolation::Unfinished> for PushError {
+    fn from(why: isolation::Unfinished) -> Self {
+        StoreError::new("push the image", why.into()).into()
+    }
 }

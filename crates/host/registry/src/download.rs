@@ -56,6 +56,7 @@ impl Registries {
             let failed = |why| RegistryError::Unreachable {
                 url: shown(&public),
                 why,
+                lacks_tls: false,
             };
             // Plain HTTP must work on a host that has no CA certificates.
             let client = self.client(

@@ -51,6 +51,8 @@ pub enum RegistryError {
         url: String,
         /// The causes.
         why: String,
+        /// Whether a registry has answered, but without TLS.
+        lacks_tls: bool,
     },
     /// The connection broke repeatedly.
     #[error("the connection to {registry} broke: {why}")]

@@ -21,6 +21,7 @@ use crate::reference::{DEFAULT_DOMAIN, Reference};
 use crate::repository::Repository;
 use crate::retry::{Attempts, OnWait, Wait};
 use notation::error::with_causes;
+use notation::reason::released;
 
 /// A registry that does not accept a connection within this time is down.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -32,10 +33,6 @@ const USER_AGENT: &str = concat!("starling/", env!("CARGO_PKG_VERSION"));
 const HUB: &str = "registry-1.docker.io";
 /// The maximum number of bytes read from an error response.
 const MAX_REASON: usize = 64 << 10;
-/// The rustls error for a peer that does not speak TLS.
-const NO_TLS: &str = "InvalidContentType";
-/// The verifier's error on a host without CA certificates.
-const NO_AUTHORITIES: &str = "No CA certificates were loaded";
 /// Docker's error for a peer that does not speak TLS.
 const PLAIN_HTTP: &str = "http: server gave HTTP response to HTTPS client";
 
@@ -139,12 +136,20 @@ impl Registries {
             on_wait,
         };
         match connection.ping().await {
-            Err(RegistryError::Unreachable { url, why }) if insecure => {
+            Err(RegistryError::Unreachable {
+                url,
+                why,
+                lacks_tls,
+            }) if insecure => {
                 connection.base = format!("http://{host}");
                 match connection.ping().await {
                     // The TLS error is more informative, unless the server does not speak TLS.
-                    Err(RegistryError::Unreachable { .. }) if !why.starts_with(PLAIN_HTTP) => {
-                        return Err(RegistryError::Unreachable { url, why });
+                    Err(RegistryError::Unreachable { .. }) if !lacks_tls => {
+                        return Err(RegistryError::Unreachable {
+                            url,
+                            why,
+                            lacks_tls,
+                        });
                     }
                     greeted => greeted?,
                 }
@@ -190,7 +195,7 @@ pub(crate) fn host_of(domain: &str) -> &str {
 
 /// Describes a TLS setup failure, with advice if the host has no CA certificates.
 fn no_tls(causes: &str) -> String {
-    if causes.contains(NO_AUTHORITIES) {
+    if released::host_lacks_authorities(causes) {
         "this host has no trusted CA certificates: install the package ca-certificates".to_owned()
     } else {
         format!("cannot set up TLS: {causes}")
@@ -240,8 +245,10 @@ impl Connection {
             let error = match self.client.get(&url).send().await {
                 // A server that hangs up on plain HTTP may not be a registry at all. TLS proves its identity.
                 Err(error) if error.is_connect() || self.base.starts_with("http:") => {
+                    let causes = send_failure(error);
                     return Err(RegistryError::Unreachable {
-                        why: not_reached(&self.registry, send_failure(error)),
+                        lacks_tls: released::peer_lacks_tls(&causes),
+                        why: not_reached(&self.registry, causes),
                         url,
                     });
                 }
@@ -411,7 +418,7 @@ fn without_layers(causes: &str) -> String {
 
 /// Explains why a registry is unreachable. If it has no TLS, uses Docker's message and adds advice.
 fn not_reached(domain: &str, causes: String) -> String {
-    if causes.contains(NO_TLS) {
+    if released::peer_lacks_tls(&causes) {
         format!(
             "{PLAIN_HTTP} (if this registry has no TLS, start the daemon with --insecure-registry {domain})"
         )

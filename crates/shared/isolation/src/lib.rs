@@ -9,9 +9,9 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
-pub use plain::Blocking;
+pub use plain::{Blocking, Unfinished};
 pub use shared::{Critical, Mutex, MutexGuard, critical, lock, poisoned, read_lock, write_lock};
-pub use tasks::{inherit, run_limited, run_to_completion, spawn, spawn_blocking};
+pub use tasks::{blocking, inherit, run_limited, run_to_completion, spawn, spawn_blocking};
 
 use std::cell::Cell;
 use std::fmt;

@@ -26,6 +26,51 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     Blocking::start(work, start_blocking)
 }
 
+/// Runs fallible work on a blocking thread.
+///
+/// # Errors
+/// When the work fails, or does not finish.
+pub async fn blocking<T: Send + 'static, E: From<Unfinished> + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, E> {
+    spawn_blocking(work).await.map_err(Unfinished::from)?
+}
+
+/// Why work on another thread has no result.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Unfinished {
+    /// The panic's message is only in the log.
+    Panicked,
+    /// The runtime was shut down before the work began.
+    ShutDown,
+}
+
+impl From<JoinError> for Unfinished {
+    fn from(error: JoinError) -> Unfinished {
+        match error.is_panic() {
+            true => Unfinished::Panicked,
+            false => Unfinished::ShutDown,
+        }
+    }
+}
+
+impl std::fmt::Display for Unfinished {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Unfinished::Panicked => crate::Panicked.fmt(f),
+            Unfinished::ShutDown => f.write_str("the process is stopping: try again"),
+        }
+    }
+}
+
+impl std::error::Error for Unfinished {}
+
+impl From<Unfinished> for std::io::Error {
+    fn from(why: Unfinished) -> std::io::Error {
+        std::io::Error::other(why)
+    }
+}
+
 pub(crate) fn start_blocking(work: BoxedWork) -> JoinHandle<BoxedResult> {
     tokio::task::spawn_blocking(work)
 }

@@ -38,6 +38,17 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     Blocking::start(work, start_inheriting)
 }
 
+/// Like [`plain::blocking`].
+///
+/// # Errors
+/// When the work fails, or does not finish.
+pub async fn blocking<T: Send + 'static, E: From<plain::Unfinished> + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, E> {
+    let ended = spawn_blocking(work).await;
+    ended.map_err(plain::Unfinished::from)?
+}
+
 fn start_inheriting(work: BoxedWork) -> JoinHandle<BoxedResult> {
     plain::start_blocking(Box::new(inherit(work)))
 }

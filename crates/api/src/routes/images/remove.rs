@@ -1,7 +1,7 @@
 //! `DELETE /images/{name}` and `POST /images/prune`.
 
 use super::list::dangling;
-use super::{blocking, users};
+use super::users;
 use crate::body::{Body, json};
 use crate::error::image_error;
 use crate::events::{event, of_removal};
@@ -54,7 +54,7 @@ pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, Api
         }
         Ok(report(&api, removals))
     };
-    Ok(json(&blocking(work).await?))
+    Ok(json(&isolation::blocking::<_, ApiError>(work).await?))
 }
 
 pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
@@ -90,7 +90,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
             space_reclaimed: pruned.bytes,
         })
     };
-    Ok(json(&blocking(work).await?))
+    Ok(json(&isolation::blocking::<_, ApiError>(work).await?))
 }
 
 /// Publishes the events and returns the response entries.

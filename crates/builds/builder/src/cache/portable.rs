@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::io::{AsyncWriteExt, BufReader};
 
 use super::{Made, layers};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::progress::Vertex;
 use crate::snapshot::Snapshot;
 use crate::{Error, Reader, Result};
@@ -94,7 +94,7 @@ impl Imported {
         tokio::io::copy_buf(&mut BufReader::with_capacity(BUFFER, bytes), &mut file).await?;
         file.flush().await?;
         let file = file.into_std().await;
-        blocking(move |_| {
+        cancelable(move |_| {
             // The tar reader's errors quote the file's contents.
             let archive = Archive::scan(file).map_err(|_| damaged("it is not a tar archive"))?;
             let manifest: Value = parse(&archive.document("manifest.json")?)?;
@@ -156,7 +156,7 @@ impl Offer {
     ) -> Result<Snapshot> {
         let (offer, store, below) = (self.clone(), images.clone(), parent.clone());
         let mut stacked =
-            blocking(move |_| offer.cache.stack(&store, &offer.made.layer, &below)).await?;
+            cancelable(move |_| offer.cache.stack(&store, &offer.made.layer, &below)).await?;
         if let (None, Layers::Registry(peeked)) = (&stacked, &self.cache.layers) {
             stacked = Some(
                 images

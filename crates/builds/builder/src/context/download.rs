@@ -12,7 +12,7 @@ use sha2::{Digest, Sha384, Sha512};
 use super::Contexts;
 use super::fetched::{Fetched, Origin};
 use super::receive::{Meter, pieces};
-use crate::cancel::{Cancel, blocking};
+use crate::cancel::{Cancel, cancelable};
 use crate::error::{Error, Result};
 use crate::files::spool::{Incoming, Stored, pass};
 use crate::files::tree::{Node, seconds, split};
@@ -126,7 +126,7 @@ impl Contexts {
         };
         let (sender, mut pieces) = pieces::<Bytes>();
         let mut file = Incoming::new(&self.scratch);
-        let write = blocking(move |_| {
+        let write = cancelable(move |_| {
             while let Some(piece) = pieces.blocking_recv() {
                 file.write_all(&piece)?;
             }
@@ -164,7 +164,7 @@ async fn client(url: &Url) -> Result<Client> {
             .read_timeout(READ_TIMEOUT);
         if direct { builder.no_proxy() } else { builder }
     };
-    blocking(move |_| {
+    cancelable(move |_| {
         let client = match builder().build() {
             Err(_) if plain => builder().tls_certs_only([]).build(),
             client => client,
@@ -184,8 +184,8 @@ async fn verify(fetched: &Fetched, wanted: &str) -> Result<()> {
     let content = fetched.content.clone();
     let sum = match algorithm {
         "sha256" => content.sum.sha256.to_vec(),
-        "sha384" => blocking(move |cancel| sum::<Sha384>(&content, cancel)).await?,
-        "sha512" => blocking(move |cancel| sum::<Sha512>(&content, cancel)).await?,
+        "sha384" => cancelable(move |cancel| sum::<Sha384>(&content, cancel)).await?,
+        "sha512" => cancelable(move |cancel| sum::<Sha512>(&content, cancel)).await?,
         _ => {
             return Err(Error::invalid(format!(
                 "unsupported digest algorithm {algorithm:?}: use sha256"

@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use super::mirrors::id_of;
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::error::Result;
 use crate::files::spool::{Incoming, Scratch, Stored, Sum};
 use crate::usage::{Record, RecordKind, RecordStore};
@@ -88,7 +88,7 @@ impl FetchCache {
     /// Also returns `None` for an unreadable file, which is then fetched again.
     pub(super) async fn get(&self, key: &str) -> Option<Fetched> {
         let (path, temp) = (self.path(key), self.scratch.temp_path());
-        let read = blocking(move |_| {
+        let read = cancelable(move |_| {
             fs::hard_link(path, &temp.0)?;
             let file = File::open(&temp.0)?;
             let (note, size) = read_note(&file)?;
@@ -103,7 +103,7 @@ impl FetchCache {
 
     pub(super) async fn put(&self, key: &str, origin: Origin, file: Incoming) -> Result<Fetched> {
         let (path, second) = (self.path(key), self.scratch.temp_path());
-        blocking(move |_| {
+        cancelable(move |_| {
             let content = file.alone()?;
             let note = Note {
                 format: FORMAT,

@@ -14,7 +14,7 @@ use images::tarball::EntryKind;
 
 use super::Contexts;
 use super::fetched::{Fetched, Origin};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::error::{Error, Result};
 use crate::files::archive;
 use crate::files::disk::Disk;
@@ -136,7 +136,7 @@ impl Contexts {
             *keep_git_dir,
             Incoming::new(&self.scratch),
         );
-        let (file, warning) = blocking(move |cancel| {
+        let (file, warning) = cancelable(move |cancel| {
             let files = files(&git.work_tree(), &directory, keep_git_dir)?;
             archive::write(&files, &mut file, cancel)?;
             Ok((file, lfs::warning(&files)?))
@@ -155,9 +155,9 @@ impl Contexts {
 
 /// Returns advice for a git error message.
 fn advice(stderr_text: &str) -> &'static str {
-    if stderr_text.contains("could not read Username") {
+    if notation::reason::released::git_lacks_token(stderr_text) {
         " (give the build a valid token: --secret id=GIT_AUTH_TOKEN)"
-    } else if stderr_text.contains("Permission denied (") {
+    } else if notation::reason::released::git_lacks_key(stderr_text) {
         " (forward your SSH key to the build: --ssh default)"
     } else {
         ""

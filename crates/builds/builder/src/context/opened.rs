@@ -10,7 +10,7 @@ use tokio::io::AsyncReadExt;
 
 use super::receive::{Meter, Pieces, pieces};
 use super::{ClientDirectory, Context, Contexts, DOCKERFILE, GitSource, Selection};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::error::{Error, Result};
 use crate::files::spool::BUFFER;
 use crate::progress::Vertex;
@@ -71,13 +71,14 @@ impl Contexts {
                 let source = GitSource::parse(url, None, keep_git_dir)?;
                 let tar = self.checkout(&source, session, vertex).await?.tar;
                 OpenContext::Remote(
-                    blocking(move |cancel| Context::of_tar(tar.open()?, &scratch, cancel)).await?,
+                    cancelable(move |cancel| Context::of_tar(tar.open()?, &scratch, cancel))
+                        .await?,
                 )
             }
             ContextSource::Remote(url) => {
                 let file = self.download(url, None, vertex).await?;
                 OpenContext::Remote(
-                    blocking(move |cancel| Context::of_stream(file.open()?, &scratch, cancel))
+                    cancelable(move |cancel| Context::of_stream(file.open()?, &scratch, cancel))
                         .await?,
                 )
             }
@@ -87,7 +88,7 @@ impl Contexts {
     async fn upload(&self, mut reader: Reader, vertex: &Vertex) -> Result<Context> {
         let (sender, pieces) = pieces();
         let scratch = self.scratch.clone();
-        let unpack = blocking(move |cancel| {
+        let unpack = cancelable(move |cancel| {
             Context::of_stream(Stream(pieces, Bytes::new()), &scratch, cancel)
         });
         let read = async move {
@@ -150,7 +151,7 @@ impl OpenContext {
             _ => format!("failed to read dockerfile: open {filename}: no such file or directory"),
         };
         let filtered = !matches!(self, Self::Remote(_));
-        blocking(move |_| {
+        cancelable(move |_| {
             for name in names {
                 if let Some(text) = context.text(&name)? {
                     let ignore = context
@@ -172,7 +173,7 @@ impl OpenContext {
         let context = self
             .load_files(vec![IGNORE_FILE.to_owned()], TRANSFERRING, vertex)
             .await?;
-        blocking(move |_| {
+        cancelable(move |_| {
             Ok(match context.text(IGNORE_FILE)? {
                 Some(text) => IgnoreFile::Text(text),
                 None if context.0.find(IGNORE_FILE.as_bytes()).is_some() => IgnoreFile::Elsewhere,
@@ -228,7 +229,7 @@ impl OpenContext {
                     .filter(|path| ignore.matches(path));
                 let (mut context, ignored): (_, Vec<_>) =
                     (context.clone(), ignored.map(str::to_owned).collect());
-                blocking(move |_| {
+                cancelable(move |_| {
                     for path in ignored {
                         Arc::make_mut(&mut context.0).remove(path.as_bytes());
                     }

@@ -10,7 +10,7 @@ use images::tarball::{Entry, EntryKind};
 use tokio::sync::mpsc;
 
 use super::{ClientDirectory, Context, Contexts, Offered, Selection};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::error::{Error, Result};
 use crate::files::spool::{Incoming, Scratch, Spool, Stored};
 use crate::files::tree::{Index, Node, split};
@@ -91,7 +91,7 @@ impl Contexts {
             self.scratch.clone(),
             directory.key().starts_with(UNIQUE_KEY),
         );
-        let mut listing = blocking(move |_| {
+        let mut listing = cancelable(move |_| {
             let mut listing = Listing {
                 entries,
                 contents: BTreeMap::new(),
@@ -105,7 +105,7 @@ impl Contexts {
         let mut left = listing.missing.len();
         transfer.request(listing.missing.iter().copied().collect());
         let (sender, pieces) = pieces();
-        let store = blocking(move |_| {
+        let store = cancelable(move |_| {
             listing
                 .store(pieces)
                 .and_then(|()| listing.into_context())

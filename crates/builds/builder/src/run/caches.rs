@@ -17,7 +17,7 @@ use images::{Digest, Images};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::error::{Error, Result};
 use crate::progress::Vertex;
 use crate::snapshot::Snapshot;
@@ -165,7 +165,7 @@ impl Caches {
             }
             freed.await;
         };
-        blocking(move |_| {
+        cancelable(move |_| {
             for (lease, request) in leases.iter().zip(&requests) {
                 lease.prepare(request).map_err(Error::because(format!(
                     "cannot create the cache mount {}",

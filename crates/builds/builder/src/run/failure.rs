@@ -10,7 +10,7 @@ use images::Images;
 use rustix::fs::OFlags;
 use sandbox::View;
 
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::error::{Error, ErrorKind};
 use crate::snapshot::{Snapshot, view};
 
@@ -39,7 +39,7 @@ pub(super) async fn explain(
         "process {command:?} did not complete successfully: exit code: {code}"
     )];
     let (images, seen) = (engine.images().clone(), step.clone());
-    let found = blocking(move |_| {
+    let found = cancelable(move |_| {
         let files = Files::of(&images, &seen)?;
         let shell = SHELLS
             .into_iter()

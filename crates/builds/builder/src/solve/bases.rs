@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::Build;
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::progress::Vertex;
 use crate::session::credentials;
 use crate::snapshot::Snapshot;
@@ -113,7 +113,7 @@ impl Build<'_> {
             images.clone(),
             format!("{name} was just removed; build again"),
         );
-        blocking(move |_| {
+        cancelable(move |_| {
             let snapshot = images.chain_of(&id).map_err(Error::because(&gone))?;
             Base::new(&images.document(&id).map_err(Error::failed)?, snapshot)
         })

@@ -13,7 +13,7 @@ use images::Digest;
 use super::bases::{Base, host_platform};
 use super::{Build, Origin};
 use crate::cache::hash;
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::context::{Context, IgnoreFile, OpenContext};
 use crate::progress::Vertex;
 use crate::{ContextSource, Error, Location, NamedContext, NoCache, Result, Source, Warning};
@@ -212,13 +212,13 @@ impl Build<'_> {
     pub(super) async fn plan(&self, file: &File) -> Result<(BuildPlan, Bases)> {
         let (text, options) = (file.text.clone(), file.options.clone());
         let (parsed, options) =
-            blocking(move |_| Ok((Dockerfile::parse_for(&text, &options), options))).await?;
+            cancelable(move |_| Ok((Dockerfile::parse_for(&text, &options), options))).await?;
         let given = Arc::new((parsed.map_err(|error| file.refusal(error))?, options));
         let (mut bases, mut known) = (Bases::new(), dockerfile::Bases::new());
         loop {
             let (given, so_far) = (given.clone(), known.clone());
             let planned =
-                blocking(move |_| Ok(dockerfile::plan(&given.0, &given.1, &so_far))).await?;
+                cancelable(move |_| Ok(dockerfile::plan(&given.0, &given.1, &so_far))).await?;
             let needs = match planned.map_err(|error| file.refusal(error))? {
                 Planned::Ready(plan) => return Ok((*plan, bases)),
                 Planned::Needs(needs) => needs,

@@ -11,7 +11,7 @@ use super::graph::{Graph, Hit};
 use super::keys::{StepInputs, mounted};
 use super::outlook::Prediction;
 use crate::cache::{Made, Offer, now};
-use crate::cancel::blocking;
+use crate::cancel::cancelable;
 use crate::run::Job;
 use crate::snapshot::Snapshot;
 use crate::{Error, Result};
@@ -158,7 +158,7 @@ impl Graph<'_> {
 
     async fn restack(&self, top: Snapshot, onto: &Snapshot) -> Result<Snapshot> {
         let (images, onto) = (self.build.shared.images.clone(), onto.clone());
-        blocking(move |_| images.restack(&top, &onto).map_err(Error::failed)).await
+        cancelable(move |_| images.restack(&top, &onto).map_err(Error::failed)).await
     }
 
     async fn make(&self, index: usize, reading: StepInputs, parent: &Snapshot) -> Result<Snapshot> {

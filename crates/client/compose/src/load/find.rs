@@ -213,7 +213,7 @@ impl Loader<'_> {
                 &node.location,
                 &mut self.warnings,
             );
-            written = name.map_err(|why| node.error("name", why))?;
+            written = name.map_err(|error| node.error("name", error.why))?;
         }
         let directory = &self.project.directory;
 

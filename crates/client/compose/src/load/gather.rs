@@ -141,7 +141,8 @@ impl Loader<'_> {
                     &node.location,
                     &mut self.warnings,
                 );
-                node.value = Value::Text(text.map_err(|why| node.error(&path.join("."), why))?);
+                node.value =
+                    Value::Text(text.map_err(|error| node.error(&path.join("."), error.why))?);
             }
             Ok::<_, Error>(())
         })?;

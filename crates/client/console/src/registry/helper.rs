@@ -2,6 +2,7 @@
 
 use super::Credentials;
 use client::{Error, Result};
+use notation::reason::released::helper_lacks_credentials;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
@@ -11,8 +12,6 @@ use std::process::{Command, Stdio};
 const MAX_ANSWER: u64 = 1 << 20;
 /// The username that marks an identity token.
 const TOKEN: &str = "<token>";
-/// The message of a helper that has no credentials. It is not an error.
-const NOT_FOUND: &str = "credentials not found";
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -40,7 +39,7 @@ impl Helper {
     pub(super) fn get(&self, registry: &str) -> Result<Credentials> {
         let answer = match self.run("get", registry.as_bytes())? {
             Ok(answer) => answer,
-            Err(why) if why.starts_with(NOT_FOUND) => return Ok(Credentials::default()),
+            Err(why) if helper_lacks_credentials(&why) => return Ok(Credentials::default()),
             Err(why) => return Err(self.failed("get", &why)),
         };
         // Omit serde_json's error, which may quote the secret.
@@ -79,7 +78,7 @@ impl Helper {
     /// Erases a registry's credentials, if the helper has any.
     pub fn erase(&self, registry: &str) -> Result<()> {
         match self.run("erase", registry.as_bytes())? {
-            Err(why) if !why.starts_with(NOT_FOUND) => Err(self.failed("erase", &why)),
+            Err(why) if !helper_lacks_credentials(&why) => Err(self.failed("erase", &why)),
             _ => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! Creates an image from a container's changes.
 
+use super::FilesError;
 use super::pack::Tar;
-use super::{FilesError, blocking};
 use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::PauseError;
@@ -91,7 +91,7 @@ impl Engine {
                 ))
             })
         });
-        blocking(move || {
+        isolation::blocking::<_, FilesError>(move || {
             let tar = Tar::new(
                 layers.members()?.chain(removed),
                 Owners::default(),

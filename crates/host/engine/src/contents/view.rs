@@ -1,6 +1,6 @@
 //! Access to a container's root: through its own mounts while it runs, and through new mounts otherwise.
 
-use super::{FilesError, blocking};
+use super::FilesError;
 use crate::container::{Container, run_to_completion};
 use crate::engine::Engine;
 use crate::error::FindError;
@@ -45,7 +45,7 @@ impl Engine {
                 Some(view) => view,
                 None => engine.mount_view(&container, scope).await?,
             };
-            blocking(move || work(view)).await
+            isolation::blocking::<_, FilesError>(move || work(view)).await
         })
         .await
     }
@@ -69,7 +69,7 @@ impl Engine {
                     .map_err(FilesError::host)?
             }
         }
-        let view = blocking(move || {
+        let view = isolation::blocking::<_, FilesError>(move || {
             let mut spec = spec::build(&record, &paths, lower, &sources, Injected::default())
                 .map_err(FilesError::host)?;
             // Otherwise unmounting would wait for a sync of the entire file system.
@@ -96,5 +96,6 @@ async fn enter(container: &Container, scope: Scope) -> Result<Option<View>, File
     if pid == 0 {
         return Ok(None);
     }
-    blocking(move || Ok(View::enter(&id, pid, scope == Scope::Bare)?)).await
+    isolation::blocking::<_, FilesError>(move || Ok(View::enter(&id, pid, scope == Scope::Bare)?))
+        .await
 }

@@ -5,7 +5,7 @@ use super::archive::{stream, tree};
 use super::extract::Extraction;
 use super::pack::Tar;
 use super::walk::Node;
-use super::{FilesError, TarStream, blocking};
+use super::{FilesError, TarStream};
 use crate::engine::Engine;
 use crate::files;
 use crate::volumes::Volume;
@@ -77,7 +77,7 @@ impl Engine {
             if !live {
                 self.0.volumes.check_no_upload(name)?;
             }
-            let tar = blocking(move || pack(&volume.mountpoint));
+            let tar = isolation::blocking::<_, FilesError>(move || pack(&volume.mountpoint));
             let (source, name) = (format!("volume {name}"), name.to_owned());
             let check = move || loop {
                 let event = match events.try_recv() {
@@ -130,7 +130,7 @@ impl Engine {
             self.prepare_snapshot(vec![name.to_owned()], options, None, Default::default());
         let snapshot = prepared.await?.take().await?;
         let (directory, aborted) = (snapshot.directory(name), snapshot.aborted());
-        let tar = blocking(move || pack(&directory)).await?;
+        let tar = isolation::blocking::<_, FilesError>(move || pack(&directory)).await?;
         let tar = tar.chain(AtEnd(Some(snapshot.verifier())));
         let check = move || snapshot.check().map_err(io::Error::other);
         Ok(stream(tar, format!("volume {name}"), aborted, check))
@@ -148,7 +148,7 @@ impl Engine {
         mut tar: impl Read + Send + 'static,
     ) -> Result<(), FilesError> {
         let (engine, volume, asked) = (self.clone(), name.to_owned(), how.clone());
-        let staging = blocking(move || {
+        let staging = isolation::blocking::<_, FilesError>(move || {
             // A manager admits no import during a move, so a sealed copy is from one that the swarm has forgotten.
             if asked.mark.is_some() {
                 engine.0.volumes.retire_sealed(&volume)?;
@@ -173,7 +173,7 @@ impl Engine {
         });
         let ((staging, admitted), name) = (staging.await?, name.to_owned());
         // A step of its own, which does not run if the caller has given up in the meantime.
-        blocking(move || {
+        isolation::blocking::<_, FilesError>(move || {
             let (engine, directory) = (&staging.0, &staging.1);
             // A remapped container's setuid files belong to the host's root; see `remap`.
             let is_private = engine.defaults().remap.is_some();

@@ -22,7 +22,7 @@ pub(crate) use pauses::Pauses;
 use super::mirror::{Hash, fingerprint};
 use crate::clock;
 use crate::container::Container;
-use crate::contents::{FilesError, blocking, refuse_device};
+use crate::contents::{FilesError, refuse_device};
 use crate::engine::Engine;
 use area::{Area, Owner};
 use copier::Copier;
@@ -120,11 +120,12 @@ impl Engine {
         volumes.dedup();
         self.check_snapshot(&volumes, options.stop)?;
         let host = self.clone();
-        let area = blocking(move || Ok(Area::create(host, work)?)).await?;
+        let area =
+            isolation::blocking::<_, FilesError>(move || Ok(Area::create(host, work)?)).await?;
         let (names, shared) = (volumes.clone(), area.share());
         let open = move || names.iter().map(|it| Copier::new(&shared, it)).collect();
         let mut prepared = PreparedSnapshot {
-            copiers: blocking(open).await?,
+            copiers: isolation::blocking::<_, FilesError>(open).await?,
             engine: self.clone(),
             volumes,
             options,
@@ -153,7 +154,8 @@ impl PreparedSnapshot {
             self.log(pause);
             let area = self.area.share();
             Ok(Snapshot {
-                fingerprint: blocking(move || fingerprint_of(&area)).await?,
+                fingerprint: isolation::blocking::<_, FilesError>(move || fingerprint_of(&area))
+                    .await?,
                 engine: self.engine,
                 area: self.area,
                 taken_at: Timestamp(at.cast_signed()),
@@ -252,7 +254,7 @@ impl PreparedSnapshot {
     /// If the future is dropped, the work ends when the snapshot is.
     async fn on_thread(&mut self, work: copier::Work) -> Result<(), FilesError> {
         let (mut copiers, area) = (std::mem::take(&mut self.copiers), self.area.share());
-        let done = blocking(move || {
+        let done = isolation::blocking::<_, FilesError>(move || {
             let done = work(&mut copiers, &area);
             // An abort is the cause of any other error.
             area.check().and(done).map(|()| copiers)

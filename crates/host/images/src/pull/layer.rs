@@ -91,7 +91,7 @@ impl Job {
         let turn = async { (lock.lock().await, puller.downloads.acquire().await) };
         let turn = stop.run_until_cancelled(turn).await.ok_or_else(aborted)?;
         let (job, listener) = (self.clone(), progress.clone());
-        let staged = match blocking(move || job.unpack_stored(&listener)).await?? {
+        let staged = match isolation::blocking(move || job.unpack_stored(&listener)).await? {
             Some(staged) => staged,
             None => self.download(source, stop).await?,
         };
@@ -99,7 +99,7 @@ impl Job {
         progress.bytes(id, "Extracting", self.size, self.size);
         if staged.layer.size >= EARLY_SYNC_BYTES {
             let store = self.inner.store.clone();
-            blocking(move || store.sync()).await??;
+            isolation::blocking::<_, PullError>(move || Ok(store.sync()?)).await?;
         }
         progress.status(id, "Pull complete");
         Ok(staged)
@@ -146,7 +146,7 @@ impl Job {
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         let incoming = DownloadReader::new(pieces, self.size);
         let job = self.clone();
-        let consumer = blocking(move || job.receive(incoming));
+        let consumer = isolation::blocking(move || job.receive(incoming));
         let meter = progress.meter(id, "Downloading", self.size);
         let mut received = 0;
         meter(received);
@@ -166,7 +166,7 @@ impl Job {
         if let Some(Err(DownloadError::Registry(error))) = ended {
             return Err(explain(source.reference, LAYER)(error));
         }
-        let staged = staged??;
+        let staged = staged?;
         progress.status(id, "Verifying Checksum");
         progress.status(id, "Download complete");
         Ok(staged)
@@ -240,9 +240,8 @@ pub(super) fn failure(blob: &Digest, error: LayerError) -> PullError {
     }
 }
 
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, PullError> {
-    let done = isolation::spawn_blocking(work).await;
-    done.map_err(|error| PullError::Interrupted(error.to_string()))
+impl From<isolation::Unfinished> for PullError {
+    fn from(why: isolation::Unfinished) -> Self {
+        PullError::Interrupted(why.to_string())
+    }
 }

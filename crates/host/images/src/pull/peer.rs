@@ -134,7 +134,7 @@ impl Images {
     /// Begins to receive the image `id`, whose configuration is `config`.
     pub async fn receive(&self, id: &ImageId, config: Vec<u8>) -> Result<Incoming, ReceiveError> {
         let (inner, id) = (self.inner.clone(), id.clone());
-        blocking(move || Incoming::begin(inner, id, config)).await
+        isolation::blocking::<_, ReceiveError>(move || Incoming::begin(inner, id, config)).await
     }
 }
 
@@ -187,8 +187,9 @@ impl Incoming {
         };
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
         let inner = self.inner.clone();
-        let unpacking =
-            blocking(move || unpack(&inner, DownloadReader::new(pieces, size.blob), size, &plan));
+        let unpacking = isolation::blocking::<_, ReceiveError>(move || {
+            unpack(&inner, DownloadReader::new(pieces, size.blob), size, &plan)
+        });
         let (store, behind) = (&self.inner.store, &mut self.behind);
         let forwarding = async move {
             let (mut blob, mut left) = (std::pin::pin!(blob), size.blob);
@@ -222,7 +223,7 @@ impl Incoming {
     pub async fn finish(mut self) -> Result<(), ReceiveError> {
         self.behind.wait().await?;
         let fetched = std::mem::take(&mut self.fetched);
-        blocking(move || {
+        isolation::blocking::<_, ReceiveError>(move || {
             let published = fetched.publish(&self.inner, std::slice::from_ref(&self.config));
             let _holds = published.map_err(|error| match error {
                 PullError::Store(error) => error.into(),
@@ -315,9 +316,8 @@ fn unpack(
     Ok((staged.map_err(of_layer)?, hold))
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, ReceiveError> + Send + 'static,
-) -> Result<T, ReceiveError> {
-    let done = isolation::spawn_blocking(work).await;
-    done.map_err(|error| StoreError::new("receive the image", error.into()))?
+impl From<isolation::Unfinished> for ReceiveError {
+    fn from(why: isolation::Unfinished) -> Self {
+        StoreError::new("receive the image", why.into()).into()
+    }
 }

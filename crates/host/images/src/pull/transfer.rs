@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio_util::sync::CancellationToken;
 
-use super::layer::{Job, Source, blocking, failure};
+use super::layer::{Job, Source, failure};
 use crate::catalog::Inner;
 use crate::digest::Digest;
 use crate::document::Descriptor;
@@ -89,14 +89,15 @@ pub(super) async fn layers(
         return Ok(fetched);
     };
     let (inner, disk_failed) = (inner.clone(), matches!(error, PullError::Store(_)));
-    blocking(move || {
+    isolation::spawn_blocking(move || {
         drop(fetched);
         // Keep complete blobs for the next attempt, unless they may have filled the disk.
         if disk_failed && let Err(error) = inner.discard(blobs) {
             tracing::warn!(%error, "the blobs of a failed pull stay until the next prune");
         }
     })
-    .await?;
+    .await
+    .map_err(isolation::Unfinished::from)?;
     Err(error)
 }
 

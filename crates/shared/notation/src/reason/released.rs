@@ -1,6 +1,10 @@
 //! The one reader of messages, for what arrives without a value: from Docker, from a node or daemon up to 0.3.0, or from
 //! a record whose released format has only a text. The texts are those of the releases, so they never change with today's wording.
 
+mod programs;
+
+pub use programs::*;
+
 use super::{Code, Field, ImageReason, Reason};
 
 const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more than half of the managers are online.";
@@ -41,6 +45,13 @@ pub fn move_failed_on(error: &str, host: &str) -> bool {
 /// Whether the stored error of a move says that an operator canceled it.
 pub fn move_was_canceled(error: &str) -> bool {
     error == "the move was canceled"
+}
+
+/// The stored reason of a floating address, without the flaw of its holder, which precedes it while there is one.
+pub fn address_reason(stored: &str) -> &str {
+    let flawed = stored.strip_prefix("NOT ACTIVE: ");
+    let flawed = flawed.and_then(|rest| rest.split_once("; "));
+    flawed.map_or(stored, |(_, reason)| reason)
 }
 
 /// Whether the stored error of a container's exit says that its host shut down.

@@ -51,9 +51,7 @@ pub(super) fn shown(
     old: &FloatingAddress,
     flaw: Option<&str>,
 ) -> Option<Vec<Change>> {
-    let earlier = old.reason.strip_prefix(NOT_ACTIVE);
-    let earlier = earlier.and_then(|rest| rest.split_once("; "));
-    let reason = earlier.map_or(old.reason.as_str(), |(_, reason)| reason);
+    let reason = model::reason::released::address_reason(&old.reason);
     let address = FloatingAddress {
         reason: match flaw {
             Some(flaw) => format!("{NOT_ACTIVE}the node {flaw}; {reason}"),

@@ -88,8 +88,9 @@ async fn unverified_root(remote: &str) -> Result<pb::RootReply, SwarmError> {
 }
 
 fn no_root(remote: &str, status: tonic::Status) -> SwarmError {
-    // The text of gRPC for Go. Every Starling manager has the service.
-    if status.code() == tonic::Code::Unimplemented && status.message().contains("unknown service") {
+    let is_docker = model::reason::released::go_lacks_service(status.message());
+    // Every Starling manager has the service.
+    if status.code() == tonic::Code::Unimplemented && is_docker {
         return SwarmError::Refused(format!(
             "{remote} is a manager of a Docker swarm, which Starling's hosts cannot join: create a new swarm with \
              'starling swarm init', and copy Docker's to it with 'starling migrate'"

@@ -60,7 +60,7 @@ impl Step {
             None => format!("[{build}] {name}"),
         };
         let state = match vertex.error {
-            error if error.ends_with("context canceled") => State::Canceled,
+            error if notation::reason::released::step_was_canceled(&error) => State::Canceled,
             error if !error.is_empty() => State::Failed(error),
             _ if vertex.cached => State::Cached,
             _ if vertex.completed.is_some() => State::Done,

@@ -5,6 +5,9 @@ export function taskReason(error: string): string {
   return error.includes("waits for volume") ? "volume" : "";
 }
 
+/** Whether a task's error continues a sentence that begins with the task's name. */
+export const isPredicate = (error: string) => error.startsWith("waits ");
+
 export function errorCode(message: string): string {
   if (message.includes("out of sequence")) return "out-of-sequence";
   return message.includes("does not have a leader") ? "no-leader" : "";

@@ -1,4 +1,5 @@
 // The state of a service in plain words, and the reason for it.
+import { isPredicate } from "../api/released.ts";
 import type { Service } from "../api/types.ts";
 import { capital } from "./format.ts";
 import { type Phase, type Status, type Task, hasEnded, hasFailed, isWanted } from "./tasks.ts";
@@ -54,7 +55,7 @@ function reasonOf(tasks: ShownTask[], served: Set<string>, desired: number | und
   const last = newest(open.filter((task) => hasEnded(task) && (!waiting || slotOf(task) === slotOf(waiting))));
   // A task that waits for its restart does not say what went wrong before.
   if (waiting && last && waiting.reason === "restart-delay") return `${endOf(last)}; ${waiting.error}`;
-  if (waiting) return `${waiting.name}${waiting.error.startsWith("waits ") ? "" : ":"} ${waiting.error}`;
+  if (waiting) return `${waiting.name}${isPredicate(waiting.error) ? "" : ":"} ${waiting.error}`;
   const lost = open.find((task) => isWanted(task) && task.phase === "lost");
   if (lost) return `${lost.name}: host ${lost.host} is down`;
   return last && (hasFailed(last) || last.state === "complete") ? endOf(last) : "";

@@ -2,7 +2,7 @@
 
 use super::area::Area;
 use super::{PreparedSnapshot, copier};
-use crate::contents::{FilesError, blocking};
+use crate::contents::FilesError;
 use crate::volumes::Volume;
 use crate::volumes::mirror::{Basis, Index, identity};
 use std::fs::File;
@@ -95,7 +95,7 @@ impl KeptSnapshot {
         prepared.log(pause);
         let (mut copiers, area) = (std::mem::take(&mut prepared.copiers), prepared.area.share());
         let taken_at = prepared.still_at;
-        let indexed = blocking(move || {
+        let indexed = isolation::blocking::<_, FilesError>(move || {
             let other = other.filter(|it| it.check_files().is_ok());
             let (mut volumes, mut indexes) = (Vec::new(), Vec::new());
             for (position, copier) in copiers.iter_mut().enumerate() {

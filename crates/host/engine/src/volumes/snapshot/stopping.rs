@@ -4,7 +4,7 @@
 //! stopped it. If the daemon dies before that, the next one starts it.
 
 use super::refusal;
-use crate::container::{Container, blocking};
+use crate::container::Container;
 use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
@@ -48,8 +48,10 @@ impl Stopped {
         let wanted_stops = container.pending().wanted_stops;
         self.tasks.push(isolation::plain::spawn(async move {
             let marker = engine.marker_of(&container);
-            match blocking(move || disk::replace(&marker, disk::PUBLIC).write("")).await {
-                Err(error) => drop(tell.send(Err(io::Error::other(error)))),
+            match isolation::plain::blocking(move || disk::replace(&marker, disk::PUBLIC).write(""))
+                .await
+            {
+                Err(error) => drop(tell.send(Err(error))),
                 Ok(()) => {
                     let stopped = engine.stop_run(&container, StopOptions::default()).await;
                     drop(tell.send(stopped.map_err(io::Error::other)));
@@ -86,10 +88,10 @@ impl Engine {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| disk::sync_parent(&marker)),
         };
-        if let Err(error) = blocking(remove).await {
+        if let Err(error) = isolation::plain::blocking(remove).await {
             tracing::error!(
                 container = container.id,
-                error,
+                %error,
                 "cannot remove the marker of a snapshot: the next daemon restarts the container"
             );
         }

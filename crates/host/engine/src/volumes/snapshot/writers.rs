@@ -6,7 +6,7 @@ use crate::container::Container;
 use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
-use model::volume_backup::{Policy, SnapshotOptions};
+use model::volume_backup::SnapshotOptions;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,11 @@ impl Engine {
             let config = &writer.record().config;
             if !config.managed {
                 let invalid = |why| refusal(&writer, &format!("has an invalid label: {why}"));
-                all.extend(Policy::of_labels(&config.labels).map_err(invalid)?);
+                all.extend(
+                    model::VolumeLabels::of(&config.labels)
+                        .backups
+                        .map_err(invalid)?,
+                );
             }
         }
         let options = all.into_iter().map(|policy| policy.snapshot);
