@@ -91,7 +91,9 @@ impl World {
         let (rng, view) = (&mut self.backups.rng, &self.checker.reference);
         let volumes = Vec::from_iter(view.claims().map(|claim| claim.volume.clone()));
         let is_active = leader::backups::active_target(view).is_some();
-        let is_idle = !view.claims().any(|claim| claim.is_paused_for_backup());
+        let is_idle = !view
+            .claims()
+            .any(|claim| matches!(claim.paused_for(), Some(model::Operation::Backup(_))));
         let target = |paused| {
             let location = Location {
                 destination: "/backups".into(),
@@ -235,7 +237,7 @@ impl World {
     /// The other rules at rest then require that the tasks run.
     pub(super) fn backups_have_ended(&self) -> Result<(), String> {
         let mut claims = self.checker.reference.claims();
-        match claims.find(|claim| claim.is_paused_for_backup()) {
+        match claims.find(|claim| matches!(claim.paused_for(), Some(model::Operation::Backup(_)))) {
             Some(claim) => Err(format!("a backup keeps tasks stopped: {claim:?}")),
             None => Ok(()),
         }

@@ -141,4 +141,6 @@ mod clients;
 #[cfg(test)]
 mod random;
 #[cfg(test)]
+mod reference;
+#[cfg(test)]
 mod tests;

@@ -9,7 +9,8 @@ use model::route::{ROUTE_LABEL, UNHEALTHY_LABEL, is_route_label};
 use model::service::STOP_DELAY_LABEL;
 use model::stack::SHARED_LABEL;
 use model::standby::STANDBY_LABEL;
-use model::volume_backup::{BACKUP_LABEL, Policy, is_backup_label};
+use model::volume_backup::BACKUP_LABEL;
+use model::volume_labels::is_volume_label;
 use model::{Labels, ServiceSpec};
 
 /// What carries a label.
@@ -32,7 +33,7 @@ const ON_SERVICE: &str =
 
 /// Each label, where it has an effect, and that in words.
 #[rustfmt::skip]
-const OWN: [(&str, &[Labelled], &str); 9] = [
+pub(super) const OWN: [(&str, &[Labelled], &str); 9] = [
     (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
     (STANDBY_LABEL, &[Labelled::Service], ON_SERVICE),
@@ -56,7 +57,7 @@ const SET_BY_COMMANDS: [&str; 2] = ["starling.stack.", "starling.migrate."];
 const COMPOSE_PROJECT: &str = "com.docker.compose.project";
 
 impl Labelled {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Labelled::Service => "the service",
             Labelled::Task => "the container",
@@ -80,10 +81,10 @@ impl Labelled {
 }
 
 /// Whether `key` is the label `own`. That of a route may have a name after it, and those of backups count as one.
-fn is_kind(own: &str, key: &str) -> bool {
+pub(super) fn is_kind(own: &str, key: &str) -> bool {
     key == own
         || (own == ROUTE_LABEL && is_route_label(key))
-        || (own == BACKUP_LABEL && is_backup_label(key) && key != STANDBY_LABEL)
+        || (own == BACKUP_LABEL && is_volume_label(key) && key != STANDBY_LABEL)
 }
 
 /// Checks the labels of an object that has the `stored` ones so far. Returns warnings.
@@ -94,7 +95,9 @@ pub(crate) fn check(
 ) -> Result<Vec<String>, ApiError> {
     // The leader checks the values of a service's labels.
     if what == Labelled::Container {
-        Policy::of_labels(labels).map_err(ApiError::bad_request)?;
+        model::VolumeLabels::of(labels)
+            .backups
+            .map_err(ApiError::bad_request)?;
     }
     let mut warnings = Vec::new();
     let has = |key: &String| stored.is_some_and(|it| it.contains_key(key));

@@ -30,7 +30,7 @@ pub(crate) fn service_spec(spec: json::ServiceSpec) -> Result<ServiceSpec, ApiEr
         |config: Option<json::UpdateConfig>, of| config.map(|c| update_config(&c, of)).transpose();
     Ok(ServiceSpec {
         name: spec.name,
-        labels: labels(spec.labels),
+        labels: labels(spec.labels).into(),
         mode: mode(spec.mode)?,
         task: Arc::new(task_spec(template)?),
         update: config(spec.update_config, "update")?,

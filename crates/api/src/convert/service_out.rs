@@ -89,7 +89,7 @@ pub(crate) fn service_spec(spec: &ServiceSpec, defaults: bool) -> json::ServiceS
     };
     json::ServiceSpec {
         name: spec.name.clone(),
-        labels: spec.labels.clone(),
+        labels: spec.labels.to_map(),
         task_template: task_spec(&spec.task, defaults),
         mode: mode(spec, defaults),
         update_config: config(&spec.update),

@@ -214,7 +214,7 @@ impl Fake {
             spec: service.spec.task.clone(),
             spec_version: service.spec_version,
             service_name: service.spec.name.as_str().into(),
-            service_labels: Arc::new(service.spec.labels.clone()),
+            service_labels: Arc::new(service.spec.labels.to_map()),
             node: Some(NodeId::from(node)),
             job_iteration: service.job.map(|job| job.iteration),
             desired: wanted,

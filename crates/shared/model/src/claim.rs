@@ -15,8 +15,6 @@
 use crate::container::{Mount, MountKind};
 use crate::moves::{Leftover, Move};
 use crate::network::PublishMode;
-use crate::standby::STANDBY_LABEL;
-use crate::volume_backup::BACKUP_LABEL;
 use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
 use notation::template::{Budget, Value, service};
 use std::cell::LazyCell;
@@ -144,7 +142,7 @@ impl Task {
 impl ServiceSpec {
     /// Whether a label asks for backups or standbys of its volumes.
     pub fn asks_for_protection(&self) -> bool {
-        self.labels.contains_key(BACKUP_LABEL) || self.labels.contains_key(STANDBY_LABEL)
+        self.labels.volumes().has_backup || self.labels.volumes().has_standby
     }
 
     /// The most tasks that it runs at once, when it is not stopped; 0 for a global service.
@@ -178,7 +176,7 @@ impl ServiceSpec {
     /// As [`Task::local_volumes`], for a slot of the service `id`.
     pub fn volumes_of_slot(&self, id: &ServiceId, slot: u64) -> Vec<LocalVolume> {
         let slot = if self.mode.is_global() { 0 } else { slot };
-        let owner = (id, self.name.as_str(), &self.labels);
+        let owner = (id, self.name.as_str(), &*self.labels);
         local_volumes(&self.task.container.mounts, owner, slot)
     }
 }

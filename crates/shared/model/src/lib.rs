@@ -33,6 +33,7 @@ pub mod named_volumes;
 pub mod network;
 pub mod node;
 pub mod notify;
+pub mod operation;
 pub mod plan;
 pub mod problem;
 pub mod replicas;
@@ -52,6 +53,7 @@ pub mod trust;
 pub mod user;
 pub mod validate;
 pub mod volume_backup;
+pub mod volume_labels;
 
 pub use actor::Actor;
 pub use change::{Change, NewTask, Proposal, Refusal};
@@ -66,10 +68,12 @@ pub use id::{
 pub use network::{Network, NetworkSpec};
 pub use node::{Availability, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Role};
 pub use notation::reason;
+pub use operation::{Intent, Operation};
 pub use secret_or_config::{SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec};
 pub use service::{Mode, Service, ServiceSpec, UpdateStatus};
 pub use task::{DesiredState, SlotKey, Task, TaskSpec, TaskState, TaskStatus};
 pub use time::Timestamp;
+pub use volume_labels::{ServiceLabels, VolumeLabels};
 
 use std::collections::BTreeMap;
 

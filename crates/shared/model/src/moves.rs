@@ -42,6 +42,21 @@ pub struct Move {
     pub stopped_at: Option<Timestamp>,
     /// Why it failed, or what is wrong after the switch.
     pub error: String,
+    /// Where it failed. Absent while it has not, and if a manager of 0.4.0 or earlier remained.
+    pub fault: Option<Fault>,
+}
+
+/// What has made a move fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// The source has reported an error.
+    Source,
+    /// The target has reported an error.
+    Target,
+    /// An operator has canceled it.
+    Canceled,
+    /// The leader has ended it.
+    Other,
 }
 
 /// The phases of a move, in order.
@@ -99,9 +114,18 @@ impl Move {
     /// Whether it has failed in a way that another target may avoid. Once tasks were stopped for it, only the target's
     /// own error is worth another pause.
     pub fn may_succeed_elsewhere(&self) -> bool {
-        let is_on = |host: &str| released::move_failed_on(&self.error, host);
-        let is_open = !released::move_was_canceled(&self.error) && self.stopped_at.is_none();
-        self.phase == Phase::Failed && (is_on(&self.to) || (is_open && !is_on(&self.from)))
+        let of_older_manager = || match &self.error {
+            error if released::move_failed_on(error, &self.to) => Fault::Target,
+            error if released::move_failed_on(error, &self.from) => Fault::Source,
+            error if released::move_was_canceled(error) => Fault::Canceled,
+            _ => Fault::Other,
+        };
+        self.phase == Phase::Failed
+            && match self.fault.unwrap_or_else(of_older_manager) {
+                Fault::Target => true,
+                Fault::Other => self.stopped_at.is_none(),
+                Fault::Source | Fault::Canceled => false,
+            }
     }
 
     /// Whether it can still fail: the claim has not been switched.
@@ -145,40 +169,11 @@ pub fn retired_name(volume: &str, id: &str) -> String {
 }
 
 impl Claim {
-    /// Its move, until the switch or the failure.
-    pub fn moving(&self) -> Option<&Move> {
-        self.moved.as_deref().filter(|it| it.is_under_way())
-    }
-
     /// Whether it is as the backup that was restored at `epoch` has it, so that the volume may have moved since. A switch
     /// ends that, and so does a move that was allowed to begin: a restore ends all moves and forgets what they discarded.
     /// Other changes, such as those of standbys and backups, say nothing about the volume's place.
     pub fn is_unproven(&self, epoch: u64) -> bool {
         self.meta.version <= epoch && self.moving().is_none() && self.discarded.is_empty()
-    }
-
-    /// Whether no task may use the volume, because of a move or a backup.
-    pub fn is_paused(&self) -> bool {
-        self.is_paused_for_move() || self.is_paused_for_backup()
-    }
-
-    /// Whether no task may use the volume, because of a move.
-    pub fn is_paused_for_move(&self) -> bool {
-        self.moving().is_some_and(|it| it.phase >= Phase::Stopping)
-    }
-
-    /// Why the claim can be neither released nor moved again, during a move or a failover.
-    pub fn objection_of_move(&self) -> Option<String> {
-        if let Some(it) = self.failing_over() {
-            let (volume, to) = (&self.volume, &it.to.host);
-            return Some(format!(
-                "volume {volume} is failing over to {to}: wait until that has ended"
-            ));
-        }
-        let (volume, to) = (&self.volume, &self.moving()?.to);
-        Some(format!(
-            "volume {volume} is being moved to {to}: wait for the move, or run 'starling volume move --cancel {volume}'"
-        ))
     }
 
     /// Prepares a claim from a backup for a restored swarm. A move that was under way may have switched
@@ -234,6 +229,15 @@ pub enum MoveChange {
         id: MoveId,
         /// The new phase.
         phase: Phase,
+        /// See [`Move::error`].
+        error: String,
+    },
+    /// Like [`MoveChange::Enter`] with [`Phase::Failed`], and records the fault.
+    Fail {
+        /// The move.
+        id: MoveId,
+        /// See [`Move::fault`].
+        fault: Fault,
         /// See [`Move::error`].
         error: String,
     },

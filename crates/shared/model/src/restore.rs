@@ -1,7 +1,7 @@
 //! Putting a backup or an archive in the place of a claimed volume: when that is allowed, and the advice that names it.
 //! The simulator's operator follows these texts, so each must lead to a running service.
 
-use crate::{Claim, Node};
+use crate::{Claim, Intent, Node};
 
 /// The command that puts a backup in the place of a volume whose host is lost.
 pub fn backup_command(volume: &str) -> String {
@@ -65,7 +65,7 @@ impl Import<'_> {
     pub fn replaces_claim(&self) -> Result<bool, String> {
         let (claim, node) = (self.claim, self.node);
         let (name, host) = (&claim.volume, node.hostname());
-        if let Some(objection) = claim.moving().and(claim.objection_of_move()) {
+        if let Some(objection) = claim.objection(Intent::Choose) {
             return Err(objection);
         }
         if claim.node == node.id {

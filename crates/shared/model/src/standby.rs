@@ -112,12 +112,6 @@ impl Standbys {
 }
 
 impl Claim {
-    /// Its failover, until that has succeeded or failed.
-    pub fn failing_over(&self) -> Option<&Failover> {
-        let last = self.standbys.as_ref()?.failover.as_ref();
-        last.filter(|it| it.is_under_way())
-    }
-
     /// Its standby on `node`.
     pub fn standby_on(&self, node: &NodeId) -> Option<&Member> {
         let mut members = self.standbys.as_ref()?.members.iter();

@@ -8,8 +8,7 @@ mod policy;
 mod state;
 
 pub use choice::{Chosen, Owner, StoredBackup, local_lineage};
-pub use policy::{MAX_PAUSE, is_backup_label};
-pub(crate) use policy::{duration, options};
+pub use policy::MAX_PAUSE;
 pub use state::{MAX_ERROR_CHARS, damage_problem};
 
 use crate::backup::S3Access;

@@ -4,7 +4,8 @@
 
 use crate::{Verdict, references, require, service, volumes};
 use model::actor::Grant;
-use model::volume_backup::{BEFORE_LABEL, is_backup_label};
+use model::volume_backup::BEFORE_LABEL;
+use model::volume_labels::is_volume_label;
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
 use store::Store;
@@ -12,7 +13,7 @@ use store::Store;
 /// Whether `new` adds or changes a label for backups, snapshots or standbys.
 pub(crate) fn has_new_labels(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let mut labels = new.labels.iter();
-    labels.any(|(key, value)| is_backup_label(key) && old.labels.get(key) != Some(value))
+    labels.any(|(key, value)| is_volume_label(key) && old.labels.get(key) != Some(value))
 }
 
 /// Checks new or changed labels. A rollback keeps them, even an automatic one, and may bring back an admin's template,

@@ -7,7 +7,9 @@
 use crate::recovery::{dismiss, freeze_mounters, is_unconfirmed};
 use model::copies::{Copies, MAX_COPIES, VolumeCopy, bounded};
 use model::named_volumes::NamedVolumes;
-use model::{Change, Claim, ClaimState, Feature, Node, NodeId, NodeState, Role, Task, TaskState};
+use model::{
+    Change, Claim, ClaimState, Feature, Intent, Node, NodeId, NodeState, Role, Task, TaskState,
+};
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -121,7 +123,7 @@ fn follow(view: &Store, claim: &Claim, held: Held<'_>, is_recovering: bool) -> V
     let (node, copy) = held;
     let (claimed, is_elsewhere) = (VolumeCopy::of(claim), node.id != claim.node);
     let is_next = copy.succeeds(&claimed) || copy.mark == claimed.mark;
-    let is_idle = claim.moving().is_none() && !claim.is_paused() && !is_running(view, claim);
+    let is_idle = claim.allows(Intent::Choose) && !claim.is_paused() && !is_running(view, claim);
     if !is_next || !is_idle || (is_elsewhere && !is_recovering) {
         return Vec::new();
     }

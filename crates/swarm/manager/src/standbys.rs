@@ -7,7 +7,7 @@ use crate::mailboxes;
 use futures_util::future::join_all;
 use leader::standbys::Coordinator;
 use model::NodeId;
-use model::standby::{Orders, Report, STANDBY_LABEL, Status};
+use model::standby::{Orders, Report, Status};
 use pki::random::OsIds;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -107,7 +107,7 @@ pub(crate) async fn run(here: LocalControl) {
                     || it
                         .new
                         .as_ref()
-                        .is_some_and(|it| it.spec.labels.contains_key(STANDBY_LABEL))
+                        .is_some_and(|it| it.spec.labels.volumes().has_standby)
             }
             Event::Claim(_) | Event::Node(_) => is_used,
             _ => false,

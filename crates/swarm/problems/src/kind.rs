@@ -6,14 +6,17 @@ use model::problem::{Problem, Severity};
 const MAX_TEXT: usize = 1_000;
 
 macro_rules! kinds {
-    ($($kind:ident $name:literal $check:literal $end:literal;)*) => {
+    ($($kind:ident $name:literal $check:literal $meaning:literal $end:literal;)*) => {
         /// A rule. Causes come before their effects. Any problem also ends when its subject is removed.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Kind {
-            $(#[doc = concat!("It ends when ", $end, ".")] $kind,)*
+            $(#[doc = concat!($meaning, ". It ends when ", $end, ".")] $kind,)*
         }
 
         impl Kind {
+            /// For the manual: each name, what it means, and when it ends.
+            pub const DESCRIBED: &[[&str; 3]] = &[$([$name, $meaning, $end],)*];
+
             /// The kind of a problem, unless only a later version has it.
             pub fn of(problem: &Problem) -> Option<Kind> {
                 match problem.kind.as_str() {
@@ -39,68 +42,128 @@ macro_rules! kinds {
     };
 }
 
-// The name, the doctor's check, and when the problem ends.
+// The name, the doctor's check, what the problem means, and when it ends. The manual lists them.
 kinds! {
-    HostDown "host-down" "node" "the node is ready or removed";
-    ManagerLocked "manager-locked" "node" "it is unlocked";
-    ManagerUnreachable "manager-unreachable" "node" "the leader reaches it, or it is demoted";
-    QuorumAtRisk "quorum-at-risk" "quorum" "the swarm can lose another manager, or all are reachable";
-    DiskFull "disk-full" "disk" "the node has space";
-    ClockSkew "clock-skew" "clocks" "all nodes' clocks agree with the leader's";
-    HostSetup "host-setup" "host" "the node no longer reports it";
-    RouterFailing "router-failing" "routes" "the node's router works";
-    NodeCertificate "node-certificate" "certificates" "it is renewed, or the CA's rotation ends";
-    RestoreWaiting "restore-waiting" "restore" "the nodes are back or removed, or the wait is over";
-    RestoreAbsent "restore-absent" "restore" "the nodes are back or removed";
-    FailoverBlocked "failover-blocked" "volumes" "the host is back, or a standby takes over";
-    VolumeStranded "volume-stranded" "volumes" "the host is back, or the claim moves or is released";
-    VolumeInDoubt "volume-in-doubt" "volumes" "a copy is chosen";
-    StackReturned "stack-returned" "stacks" "the stack is deployed or rolled back";
-    StackMixed "stack-mixed" "stacks" "the stack is deployed or rolled back, or its services are updated";
-    ServiceHeldBack "service-held-back" "limits" "the spec is within the limits";
-    ServiceFrozen "service-frozen" "restore" "the service is updated";
-    ServiceReplicas "service-replicas" "services" "all replicas are healthy";
-    ServiceWithoutNode "service-without-node" "services" "the global service has a task";
-    UpdateStuck "update-stuck" "services" "the new task has a node";
-    UpdatePaused "update-paused" "services" "the service is updated or rolled back";
-    UpdateRolledBack "update-rolled-back" "services" "the service has another revision, or after a day";
-    UpdateAwaitsPromotion "update-awaits-promotion" "services" "the update is promoted or rolled back";
-    JobFailed "job-failed" "jobs" "a run succeeds; without a schedule, when the next one begins";
-    JobBlocked "job-blocked" "jobs" "the tasks run, or the run ends";
-    JobOverdue "job-overdue" "jobs" "a run succeeds, or the job is updated";
-    RouterMissing "router-missing" "routes" "a ready node may run a router";
-    RouteWithoutTasks "route-without-tasks" "routes" "a task is ready, or the service wants none";
-    RouteFailing "route-failing" "routes" "three quarters of its responses have a status below 500, or it has had no requests for two minutes";
-    RouteCertificate "route-certificate" "certificates" "the name has the certificate that it needs";
-    AddressUnheld "address-unheld" "addresses" "a node holds it";
-    AddressUnserved "address-unserved" "addresses" "its holder serves it, or another node can";
-    AddressJob "address-job" "addresses" "the job runs on the holder";
-    RoutesSuspended "routes-suspended" "routes" "the clone's routes are resumed";
-    IngressUnencrypted "ingress-unencrypted" "routes" "the ingress network is encrypted";
-    RootCertificate "root-certificate" "certificates" "the CA is rotated";
-    UserCertificate "user-certificate" "certificates" "it is renewed";
-    BackupFailed "backup-failed" "backup" "a scheduled backup succeeds";
-    BackupOverdue "backup-overdue" "backup" "a scheduled backup is stored";
-    BackupPaused "backup-paused" "backup" "the schedule is replaced";
-    BackupPredatesCa "backup-predates-ca" "backup" "a backup succeeds";
-    BackupPredatesTarget "backup-predates-target" "backup" "a backup succeeds";
-    ClaimsOff "claims-off" "volumes" "claims are on, or no service needs them";
-    VolumeSplit "volume-split" "volumes" "one host has the data, or the mount opts out of claims";
-    LabelDenied "label-denied" "volumes" "the stack owns all volumes that the labels would affect";
-    BackupLabel "backup-label" "volumes" "the label takes effect";
-    VolumeBackupTarget "volume-backup-target" "volumes" "the clone has its own target";
-    VolumeBackupFailed "volume-backup-failed" "volumes" "a backup succeeds";
-    VolumeBackupDamaged "volume-backup-damaged" "volumes" "a repair, or a check of all data, succeeds";
-    VolumeBackupOverdue "volume-backup-overdue" "volumes" "a backup is stored";
-    ImageBackup "image-backup" "volumes" "the target has all pinned images, and no damage";
-    StandbyLabel "standby-label" "volumes" "the label takes effect";
-    FailoverAtRisk "failover-at-risk" "volumes" "there are three managers, or workers have the volume and its standbys";
-    ReaderLeftBehind "reader-left-behind" "volumes" "the service can follow a failover";
-    StandbyFailing "standby-failing" "volumes" "the standby has a fresh copy, or is replaced";
-    StandbyShortage "standby-shortage" "volumes" "there are enough standbys";
-    VolumeFailedOver "volume-failed-over" "volumes" "the retired copy is removed";
-    VolumeUnprotected "volume-unprotected" "volumes" "the volume has a standby, a backup or a schedule";
-    ReceiverFailing "receiver-failing" "notifications" "it accepts a request";
+    HostDown "host-down" "node" "A node does not answer"
+        "the node is ready or removed";
+    ManagerLocked "manager-locked" "node" "A manager has restarted, and waits for its unlock key"
+        "it is unlocked";
+    ManagerUnreachable "manager-unreachable" "node" "The leader cannot reach a manager"
+        "the leader reaches it, or it is demoted";
+    QuorumAtRisk "quorum-at-risk" "quorum" "Managers are missing, and the loss of one more would stop all changes"
+        "the swarm can lose another manager, or all are reachable";
+    DiskFull "disk-full" "disk" "A node's disk is nearly full, so it gets no new tasks"
+        "the node has space";
+    ClockSkew "clock-skew" "clocks" "A node's clock differs from the leader's by over 10 s"
+        "all nodes' clocks agree with the leader's";
+    HostSetup "host-setup" "host" "A node cannot set up something that it needs, or its disk has failed"
+        "the node no longer reports it";
+    RouterFailing "router-failing" "routes" "A node's router does not work"
+        "the node's router works";
+    NodeCertificate "node-certificate" "certificates" "A node has a problem with its certificate"
+        "it is renewed, or the CA's rotation ends";
+    RestoreWaiting "restore-waiting" "restore" "A restored swarm waits for its nodes before it changes anything"
+        "the nodes are back or removed, or the wait is over";
+    RestoreAbsent "restore-absent" "restore" "Nodes have not returned to a restored swarm"
+        "the nodes are back or removed";
+    FailoverBlocked "failover-blocked" "volumes" "A volume's host has failed, but no standby takes over"
+        "the host is back, or a standby takes over";
+    VolumeStranded "volume-stranded" "volumes" "A volume's host is down or removed, so its tasks wait"
+        "the host is back, or the claim moves or is released";
+    VolumeInDoubt "volume-in-doubt" "volumes" "Another copy of a volume may be newer, so no task starts with it"
+        "a copy is chosen";
+    StackReturned "stack-returned" "stacks" "A deploy has failed, and the stack has gone back to its previous revision"
+        "the stack is deployed or rolled back";
+    StackMixed "stack-mixed" "stacks" "A stack's services run different revisions of it"
+        "the stack is deployed or rolled back, or its services are updated";
+    ServiceHeldBack "service-held-back" "limits" "A stored spec exceeds the limits of this version, so it gets no new tasks"
+        "the spec is within the limits";
+    ServiceFrozen "service-frozen" "restore" "After a restore, a service's spec may be outdated, so its tasks are neither started nor stopped"
+        "the service is updated";
+    ServiceReplicas "service-replicas" "services" "A service has fewer healthy tasks than it should"
+        "all replicas are healthy";
+    ServiceWithoutNode "service-without-node" "services" "No node suits a global service"
+        "the global service has a task";
+    UpdateStuck "update-stuck" "services" "No node suits the new task of an update"
+        "the new task has a node";
+    UpdatePaused "update-paused" "services" "An update has failed, and waits for you"
+        "the service is updated or rolled back";
+    UpdateRolledBack "update-rolled-back" "services" "An update has failed, and was rolled back"
+        "the service has another revision, or after a day";
+    UpdateAwaitsPromotion "update-awaits-promotion" "services" "Canaries run, and wait for your decision"
+        "the update is promoted or rolled back";
+    JobFailed "job-failed" "jobs" "The last run of a job has failed"
+        "a run succeeds; without a schedule, when the next one begins";
+    JobBlocked "job-blocked" "jobs" "A task of a job cannot start"
+        "the tasks run, or the run ends";
+    JobOverdue "job-overdue" "jobs" "A job has not succeeded for a whole interval of its schedule"
+        "a run succeeds, or the job is updated";
+    RouterMissing "router-missing" "routes" "There are routes, but no node runs a router"
+        "a ready node may run a router";
+    RouteWithoutTasks "route-without-tasks" "routes" "A route has no task to send requests to"
+        "a task is ready, or the service wants none";
+    RouteFailing "route-failing" "routes" "Many of a route's responses are errors of the server"
+        "three quarters of its responses have a status below 500, or it has had no requests for two minutes";
+    RouteCertificate "route-certificate" "certificates" "A route's certificate is missing, or is not being renewed"
+        "the name has the certificate that it needs";
+    AddressUnheld "address-unheld" "addresses" "No node holds a floating address"
+        "a node holds it";
+    AddressUnserved "address-unserved" "addresses" "The holder of a floating address does not answer on it"
+        "its holder serves it, or another node can";
+    AddressJob "address-job" "addresses" "The job that tells your cloud where a floating address is has not succeeded"
+        "the job runs on the holder";
+    RoutesSuspended "routes-suspended" "routes" "A clone orders no certificates, and announces no floating addresses"
+        "the clone's routes are resumed";
+    IngressUnencrypted "ingress-unencrypted" "routes" "HTTPS requests cross the network between hosts without encryption"
+        "the ingress network is encrypted";
+    RootCertificate "root-certificate" "certificates" "The swarm's root certificate expires within 90 days"
+        "the CA is rotated";
+    UserCertificate "user-certificate" "certificates" "A user's certificate expires within 14 days"
+        "it is renewed";
+    BackupFailed "backup-failed" "backup" "A backup of the swarm's state has failed"
+        "a scheduled backup succeeds";
+    BackupOverdue "backup-overdue" "backup" "A backup of the swarm's state is late"
+        "a scheduled backup is stored";
+    BackupPaused "backup-paused" "backup" "A clone does not back up its state to the original's destination"
+        "the schedule is replaced";
+    BackupPredatesCa "backup-predates-ca" "backup" "The CA was rotated after the last backup, so workers would refuse a manager restored from it"
+        "a backup succeeds";
+    BackupPredatesTarget "backup-predates-target" "backup" "The last backup of the state has an outdated target or credentials for volumes' backups"
+        "a backup succeeds";
+    ClaimsOff "claims-off" "volumes" "Claims are off, so a task may start with an empty volume on another node"
+        "claims are on, or no service needs them";
+    VolumeSplit "volume-split" "volumes" "Several hosts have data under a volume's name, or will have"
+        "one host has the data, or the mount opts out of claims";
+    LabelDenied "label-denied" "volumes" "A deployer's label would affect a volume that its stack does not own"
+        "the stack owns all volumes that the labels would affect";
+    BackupLabel "backup-label" "volumes" "The label for backups is invalid, or misses some or all of the service's data"
+        "the label takes effect";
+    VolumeBackupTarget "volume-backup-target" "volumes" "A clone does not back up volumes to the original's target"
+        "the clone has its own target";
+    VolumeBackupFailed "volume-backup-failed" "volumes" "A volume's backup has failed"
+        "a backup succeeds";
+    VolumeBackupDamaged "volume-backup-damaged" "volumes" "A check has found damage in a volume's backups, so none is deleted"
+        "a repair, or a check of all data, succeeds";
+    VolumeBackupOverdue "volume-backup-overdue" "volumes" "A volume's backup is late by a whole interval"
+        "a backup is stored";
+    ImageBackup "image-backup" "volumes" "Images that no registry has are missing from the backups, or damaged there"
+        "the target has all pinned images, and no damage";
+    StandbyLabel "standby-label" "volumes" "The label for standbys is invalid, or misses some or all of the service's data"
+        "the label takes effect";
+    FailoverAtRisk "failover-at-risk" "volumes" "The swarm has fewer than three managers, and losing one would rule out a failover or freeze the writers"
+        "there are three managers, or workers have the volume and its standbys";
+    ReaderLeftBehind "reader-left-behind" "volumes" "A service mounts a volume with standbys, but another volume or a constraint keeps it from following a failover"
+        "the service can follow a failover";
+    StandbyFailing "standby-failing" "volumes" "A standby's copy is too old, or cannot be made"
+        "the standby has a fresh copy, or is replaced";
+    StandbyShortage "standby-shortage" "volumes" "A volume has fewer standbys than its label asks for"
+        "there are enough standbys";
+    VolumeFailedOver "volume-failed-over" "volumes" "A volume has failed over, and its last writes are only in the old copy"
+        "the retired copy is removed";
+    VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has neither a standby nor a backup"
+        "the volume has a standby, a backup or a schedule";
+    ReceiverFailing "receiver-failing" "notifications" "A receiver gets no notifications"
+        "it accepts a request";
 }
 
 impl Kind {

@@ -8,7 +8,7 @@ use model::cluster::{JoinSecret, RootCa};
 use model::problem::Severity;
 use model::schedule::{JobRun, JobSchedule, RunState};
 use model::service::{Mode, RevisionCause, UpdateState};
-use model::volume_backup::{BACKUP_LABEL, Phase, Policy, Target, VolumeBackupChange};
+use model::volume_backup::{BACKUP_LABEL, Phase, Target, VolumeBackupChange};
 use model::{Change, Cluster, ClusterSpec, Node, Proposal, ServiceSpec};
 use model::{Claim, ClaimState, DesiredState, Feature, NewTask, TaskState, TaskStatus};
 use std::sync::Arc;
@@ -101,7 +101,7 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
         mode: Mode::Replicated { replicas: Some(0) },
         ..crate::labels::tests::service("db", 0, "data")
     };
-    let policy = Policy::of_labels(&spec.labels).unwrap().unwrap();
+    let policy = spec.labels.volumes().backups.clone().unwrap().unwrap();
     let (id, spec, volume) = ("s".into(), spec.into(), || String::from("data"));
     apply(&mut store, vec![Change::CreateService { id, spec }]);
     change(

@@ -24,11 +24,10 @@ pub struct Protection {
 
 impl Protection {
     pub(crate) fn asked_by(spec: &ServiceSpec) -> Protection {
+        let asked = spec.labels.volumes();
         Protection {
-            backup: volume_backup::Policy::of_labels(&spec.labels)
-                .ok()
-                .flatten(),
-            standby: standby::Policy::of_labels(&spec.labels).ok().flatten(),
+            backup: asked.backups.clone().unwrap_or_default(),
+            standby: asked.standbys.clone().unwrap_or_default(),
             ..Protection::default()
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::Store;
 use crate::tables::Tables;
-use model::{Claim, NodeState, Task};
+use model::{Claim, Intent, NodeState, Task};
 use std::sync::Arc;
 
 impl Tables {
@@ -15,13 +15,13 @@ impl Tables {
     }
 
     pub(crate) fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
-        if let Some(why) = claim.objection_of_move() {
+        if let Some(why) = claim.objection(Intent::Change) {
             return Some(why);
         }
         let node = self.nodes.get(&claim.node);
         let node = node.filter(|node| node.status.state != NodeState::Down)?;
         // Its tasks have stopped, but are about to start again.
-        if claim.is_paused_for_backup() {
+        if claim.is_paused() {
             return Some(format!(
                 "the tasks of volume {} are stopped for a backup: try again in a moment",
                 claim.volume

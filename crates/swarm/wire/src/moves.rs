@@ -13,7 +13,7 @@ use model::moves::{
 use std::sync::Arc;
 
 messages! {
-    Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error }
+    Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault }
     Progress = objects::MoveProgress { bytes = received, total, checked }
     Leftover = objects::MoveLeftover { id, node, host, mark }
     Orders = pb::Orders { index, orders, standbys }
@@ -55,6 +55,10 @@ impl Wire<objects::MoveChange> for MoveChange {
                 let (phase, error) = (phase.to_wire(), error.clone());
                 (id, Kind::Enter(objects::EnterPhase { phase, error }))
             }
+            MoveChange::Fail { id, fault, error } => {
+                let (fault, error) = (fault.to_wire(), error.clone());
+                (id, Kind::Fail(objects::FailMove { fault, error }))
+            }
             MoveChange::Forget { id, volume } => (id, Kind::Forget(volume.clone())),
         };
         objects::MoveChange {
@@ -81,6 +85,11 @@ impl Wire<objects::MoveChange> for MoveChange {
             Kind::Enter(it) => MoveChange::Enter {
                 id,
                 phase: Wire::from_wire(it.phase)?,
+                error: it.error,
+            },
+            Kind::Fail(it) => MoveChange::Fail {
+                id,
+                fault: Wire::from_wire(it.fault)?,
                 error: it.error,
             },
             Kind::Forget(volume) => MoveChange::Forget { id, volume },

@@ -115,7 +115,7 @@ pub(crate) async fn change(
 /// - Response 204
 pub(crate) async fn check_labels(call: Call) -> Result<Response<Body>, ApiError> {
     let mut labels: Labels = read_json(&call.headers, call.body).await?;
-    labels.retain(|key, _| volume_backup::is_backup_label(key));
+    labels.retain(|key, _| model::volume_labels::is_volume_label(key));
     own_labels::check(Labelled::Container, &labels, None)?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

@@ -29,10 +29,6 @@ impl Route {
         self.redirect.is_none()
     }
 
-    fn has_key_of(&self, other: &Route) -> bool {
-        self.host == other.host && self.path == other.path
-    }
-
     /// Whether its tasks would get the requests of `other` without that route.
     fn covers(&self, other: &Route) -> bool {
         let domain = other.host.split_once('.').map(|it| it.1);
@@ -63,7 +59,7 @@ impl Route {
     /// Where a task whose spec has the routes `own` takes this route's requests.
     pub fn target_among(&self, own: &[Route]) -> Target {
         let forwarding = || own.iter().filter(|it| it.forwards());
-        let same = forwarding().find(|it| it.has_key_of(self));
+        let same = forwarding().find(|it| it.is_at(self));
         match same.or_else(|| forwarding().find(|it| it.target() == self.target())) {
             Some(it) if it.target() == self.target() => it.target(),
             // What the task has on that port was not meant for everybody.
@@ -77,7 +73,7 @@ impl Route {
 /// `wanted`. Removals and restrictions apply at once. What needs the new code waits: a target, and a lifted restriction.
 pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
     let in_force = |new: &Route| {
-        let Some(old) = serving.iter().find(|it| it.has_key_of(new)) else {
+        let Some(old) = serving.iter().find(|it| it.is_at(new)) else {
             let takes_it = |old: &Route| old.target() == new.target() && !new.is_laxer_than(old);
             return (!new.forwards() || serving.iter().any(takes_it)).then(|| new.clone());
         };
@@ -99,7 +95,7 @@ pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
     let mut routes = Vec::from_iter(wanted.iter().filter_map(in_force));
     // The requests of a removed route go to the one above it, which would lift its restrictions.
     let is_exposed = |old: &&Route| {
-        routes.iter().all(|it| !it.has_key_of(old))
+        routes.iter().all(|it| !it.is_at(old))
             && (routes.iter()).any(|it| it.covers(old) && it.is_laxer_than(old))
     };
     let kept = Vec::from_iter(serving.iter().filter(is_exposed));
@@ -131,7 +127,7 @@ impl ServiceSpec {
     /// This spec with other routes, and the labels that set them.
     #[must_use]
     pub fn with_routes(&self, routes: Vec<Route>) -> ServiceSpec {
-        let mut labels = self.labels.clone();
+        let mut labels = self.labels.to_map();
         if !self.routes.is_empty() {
             labels.retain(|key, _| !is_route_label(key));
         }
@@ -141,7 +137,7 @@ impl ServiceSpec {
             labels.insert(route.label(), kept.unwrap_or_else(|| route.text()));
         }
         ServiceSpec {
-            labels,
+            labels: labels.into(),
             routes,
             ..self.clone()
         }
@@ -160,7 +156,7 @@ impl ServiceSpec {
     pub fn with_targets_of(&self, old: &ServiceSpec) -> ServiceSpec {
         let fitted = |route: &Route| {
             let mut former = old.routes.iter();
-            match former.find(|it| it.has_key_of(route) && it.forwards()) {
+            match former.find(|it| it.is_at(route) && it.forwards()) {
                 _ if !route.forwards() => Some(route.clone()),
                 Some(it) if it.target() != route.target() && route.is_laxer_than(it) => {
                     while_waiting(std::slice::from_ref(route), &old.routes).pop()
@@ -184,7 +180,7 @@ impl ServiceSpec {
         old: &ServiceSpec,
     ) -> ServiceSpec {
         if self.is_routed() && !routes.iter().any(Route::forwards) {
-            routes.retain(|it| old.routes.iter().all(|old| !old.has_key_of(it)));
+            routes.retain(|it| old.routes.iter().all(|old| !old.is_at(it)));
             add_former(&mut routes, old.routes.iter().collect());
         }
         self.with_routes(routes)
@@ -195,7 +191,7 @@ impl ServiceSpec {
         let is_new = |route: &Route| {
             let former = || old.routes.iter().filter(|it| it.forwards());
             let covers = |it: &Route| it.target() == route.target();
-            match former().find(|it| it.has_key_of(route)) {
+            match former().find(|it| it.is_at(route)) {
                 Some(same) => !covers(same),
                 None if former().any(|it| it.port == route.port) => !former().any(covers),
                 None => !old.listens_on(route.port),
@@ -230,7 +226,7 @@ impl Service {
         let origin = |route: &Route| {
             let own = self.specs_in_use().flat_map(|it| &it.routes);
             let mut all = self.handover.serving().chain(own);
-            all.find(|it| it.has_key_of(route) && it.https == route.https)
+            all.find(|it| it.is_at(route) && it.https == route.https)
         };
         match self.routes_in_force() {
             Cow::Borrowed(all) => all.iter().collect(),
@@ -274,7 +270,7 @@ mod tests {
 
     fn spec(texts: &[&str]) -> ServiceSpec {
         let label = |(at, text): (usize, &&str)| (format!("starling.route.{at}"), (*text).into());
-        let labels = texts.iter().enumerate().map(label).collect();
+        let labels: crate::ServiceLabels = texts.iter().enumerate().map(label).collect();
         ServiceSpec {
             routes: of_labels(&labels).unwrap(),
             labels,

@@ -7,7 +7,7 @@ use crate::schedule::JobSchedule;
 use crate::validate::{
     Invalid, MAX_DEPENDENCIES, MAX_REPLICAS, invalid, invalid_field, service_name,
 };
-use crate::{Labels, TaskSpec};
+use crate::{ServiceLabels, TaskSpec};
 use notation::reason::Field;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub struct ServiceSpec {
     /// A DNS name component that is unique in the cluster; case-insensitive.
     pub name: String,
     /// Labels of the service (not of its containers).
-    pub labels: Labels,
+    pub labels: ServiceLabels,
     /// Template of its tasks.
     pub task: Arc<TaskSpec>,
     /// How many tasks.

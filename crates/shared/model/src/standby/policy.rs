@@ -1,7 +1,7 @@
-//! Reads the label that asks for standbys.
+//! The options of the label that asks for standbys.
 
-use crate::Labels;
-use crate::volume_backup::{self, duration, options};
+use crate::volume_backup::SnapshotOptions;
+use crate::volume_labels::{duration, options};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -35,26 +35,10 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// The policy of a service with these labels, if it has one.
-    ///
-    /// # Errors
-    /// Fails if the label is invalid, with a message that says what to write.
-    pub fn of_labels(labels: &Labels) -> Result<Option<Policy>, String> {
-        let Some(text) = labels.get(STANDBY_LABEL) else {
-            return Ok(None);
-        };
-        let snapshot = volume_backup::Policy::of_labels(labels)?
-            .unwrap_or_default()
-            .snapshot;
-        let read = match snapshot.stop {
-            true => Err("a standby has what a crash would leave, which mode=stop rules out: remove one of the two".into()),
-            false => Policy::read(text, snapshot.max_pause),
-        };
-        read.map(Some)
-            .map_err(|why| format!("label {STANDBY_LABEL}: {why}"))
-    }
-
-    fn read(text: &str, max_pause: Duration) -> Result<Policy, String> {
+    pub(crate) fn read(text: &str, snapshot: &SnapshotOptions) -> Result<Policy, String> {
+        if snapshot.stop {
+            return Err("a standby has what a crash would leave, which mode=stop rules out: remove one of the two".into());
+        }
         let mut all = options(text, "copies=1,every=1m,failover=auto,max-loss=5m")?;
         let text = all.remove("copies").unwrap_or("1");
         let Some(copies) = text.parse().ok().filter(|it| COPIES.contains(it)) else {
@@ -91,7 +75,7 @@ impl Policy {
             every,
             is_automatic,
             max_loss,
-            max_pause,
+            max_pause: snapshot.max_pause,
         })
     }
 
@@ -115,10 +99,12 @@ mod tests {
     fn read(standby: &str, snapshot: &str) -> Result<Policy, String> {
         let labels = [
             (STANDBY_LABEL, standby),
-            (volume_backup::SNAPSHOT_LABEL, snapshot),
+            (crate::volume_backup::SNAPSHOT_LABEL, snapshot),
         ];
         let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        Policy::of_labels(&labels.into()).map(Option::unwrap)
+        crate::VolumeLabels::of(&labels.into())
+            .standbys
+            .map(Option::unwrap)
     }
 
     #[test]

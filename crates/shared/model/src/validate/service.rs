@@ -2,7 +2,7 @@
 
 use super::{Invalid, cluster, invalid, invalid_field, name, network, route, task};
 use crate::service::{Mode, ServiceSpec, UpdateConfig, validate_additions};
-use crate::volume_backup::{Policy, is_backup_label};
+use crate::volume_labels::is_volume_label;
 use notation::reason::Field;
 use std::time::Duration;
 
@@ -40,14 +40,11 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
 /// Fails if these labels are new or changed, and one of them is invalid.
 pub fn backup_labels(spec: &ServiceSpec, stored: &[&ServiceSpec]) -> Result<(), Invalid> {
     fn of(spec: &ServiceSpec) -> impl Iterator<Item = (&String, &String)> {
-        spec.labels.iter().filter(|(key, _)| is_backup_label(key))
+        spec.labels.iter().filter(|(key, _)| is_volume_label(key))
     }
-    match stored.iter().any(|it| of(it).eq(of(spec))) {
-        true => Ok(()),
-        false => Policy::of_labels(&spec.labels)
-            .and_then(|_| crate::standby::Policy::of_labels(&spec.labels))
-            .map(drop)
-            .or_else(invalid),
+    match spec.labels.volumes().error() {
+        Some(why) if !stored.iter().any(|it| of(it).eq(of(spec))) => invalid(why.clone()),
+        _ => Ok(()),
     }
 }
 

@@ -1,14 +1,7 @@
-//! Reads a [`Policy`] from labels.
+//! The options of the labels for backups and snapshots.
 
-use super::{
-    BACKUP_LABEL, BEFORE_LABEL, DEFAULT_MAX_PAUSE, Policy, Retention, SNAPSHOT_LABEL,
-    SnapshotOptions,
-};
-use crate::Labels;
-use crate::audit::object_name;
-use crate::standby::STANDBY_LABEL;
-use notation::units::{format_duration, parse_duration};
-use std::collections::BTreeMap;
+use super::{DEFAULT_MAX_PAUSE, Policy, Retention, SnapshotOptions};
+use crate::volume_labels::{duration, options};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -18,16 +11,8 @@ const EVERY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from
 pub const MAX_PAUSE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(300);
 /// The most backups that one rule keeps. Each run lists all of them.
 const MAX_KEPT: u32 = 100_000;
-/// The maximum bytes of a list of options. All options together need under 200.
-const MAX_OPTIONS_BYTES: usize = 512;
 /// The maximum bytes of the command, which each claim stores. A longer one belongs in a script.
 const MAX_COMMAND_BYTES: usize = 4096;
-
-/// Whether the label with this key is about backups, snapshots or standbys.
-pub fn is_backup_label(key: &str) -> bool {
-    let rests = [BACKUP_LABEL, SNAPSHOT_LABEL, STANDBY_LABEL].map(|it| key.strip_prefix(it));
-    (rests.iter().flatten()).any(|rest| rest.is_empty() || rest.starts_with('.'))
-}
 
 impl Default for SnapshotOptions {
     fn default() -> Self {
@@ -48,36 +33,9 @@ impl Retention {
 }
 
 impl Policy {
-    /// The policy that the labels ask for; `None` if none of them is about backups.
-    ///
-    /// # Errors
-    /// Fails if such a label is invalid, with a message that says what to write.
-    pub fn of_labels(labels: &Labels) -> Result<Option<Policy>, String> {
-        let mut policy: Option<Policy> = None;
-        for (key, value) in labels
-            .iter()
-            .filter(|(key, _)| is_backup_label(key) && *key != STANDBY_LABEL)
-        {
-            let read = policy.get_or_insert_default().read(key, value);
-            read.map_err(|why| format!("label {}: {why}", object_name(key)))?;
-        }
-        Ok(policy)
-    }
-
-    fn read(&mut self, key: &str, value: &str) -> Result<(), String> {
-        match key {
-            BACKUP_LABEL => options(value, "every=1h,keep-last=24")?
-                .into_iter()
-                .try_for_each(|(name, value)| self.read_backup_option(name, value)),
-            SNAPSHOT_LABEL => options(value, "mode=freeze,max-pause=5s")?
-                .into_iter()
-                .try_for_each(|(name, value)| self.snapshot.read_option(name, value)),
-            BEFORE_LABEL => command(value).map(|it| self.snapshot.before = it),
-
-            _ => Err(format!(
-                "there is no such label: write {BACKUP_LABEL}, {STANDBY_LABEL}, {SNAPSHOT_LABEL} or {BEFORE_LABEL}, with options in the value"
-            )),
-        }
+    pub(crate) fn read_backup(&mut self, text: &str) -> Result<(), String> {
+        let mut all = options(text, "every=1h,keep-last=24")?.into_iter();
+        all.try_for_each(|(name, value)| self.read_backup_option(name, value))
     }
 
     fn read_backup_option(&mut self, name: &str, value: &str) -> Result<(), String> {
@@ -105,6 +63,15 @@ impl Policy {
 }
 
 impl SnapshotOptions {
+    pub(crate) fn read(&mut self, text: &str) -> Result<(), String> {
+        let mut all = options(text, "mode=freeze,max-pause=5s")?.into_iter();
+        all.try_for_each(|(name, value)| self.read_option(name, value))
+    }
+
+    pub(crate) fn read_before(&mut self, text: &str) -> Result<(), String> {
+        command(text).map(|command| self.before = command)
+    }
+
     fn read_option(&mut self, name: &str, value: &str) -> Result<(), String> {
         match (name, value) {
             ("mode", "freeze") => self.stop = false,
@@ -115,47 +82,6 @@ impl SnapshotOptions {
         }
         Ok(())
     }
-}
-
-/// Splits `NAME=VALUE,NAME=VALUE`.
-pub(crate) fn options<'a>(
-    text: &'a str,
-    example: &str,
-) -> Result<BTreeMap<&'a str, &'a str>, String> {
-    if text.len() > MAX_OPTIONS_BYTES {
-        return Err(format!(
-            "it has over {MAX_OPTIONS_BYTES} bytes: write options such as {example}"
-        ));
-    }
-    let mut options = BTreeMap::new();
-    for option in text.split(',').map(str::trim) {
-        let Some((name, value)) = option.split_once('=') else {
-            return Err(format!(
-                "{option:?} is not NAME=VALUE: write options such as {example}"
-            ));
-        };
-        let name = name.trim();
-        if options.insert(name, value.trim()).is_some() {
-            return Err(format!("{name:?} appears twice: remove one"));
-        }
-    }
-    Ok(options)
-}
-
-pub(crate) fn duration(
-    name: &str,
-    text: &str,
-    range: RangeInclusive<Duration>,
-) -> Result<Duration, String> {
-    let nanos = parse_duration(text).ok();
-    let parsed = nanos.and_then(|it| u64::try_from(it).ok().map(Duration::from_nanos));
-    parsed.filter(|it| range.contains(it)).ok_or_else(|| {
-        let [least, most] = [range.start(), range.end()]
-            .map(|it| format_duration(i64::try_from(it.as_nanos()).unwrap_or(i64::MAX)));
-        format!(
-            "{name} is {text:?}: write a duration from {least} to {most}, with the units ms, s, m or h"
-        )
-    })
 }
 
 /// The command may contain a password, so no message repeats it.
@@ -172,10 +98,11 @@ fn command(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::volume_backup::{BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL};
 
     fn policy(labels: &[(&str, &str)]) -> Result<Option<Policy>, String> {
         let labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into()));
-        Policy::of_labels(&labels.collect())
+        crate::VolumeLabels::of(&labels.collect()).backups
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What follows from the stored state of backups: when a run is due, and what its end leaves.
 
-use super::{ClaimBackups, Failure, Phase, Run, Saved, Target, VolumeBackupChange, VolumeBackups};
+use super::{ClaimBackups, Failure, Phase, Saved, Target, VolumeBackupChange, VolumeBackups};
 use crate::{BackupRunId, Claim, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -177,11 +177,6 @@ impl Claim {
         own.chain(earlier.cloned()).collect()
     }
 
-    /// Its backup in progress.
-    pub fn backup_run(&self) -> Option<&Run> {
-        self.backups.as_ref()?.run.as_ref()
-    }
-
     /// Fails its backup in progress, if it has one.
     pub fn fail_backup(&mut self, why: &str, now: Timestamp) {
         if let Some(backups) = &mut self.backups {
@@ -197,12 +192,6 @@ impl Claim {
             (own.backups, own.standbys) = (None, None);
         }
         claim
-    }
-
-    /// Whether no task may use the volume, because of a backup with `mode=stop`.
-    pub fn is_paused_for_backup(&self) -> bool {
-        let pauses = |it: &Run| it.stops && matches!(it.phase, Phase::Stopping | Phase::Snapshot);
-        self.backup_run().is_some_and(pauses)
     }
 }
 

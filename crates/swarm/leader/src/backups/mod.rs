@@ -10,7 +10,6 @@ mod runs;
 mod starts;
 
 pub use orders::{NotOrdered, PROGRESS_PAUSE, orders, report};
-pub use policies::has_labels;
 pub use runs::{DOWN_LIMIT, STALL_LIMIT};
 pub use starts::{RUNS_PER_NODE, obstacle};
 
@@ -58,7 +57,9 @@ impl Backups {
         self.policies_are_dirty |= match event {
             Event::Service(Changed { old, new, .. }) => {
                 let [old, new] = [old, new].map(|it| it.as_ref().map(|it| &it.spec));
-                old != new && (self.has_policies || new.is_some_and(|it| has_labels(&it.labels)))
+                old != new
+                    && (self.has_policies
+                        || new.is_some_and(|it| it.labels.volumes().concern_backups()))
             }
             Event::Claim(Changed { old, new, .. }) => {
                 self.has_work |= new.as_ref().is_some_and(|it| it.backups.is_some());
@@ -78,7 +79,7 @@ impl Backups {
                 let counts = |task: &Task| task.is_wanted() && task.may_run();
                 let service = view.service(&old.service);
                 new.as_ref().is_none_or(|new| counts(old) && !counts(new))
-                    && service.is_some_and(|it| has_labels(&it.spec.labels))
+                    && service.is_some_and(|it| it.spec.labels.volumes().concern_backups())
             }
             _ => false,
         };

@@ -1,20 +1,10 @@
 //! The policy of each claim, from the labels of the services that write to its volume.
 
 use super::Decided;
-use model::volume_backup::{
-    BACKUP_LABEL, BEFORE_LABEL, Policy, Retention, SNAPSHOT_LABEL, SnapshotOptions,
-    VolumeBackupChange,
-};
-use model::{Claim, Labels, NodeId, Service};
+use model::volume_backup::{Policy, Retention, SnapshotOptions, VolumeBackupChange};
+use model::{Claim, NodeId, Service, VolumeLabels};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
-
-/// Whether any of the labels is about backups or snapshots.
-pub fn has_labels(labels: &Labels) -> bool {
-    [BACKUP_LABEL, SNAPSHOT_LABEL, BEFORE_LABEL]
-        .iter()
-        .any(|key| labels.contains_key(*key))
-}
 
 /// A slot's service, the policy of its labels, and the claims that it writes to.
 type Slot<'a> = (&'a Service, Option<Policy>, Vec<&'a Claim>);
@@ -64,10 +54,10 @@ impl<'a> Writers<'a> {
         tied.into_values().collect()
     }
 
-    /// The policies of the services that write to one of `claims` and have the label `key`, by name.
-    fn policies(&self, claims: &[&Claim], key: &str) -> Vec<Policy> {
+    /// The policies of the services that write to one of `claims` and have a label, by name.
+    fn policies(&self, claims: &[&Claim], has: fn(&VolumeLabels) -> bool) -> Vec<Policy> {
         let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
-        let slots = slots.filter(|(service, ..)| service.spec.labels.contains_key(key));
+        let slots = slots.filter(|(service, ..)| has(service.spec.labels.volumes()));
         let by_name = BTreeMap::from_iter(slots.filter_map(|(service, policy, _)| {
             let mut policy = policy.clone()?;
             policy.snapshot.before_service = service.id.to_string();
@@ -80,12 +70,16 @@ impl<'a> Writers<'a> {
     /// the first service by name that has one.
     fn snapshot(&self, tied: &[&Claim]) -> SnapshotOptions {
         let mut options = SnapshotOptions::default();
-        let modes = self.policies(tied, SNAPSHOT_LABEL);
+        let modes = self.policies(tied, |labels| labels.has_snapshot);
         options.stop = modes.iter().any(|it| it.snapshot.stop);
         if let Some(shortest) = modes.iter().map(|it| it.snapshot.max_pause).min() {
             options.max_pause = shortest;
         }
-        if let Some(first) = self.policies(tied, BEFORE_LABEL).into_iter().next() {
+        if let Some(first) = self
+            .policies(tied, |labels| labels.has_before)
+            .into_iter()
+            .next()
+        {
             options.before = first.snapshot.before;
             options.before_service = first.snapshot.before_service;
         }
@@ -94,7 +88,7 @@ impl<'a> Writers<'a> {
 
     /// The shortest interval of any service, and every backup that any of them keeps.
     fn policy(&self, claim: &Claim, snapshot: SnapshotOptions) -> Policy {
-        let all = self.policies(&[claim], BACKUP_LABEL);
+        let all = self.policies(&[claim], |labels| labels.has_backup);
         let retention = all.iter().map(|it| it.retention).reduce(keep_both);
         Policy {
             every: all.iter().filter_map(|it| it.every).min(),
@@ -127,7 +121,9 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
         claim.backups.as_ref().map_or(&none, |it| &it.policy) == policy
     };
     if view.claims().all(|claim| has(claim, &none))
-        && !view.services().any(|it| has_labels(&it.spec.labels))
+        && !view
+            .services()
+            .any(|it| it.spec.labels.volumes().concern_backups())
     {
         return false;
     }

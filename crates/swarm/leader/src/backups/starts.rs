@@ -6,7 +6,9 @@ use super::runs::{cannot_stop, has_job};
 use model::feature::Outdated;
 use model::node::Away;
 use model::volume_backup::{Phase, VolumeBackupChange};
-use model::{BackupRunId, Claim, ClaimState, Feature, IdSource, NodeId, NodeState, Timestamp};
+use model::{
+    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, Timestamp,
+};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
@@ -66,7 +68,7 @@ fn delay(view: &Store, claim: &Claim) -> Option<String> {
     }
     // A job that is stopped starts again from the beginning.
     let job = || "a job uses the volume, and is not stopped for a snapshot".to_owned();
-    (claim.objection_of_move()).or_else(|| (stops(claim) && has_job(view, claim)).then(job))
+    (claim.objection(Intent::Change)).or_else(|| (stops(claim) && has_job(view, claim)).then(job))
 }
 
 /// Why no run of this volume begins now, as far as its own state tells.
@@ -144,7 +146,7 @@ pub(super) fn begin(
         }
         let mut tied = writers.tied(claim);
         tied.retain(|it| it.state != ClaimState::New && !view.is_in_doubt(&it.volume));
-        if (tied.iter()).any(|it| it.backup_run().is_some() || delay(view, it).is_some()) {
+        if (tied.iter()).any(|it| !it.allows(Intent::Backup) || delay(view, it).is_some()) {
             continue;
         }
         begun.extend(tied.iter().map(|it| &it.volume));

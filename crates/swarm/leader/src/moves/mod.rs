@@ -9,7 +9,7 @@ pub(crate) use orders::{images, reason};
 pub use orders::{orders, report};
 
 use model::container::MountKind;
-use model::moves::{Move, MoveChange, Phase};
+use model::moves::{Fault, Move, MoveChange, Phase};
 use model::node::Away;
 use model::service::UpdateState;
 use model::{
@@ -43,7 +43,7 @@ pub(crate) struct Decided {
 struct Group<'a> {
     view: &'a Store,
     /// The move, as the first claim has it.
-    it: &'a Move,
+    moving: &'a Move,
     claims: Vec<&'a Claim>,
 }
 
@@ -69,39 +69,53 @@ pub(crate) fn decide(view: &Store, now: Timestamp) -> Decided {
                 .changes
                 .push(Change::Move(MoveChange::Forget { id, volume }));
         }
-        if let Some(it) = claim.moved.as_deref().filter(|it| it.phase < Phase::Done) {
+        if let Some(moving) = claim.moved.as_deref().filter(|it| it.phase < Phase::Done) {
             let claims = Vec::new();
-            let group = groups.entry(&it.id).or_insert(Group { view, it, claims });
+            let group = groups.entry(&moving.id).or_insert(Group {
+                view,
+                moving,
+                claims,
+            });
             group.claims.push(claim);
         }
     }
     let mut groups: Vec<Group<'_>> = groups.into_values().collect();
     // Moves that have begun are counted before the others get their turns, oldest first.
-    groups.sort_by_key(|group| (group.it.phase == Phase::Waiting, group.it.since));
+    groups.sort_by_key(|group| (group.moving.phase == Phase::Waiting, group.moving.since));
     let mut busy: Vec<&NodeId> = Vec::new();
     for group in &groups {
-        let nodes = [&group.claims[0].node, &group.it.target];
+        let nodes = [&group.claims[0].node, &group.moving.target];
         let is_free =
             |node: &&NodeId| busy.iter().filter(|it| *it == node).count() < MOVES_PER_NODE;
         // A node must not lose a claim while it writes to the volume's repository.
         let is_backed_up = group.claims.iter().any(|it| it.backup_run().is_some());
         let has_turn =
-            group.it.phase != Phase::Waiting || (nodes.iter().all(is_free) && !is_backed_up);
-        if has_turn && group.it.is_under_way() {
+            group.moving.phase != Phase::Waiting || (nodes.iter().all(is_free) && !is_backed_up);
+        if has_turn && group.moving.is_under_way() {
             busy.extend(nodes);
         }
         match group.next(now, has_turn) {
             Next::Enter(phase, error) => {
-                let id = group.it.id.clone();
-                decided
-                    .changes
-                    .push(Change::Move(MoveChange::Enter { id, phase, error }));
+                let id = group.moving.id.clone();
+                decided.changes.push(Change::Move(match phase {
+                    Phase::Failed => failure(view, id, Fault::Other, error),
+                    _ => MoveChange::Enter { id, phase, error },
+                }));
             }
             Next::WaitUntil(at) => decided.wake = Some(decided.wake.map_or(at, |it| it.min(at))),
             Next::Wait => {}
         }
     }
     decided
+}
+
+/// The change that makes a move fail. Older managers record only the error.
+pub(crate) fn failure(view: &Store, id: MoveId, fault: Fault, error: String) -> MoveChange {
+    let phase = Phase::Failed;
+    match view.has(Feature::MoveFaults) {
+        true => MoveChange::Fail { id, fault, error },
+        false => MoveChange::Enter { id, phase, error },
+    }
 }
 
 /// Why a node cannot take part in a move, if it cannot.
@@ -196,19 +210,19 @@ pub(crate) fn must_keep_running(
 
 impl Group<'_> {
     fn next(&self, now: Timestamp, has_turn: bool) -> Next {
-        let (it, view) = (self.it, self.view);
+        let (moving, view) = (self.moving, self.view);
         let moves = || {
             self.claims
                 .iter()
                 .filter_map(|claim| claim.moved.as_deref())
         };
-        let since = moves().map(|it| it.since).max().unwrap_or(it.since);
+        let since = moves().map(|it| it.since).max().unwrap_or(moving.since);
         let enter = |phase| Next::Enter(phase, String::new());
         let limit = |limit: Duration, phase, error: String| match since + limit {
             end if end > now => Next::WaitUntil(end),
             _ => Next::Enter(phase, error),
         };
-        if it.phase == Phase::Starting {
+        if moving.phase == Phase::Starting {
             return match self.task_to_start() {
                 None => enter(Phase::Done),
                 Some(task) => limit(
@@ -240,7 +254,7 @@ impl Group<'_> {
             Some(why) => Next::Enter(Phase::Failed, why),
             None => enter(phase),
         };
-        match it.phase {
+        match moving.phase {
             Phase::Waiting if has_turn => enter(Phase::Copying),
             // A job that is stopped starts again from the beginning.
             Phase::Copying if is_copied && running().any(is_job) => Next::Wait,
@@ -279,8 +293,8 @@ impl Group<'_> {
                 .ok_or_else(|| format!("node {host} was removed"))?;
             absence(node).map_or(Ok(node), Err)
         };
-        let source = node(&self.claims[0].node, &self.it.from)?;
-        let target = node(&self.it.target, &self.it.to)?;
+        let source = node(&self.claims[0].node, &self.moving.from)?;
+        let target = node(&self.moving.target, &self.moving.to)?;
         unavailability(target).map_or(Ok((source, target)), Err)
     }
 
@@ -302,7 +316,7 @@ impl Group<'_> {
 
     /// A task that mounts one of the volumes, and does not run although it should.
     fn task_to_start(&self) -> Option<&Task> {
-        self.it.stopped_at?;
+        self.moving.stopped_at?;
         let is_ours = |name: &str| self.claims.iter().any(|claim| claim.volume == name);
         let mut tasks = self.view.tasks().map(AsRef::as_ref);
         tasks.find(|task: &&Task| {

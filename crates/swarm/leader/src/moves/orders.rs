@@ -1,7 +1,7 @@
 //! The orders that follow from the moves in the state, and the changes that follow from the nodes' reports.
 
-use model::moves::{Image, Move, MoveChange, News, Order, Pass, Phase, Report, Source};
-use model::{Change, Claim, Meta, NodeId};
+use model::moves::{Fault, Image, Move, MoveChange, News, Order, Pass, Report, Source};
+use model::{Change, Claim, Meta, NodeId, Operation};
 use scheduler::Mounter;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -49,7 +49,8 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
         }
         // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
         // has stopped the tasks can tell whether that copy has become the volume.
-        if !claim.is_paused_for_move() && !epoch.is_some_and(|it| claim.is_unproven(it)) {
+        let is_leaving = matches!(claim.paused_for(), Some(Operation::Move(_)));
+        if !is_leaving && !epoch.is_some_and(|it| claim.is_unproven(it)) {
             let (volume, mark) = (volume(), claim.task.to_string());
             let follows = claim.follows.clone();
             add(
@@ -153,9 +154,11 @@ pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
         }
         News::Failed(why) => {
             let it = moving.filter(|it| [&it.target, &claim.node].contains(&node))?;
-            let host = if it.target == *node { &it.to } else { &it.from };
-            let (phase, error) = (Phase::Failed, Move::error_on(host, &reason(&why)));
-            MoveChange::Enter { id, phase, error }
+            let (fault, host) = match it.target == *node {
+                true => (Fault::Target, &it.to),
+                false => (Fault::Source, &it.from),
+            };
+            super::failure(view, id, fault, Move::error_on(host, &reason(&why)))
         }
         News::Gone => {
             claim

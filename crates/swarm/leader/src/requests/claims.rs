@@ -6,7 +6,7 @@ use crate::recovery::dismiss;
 use model::control::Written;
 use model::copies::{VolumeCopy, chain};
 use model::standby::StandbyChange;
-use model::{Change, Claim, ClaimState, Feature, NodeId, Task, TaskId, TaskState};
+use model::{Change, Claim, ClaimState, Feature, Intent, NodeId, Task, TaskId, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -101,7 +101,7 @@ fn remove(view: &Store, claim: &Claim, stays: bool) -> Result<Vec<Change>, Rejec
     let mut ended = claim.clone();
     ended.standbys = None;
     let tasks = Vec::from_iter(view.tasks_using(claim).filter(|task| task.is_wanted()));
-    let is_idle = claim.moving().is_none()
+    let is_idle = claim.allows(Intent::Choose)
         && !claim.is_paused()
         && tasks.iter().all(|it| it.status.state < TaskState::Running);
     if stays && is_idle {

@@ -5,7 +5,7 @@ use super::{Planned, RequestContext, precondition};
 use crate::standbys::{misfit, unsuited};
 use model::control::Written;
 use model::standby::{STANDBY_LABEL, StandbyChange};
-use model::{Change, MoveId, NodeId, NodeState};
+use model::{Change, Intent, MoveId, NodeId, NodeState};
 
 pub(super) fn begin(
     context: &mut RequestContext<'_>,
@@ -26,7 +26,7 @@ pub(super) fn begin(
             "volume {volume} has no standby on that node: 'starling volume ls' lists those that the label {STANDBY_LABEL} has made"
         ));
     };
-    refuse_if((claim.moving().and(claim.objection_of_move())).or_else(|| unsuited(node)))?;
+    refuse_if(claim.objection(Intent::Choose).or_else(|| unsuited(node)))?;
     let mut mounters = scheduler::all_mounters(view);
     mounters
         .retain(|it| (it.failing_over_together().iter()).any(|name| state.volumes.contains(name)));

@@ -3,8 +3,8 @@
 use super::{Planned, Rejected, RequestContext, not_found, precondition};
 use crate::moves::{IF_FAILED, absence, must_keep_running, unavailability};
 use model::control::{ControlError, Written};
-use model::moves::{Move, MoveChange, Phase};
-use model::{Change, Claim, ClaimState, MoveId, Node, NodeId, NodeState, TaskState};
+use model::moves::{Fault, Move, MoveChange};
+use model::{Change, Claim, ClaimState, Intent, MoveId, Node, NodeId, NodeState, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -67,7 +67,7 @@ pub(super) fn begin(
         let name = &tied.volume;
         refuse_if((view.doubt(name)).map(|it| format!("{}: {}", it.problem, it.remedy)))?;
         refuse_if(
-            tied.objection_of_move()
+            tied.objection(Intent::Change)
                 .or_else(|| doubt_after_restore(view, tied)),
         )?;
         refuse_if((tied.state == ClaimState::New).then(|| {
@@ -146,10 +146,7 @@ pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
             claim.host
         ));
     };
-    let fail = MoveChange::Enter {
-        id: it.id.clone(),
-        phase: Phase::Failed,
-        error: Move::CANCELED.into(),
-    };
+    let (id, error) = (it.id.clone(), Move::CANCELED.into());
+    let fail = crate::moves::failure(context.view, id, Fault::Canceled, error);
     Ok((vec![Change::Move(fail)], Written::Done))
 }

@@ -5,7 +5,8 @@ use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, pr
 use crate::backups::{images, refusal};
 use model::backup::{BackupChange, S3Access};
 use model::control::Written;
-use model::volume_backup::{IMAGES_REPOSITORY, VolumeBackupChange, is_backup_label};
+use model::volume_backup::{IMAGES_REPOSITORY, VolumeBackupChange};
+use model::volume_labels::is_volume_label;
 use model::{Change, Feature, ServiceSpec, validate};
 use store::Store;
 
@@ -16,7 +17,7 @@ pub(super) fn check_labels(
     stored: &[&ServiceSpec],
 ) -> Result<(), Rejected> {
     validate::backup_labels(spec, stored)?;
-    let mut ours = spec.labels.iter().filter(|(key, _)| is_backup_label(key));
+    let mut ours = spec.labels.iter().filter(|(key, _)| is_volume_label(key));
     match ours.any(|(key, value)| stored.iter().all(|it| it.labels.get(key) != Some(value))) {
         true => ensure_managers_have(view, Feature::VolumeBackups),
         false => Ok(()),

@@ -12,7 +12,7 @@ use crate::recovery::dismiss;
 use model::moves::Move;
 use model::standby::lease::EXPIRY;
 use model::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
-use model::{Change, Claim, MoveId, Task, TaskState, TaskStatus, Timestamp};
+use model::{Change, Claim, Intent, MoveId, Task, TaskState, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -42,7 +42,7 @@ impl Coordinator {
             Some(error) if !group.state.needs_lease() => format!("{error}; failover is manual"),
             _ => String::new(),
         };
-        let is_idle = |claim: &&Claim| claim.objection_of_move().is_none();
+        let is_idle = |claim: &&Claim| claim.allows(Intent::Change);
         let is_too_soon = (notes.failover.as_ref()).is_some_and(|it| now < it.1 + BEGIN_AGAIN);
         if !is_due || is_too_soon || !group.claims.iter().all(is_idle) {
             return None;

@@ -5,7 +5,9 @@ use super::{Coordinator, disposal};
 use crate::moves::{absence, images, unavailability};
 use model::feature::Outdated;
 use model::standby::{Member, Policy, StandbyChange, Standbys};
-use model::{Change, Claim, Feature, IdSource, Node, NodeId, NodeState, StandbyId, Timestamp};
+use model::{
+    Change, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp,
+};
 use scheduler::Mounter;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -130,7 +132,7 @@ impl Coordinator {
     /// The changes that give the claims the policy and the members that they should have.
     pub(super) fn adjust(&mut self, round: &mut Round<'_>, wanted: &Wanted<'_>) -> Vec<Change> {
         let claims = &wanted.claims;
-        if claims.iter().any(|it| it.objection_of_move().is_some()) {
+        if claims.iter().any(|it| !it.allows(Intent::Change)) {
             return Vec::new();
         }
         let is_intact = claims.iter().all(|claim| {

@@ -15,7 +15,7 @@ pub use orders::versions;
 
 use groups::Group;
 use model::moves::Image;
-use model::standby::{CopyReport, CopyStatus, Member, STANDBY_LABEL, Status};
+use model::standby::{CopyReport, CopyStatus, Member, Status};
 use model::{Change, Feature, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,7 +96,7 @@ impl Coordinator {
         self.keep_only(&groups);
         let has_label = view
             .services()
-            .any(|it| it.spec.labels.contains_key(STANDBY_LABEL));
+            .any(|it| it.spec.labels.volumes().has_standby);
         if groups.is_empty() && !has_label {
             return decided;
         }

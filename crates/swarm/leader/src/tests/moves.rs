@@ -493,3 +493,17 @@ fn a_restored_claim_ends_its_move_and_deletes_no_copy() {
         (Phase::Failed, Vec::new())
     );
 }
+
+#[test]
+fn another_target_is_tried_because_of_the_recorded_fault_and_not_of_a_text() {
+    for (node, may_succeed) in [("a", false), ("b", true)] {
+        let (mut h, _) = harness_with_db();
+        h.move_until(Phase::Copying, "b");
+        h.tell(node, "data", News::Failed("the disk is full".into()));
+        let mut failed = h.moved("data");
+        let fault = failed.fault.take();
+        assert_eq!(failed.may_succeed_elsewhere(), may_succeed, "as in 0.4.0");
+        (failed.fault, failed.error) = (fault, "other words".into());
+        assert_eq!(failed.may_succeed_elsewhere(), may_succeed);
+    }
+}

@@ -94,7 +94,7 @@ impl KeptLogs {
         let task = Task {
             slot: log.slot,
             service_name: service.spec.name.as_str().into(),
-            service_labels: Arc::new(service.spec.labels.clone()),
+            service_labels: Arc::new(service.spec.labels.to_map()),
             node: Some(node.clone()),
             // The run is not known, but clients number the slots of a job differently.
             job_iteration: service.spec.mode.is_job().then_some(0),

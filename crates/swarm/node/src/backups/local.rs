@@ -19,7 +19,8 @@ use futures_util::future::BoxFuture;
 use http::StatusCode;
 use isolation::lock;
 use model::doctor::Problem;
-use model::volume_backup::{ClaimBackups, Report, Target, VolumeBackupChange, is_backup_label};
+use model::volume_backup::{ClaimBackups, Report, Target, VolumeBackupChange};
+use model::volume_labels::is_volume_label;
 use model::{BackupRunId, Timestamp};
 use plan::BackupPlan;
 use state::State;
@@ -134,7 +135,7 @@ fn changes_plan(event: &ContainerEvent) -> bool {
     let config = &event.container.config;
     matches!(event.action, Create | Destroy | Rename { .. })
         && !config.managed
-        && config.labels.keys().any(|key| is_backup_label(key))
+        && config.labels.keys().any(|key| is_volume_label(key))
 }
 
 impl Backups {

@@ -8,7 +8,7 @@ use model::container::{Mount, MountKind};
 use model::problem::Problem;
 use model::standby::STANDBY_LABEL;
 use model::volume_backup::BACKUP_LABEL;
-use model::{Feature, Service, standby, volume_backup};
+use model::{Feature, Service};
 use scheduler::Mounter;
 use store::Store;
 
@@ -29,14 +29,14 @@ fn gap(why: impl Into<String>, remedy: impl Into<String>) -> Gap {
 }
 
 pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
-    let (name, labels) = (&service.spec.name, &service.spec.labels);
-    let invalid = |why| gap("its label is invalid", why);
+    let (name, labels) = (&service.spec.name, service.spec.labels.volumes());
+    let invalid = |why: &String| gap("its label is invalid", why);
     let has_target = view
         .cluster()
         .is_some_and(|it| it.volume_backups.target.is_some());
-    let of_backups = match volume_backup::Policy::of_labels(labels) {
+    let of_backups = match &labels.backups {
         Err(why) => Some(invalid(why)),
-        Ok(_) if !labels.contains_key(BACKUP_LABEL) => None,
+        Ok(_) if !labels.has_backup => None,
         Ok(_) => {
             let target = (!has_target).then(|| gap("the swarm has no target for them", SET_TARGET));
             of_swarm(view, Feature::VolumeBackups)
@@ -44,7 +44,7 @@ pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
                 .or_else(|| of_mounts(view, service, false))
         }
     };
-    let of_standbys = match standby::Policy::of_labels(labels) {
+    let of_standbys = match &labels.standbys {
         Err(why) => Some(invalid(why)),
         Ok(None) => None,
         Ok(Some(_)) => of_swarm(view, Feature::Standbys).or_else(|| of_mounts(view, service, true)),

@@ -11,7 +11,6 @@ use model::actor::{Grant, UserRole};
 use model::control::Write;
 use model::problem::Problem;
 use model::stack::StackAction;
-use model::volume_backup::BACKUP_LABEL;
 use model::{Node, Service, ServiceId, ServiceSpec};
 use std::collections::BTreeSet;
 use store::Store;
@@ -45,7 +44,7 @@ pub fn concerns(problem: &Problem, id: &ServiceId, spec: &ServiceSpec) -> bool {
             problem.service == spec.name
         }
         Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => mounts(),
-        Some(Kind::VolumeBackupTarget) => spec.labels.contains_key(BACKUP_LABEL),
+        Some(Kind::VolumeBackupTarget) => spec.labels.volumes().has_backup,
         _ => false,
     }
 }

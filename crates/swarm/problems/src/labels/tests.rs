@@ -8,7 +8,7 @@ use model::container::{Mount, MountKind, VolumeOptions};
 use model::copies::Copies;
 use model::named_volumes::{NamedVolume, NamedVolumes};
 use model::node::ManagerStatus;
-use model::standby::{Member, Policy, STANDBY_LABEL, StandbyChange, Standbys};
+use model::standby::{Member, STANDBY_LABEL, StandbyChange, Standbys};
 use model::task::Placement;
 use model::volume_backup::VolumeBackupChange;
 use model::{Change, Claim, ClaimState, Feature, Mode};
@@ -124,7 +124,7 @@ impl World {
     fn standby(&mut self, node: &str, label: &str) {
         let labels = [(STANDBY_LABEL.into(), label.into())].into();
         let standbys = Box::new(Standbys {
-            policy: Policy::of_labels(&labels).unwrap().unwrap(),
+            policy: model::VolumeLabels::of(&labels).standbys.unwrap().unwrap(),
             members: vec![Member {
                 id: "s".into(),
                 node: node.into(),

@@ -10,7 +10,8 @@ use crate::ports;
 use model::claim::LocalVolume;
 use model::task::GenericResource;
 use model::{
-    Availability, Change, Claim, ClaimState, DesiredState, Feature, Node, NodeId, NodeState, Task,
+    Availability, Change, Claim, ClaimState, DesiredState, Feature, Node, NodeId, NodeState,
+    Operation, Task,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -260,15 +261,15 @@ impl<'a> Placer<'a> {
             );
             return Err(waits(&why));
         }
-        if claims.iter().any(|it| it.is_paused_for_backup()) {
-            return Err(waits("a snapshot is being taken for a backup"));
-        }
-        if let Some(it) = claims
-            .iter()
-            .find(|it| it.is_paused())
-            .and_then(|it| it.moving())
-        {
-            return Err(waits(&format!("the volume is being moved to {}", it.to)));
+        match claims.iter().find_map(|claim| claim.paused_for()) {
+            Some(Operation::Move(moving)) => {
+                return Err(waits(&format!(
+                    "the volume is being moved to {}",
+                    moving.to
+                )));
+            }
+            Some(_) => return Err(waits("a snapshot is being taken for a backup")),
+            None => {}
         }
         let Some((no, host)) = self.host(&claim.node) else {
             return Err(waits(&format!(

@@ -3,7 +3,7 @@
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
 use model::copies::{VolumeCopy, bounded, chain, chain_after};
-use model::{Change, Claim, ClaimState, Feature, NodeId, Refusal};
+use model::{Change, Claim, ClaimState, Feature, Intent, NodeId, Refusal};
 
 /// The name of this kind of object in refusals.
 const KIND: &str = "claim of volume";
@@ -107,7 +107,7 @@ impl Run<'_> {
     pub(super) fn remove_all_claims(&mut self) -> Result<(), Refusal> {
         let volumes: Vec<String> = self.tables.claims.keys().cloned().collect();
         for volume in &volumes {
-            if let Some(why) = self.known_claim(volume)?.objection_of_move() {
+            if let Some(why) = self.known_claim(volume)?.objection(Intent::Change) {
                 return Err(Refusal::NotNow(why));
             }
             self.remove::<Claim>(volume);

@@ -3,8 +3,8 @@
 use super::Run;
 use crate::guard::ensure;
 use model::copies::VolumeCopy;
-use model::moves::{Leftover, Move, MoveChange, Phase, Progress};
-use model::{Claim, ClaimState, Feature, MoveId, NodeId, Refusal};
+use model::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress};
+use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
 /// The failed moves of one volume whose targets are still told to delete their copies. A target that is away for more
 /// failures keeps its copy.
@@ -39,15 +39,12 @@ impl Run<'_> {
                 Ok(())
             }
             MoveChange::Enter { id, phase, error } => {
-                let claims = self.tables.claims.values();
-                // After a restore, the claims of one move may come from different times.
-                let is_open = |it: &Move| it.id == *id && it.phase < Phase::Done;
-                let claims = claims.filter(|claim| claim.moved.as_deref().is_some_and(is_open));
-                let claims: Vec<Claim> = claims.map(|claim| Claim::clone(claim)).collect();
-                ensure(!claims.is_empty(), "the move no longer exists")?;
-                claims
-                    .into_iter()
-                    .try_for_each(|claim| self.enter_phase(claim, *phase, error))
+                let mut claims = self.claims_of_move(id)?.into_iter();
+                claims.try_for_each(|claim| self.enter_phase(claim, *phase, error, None))
+            }
+            MoveChange::Fail { id, fault, error } => {
+                let (mut claims, fault) = (self.claims_of_move(id)?.into_iter(), Some(*fault));
+                claims.try_for_each(|claim| self.enter_phase(claim, Phase::Failed, error, fault))
             }
             MoveChange::Forget { id, volume } => {
                 let mut claim = self.known_claim(volume)?;
@@ -56,6 +53,16 @@ impl Run<'_> {
                 Ok(())
             }
         }
+    }
+
+    fn claims_of_move(&self, id: &MoveId) -> Result<Vec<Claim>, Refusal> {
+        let claims = self.tables.claims.values();
+        // After a restore, the claims of one move may come from different times.
+        let is_open = |it: &Move| it.id == *id && it.phase < Phase::Done;
+        let claims = claims.filter(|claim| claim.moved.as_deref().is_some_and(is_open));
+        let claims: Vec<Claim> = claims.map(|claim| Claim::clone(claim)).collect();
+        ensure(!claims.is_empty(), "the move no longer exists")?;
+        Ok(claims)
     }
 
     fn begin_move(
@@ -70,7 +77,7 @@ impl Run<'_> {
             let mut claim = self.known_claim(volume)?;
             let source = self.tables.known_node(&claim.node)?;
             ensure(
-                claim.objection_of_move().is_none(),
+                claim.allows(Intent::Change),
                 "the volume is already being moved",
             )?;
             ensure(
@@ -92,43 +99,54 @@ impl Run<'_> {
                 since: self.at,
                 stopped_at: None,
                 error: String::new(),
+                fault: None,
             }));
             self.put(claim);
         }
         Ok(())
     }
 
-    fn enter_phase(&mut self, mut claim: Claim, phase: Phase, error: &str) -> Result<(), Refusal> {
-        let Some(mut it) = claim.moved.take() else {
+    fn enter_phase(
+        &mut self,
+        mut claim: Claim,
+        phase: Phase,
+        error: &str,
+        fault: Option<Fault>,
+    ) -> Result<(), Refusal> {
+        let Some(mut moving) = claim.moved.take() else {
             return Ok(());
         };
         let is_in_use = self.tables.is_in_use(&claim);
-        let is_next = match (it.phase, phase) {
+        let is_next = match (moving.phase, phase) {
             (Phase::Waiting, Phase::Copying) | (Phase::Starting, Phase::Done) => true,
-            (Phase::Copying, Phase::Stopping) => it.copied,
+            (Phase::Copying, Phase::Stopping) => moving.copied,
             (Phase::Stopping, Phase::Finishing) => !is_in_use,
-            (Phase::Finishing, Phase::Starting) => it.copied && !is_in_use,
-            (_, Phase::Failed) => it.is_under_way(),
+            (Phase::Finishing, Phase::Starting) => moving.copied && !is_in_use,
+            (_, Phase::Failed) => moving.is_under_way(),
             _ => false,
         };
         ensure(is_next, "the move cannot enter that phase")?;
         match phase {
             // A move may wait for a backup. After that, the source must not be writing to the repository at the switch.
             Phase::Copying => claim.fail_backup("a move of the volume has begun", self.at),
-            Phase::Stopping => it.stopped_at = is_in_use.then_some(self.at),
-            Phase::Finishing => (it.progress, it.copied) = (Progress::default(), false),
-            Phase::Starting => {
-                self.switch_claim(&mut claim, &it.id, &it.from, (&it.target, &it.to))?
-            }
-            Phase::Failed if it.phase != Phase::Waiting => {
-                let discarded = leftover(&claim, &it.id, &it.target, &it.to);
+            Phase::Stopping => moving.stopped_at = is_in_use.then_some(self.at),
+            Phase::Finishing => (moving.progress, moving.copied) = (Progress::default(), false),
+            Phase::Starting => self.switch_claim(
+                &mut claim,
+                &moving.id,
+                &moving.from,
+                (&moving.target, &moving.to),
+            )?,
+            Phase::Failed if moving.phase != Phase::Waiting => {
+                let discarded = leftover(&claim, &moving.id, &moving.target, &moving.to);
                 claim.discarded.insert(0, discarded);
                 claim.discarded.truncate(MAX_DISCARDED);
             }
             _ => {}
         }
-        (it.phase, it.since, it.error) = (phase, self.at, error.into());
-        claim.moved = Some(it);
+        (moving.phase, moving.since, moving.error) = (phase, self.at, error.into());
+        moving.fault = fault;
+        claim.moved = Some(moving);
         self.put(claim);
         Ok(())
     }

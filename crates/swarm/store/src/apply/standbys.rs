@@ -3,12 +3,12 @@
 use super::Run;
 use crate::guard::ensure;
 use model::standby::{Failover, StandbyChange};
-use model::{Claim, MoveId, NodeState, Refusal, StandbyId};
+use model::{Claim, Intent, MoveId, NodeState, Refusal, StandbyId};
 use std::time::Duration;
 
 fn ensure_idle(claim: &Claim) -> Result<(), Refusal> {
     claim
-        .objection_of_move()
+        .objection(Intent::Change)
         .map_or(Ok(()), |why| Err(Refusal::NotNow(why)))
 }
 
@@ -33,8 +33,14 @@ impl Run<'_> {
                 standby,
                 is_forced,
             } => self.begin_failover(id, standby, *is_forced),
-            StandbyChange::Promote { id, age } => self.end_failover(id, Ok(*age)),
-            StandbyChange::Fail { id, error } => self.end_failover(id, Err(error)),
+            StandbyChange::Promote { id, age } => self.promote(id, *age),
+            StandbyChange::Fail { id, error } => {
+                for (claim, mut failover) in self.failing_over(id)? {
+                    failover.error.clone_from(error);
+                    self.end_failover(claim, failover);
+                }
+                Ok(())
+            }
         }
     }
 
@@ -70,31 +76,36 @@ impl Run<'_> {
         Ok(())
     }
 
-    fn end_failover(&mut self, id: &MoveId, age: Result<Duration, &str>) -> Result<(), Refusal> {
+    /// The claims of a failover that is under way, each with that failover.
+    fn failing_over(&self, id: &MoveId) -> Result<Vec<(Claim, Failover)>, Refusal> {
         let claims = Vec::from_iter(self.tables.claims.values().filter_map(|claim| {
-            let it = claim.failing_over().filter(|it| it.id == *id)?;
-            Some((Claim::clone(claim), it.clone()))
+            let failover = claim.failing_over().filter(|it| it.id == *id)?;
+            Some((Claim::clone(claim), failover.clone()))
         }));
         ensure(!claims.is_empty(), "the failover has ended")?;
-        for (mut claim, mut it) in claims {
-            match age {
-                Ok(age) => {
-                    let primary = self.tables.nodes.get(&claim.node);
-                    let is_down = primary.is_none_or(|it| it.status.state == NodeState::Down);
-                    ensure(
-                        is_down || !self.tables.is_in_use(&claim),
-                        "the primary is using the volume",
-                    )?;
-                    claim.fail_backup("a standby has taken over", self.at);
-                    self.switch_claim(&mut claim, id, &it.from, (&it.to.node, &it.to.host))?;
-                    it.age = Some(age);
-                }
-                Err(error) => it.error = error.into(),
-            }
-            it.since = self.at;
-            claim.standbys.get_or_insert_default().failover = Some(it);
-            self.put(claim);
+        Ok(claims)
+    }
+
+    fn promote(&mut self, id: &MoveId, age: Duration) -> Result<(), Refusal> {
+        for (mut claim, mut failover) in self.failing_over(id)? {
+            let primary = self.tables.nodes.get(&claim.node);
+            let is_down = primary.is_none_or(|it| it.status.state == NodeState::Down);
+            ensure(
+                is_down || !self.tables.is_in_use(&claim),
+                "the primary is using the volume",
+            )?;
+            claim.fail_backup("a standby has taken over", self.at);
+            let standby = (&failover.to.node, failover.to.host.as_str());
+            self.switch_claim(&mut claim, id, &failover.from, standby)?;
+            failover.age = Some(age);
+            self.end_failover(claim, failover);
         }
         Ok(())
+    }
+
+    fn end_failover(&mut self, mut claim: Claim, mut failover: Failover) {
+        failover.since = self.at;
+        claim.standbys.get_or_insert_default().failover = Some(failover);
+        self.put(claim);
     }
 }

@@ -134,8 +134,8 @@ impl Run<'_> {
                     own.routes != service.spec.routes && Feature::Readiness.is_in(self.format)
                 });
                 let labels = match own {
-                    Some(own) => service.spec.with_routes_of(own).labels,
-                    None => service.spec.labels.clone(),
+                    Some(own) => service.spec.with_routes_of(own).labels.to_map(),
+                    None => service.spec.labels.to_map(),
                 };
                 (service.spec.name.as_str().into(), Arc::new(labels))
             }

@@ -10,7 +10,7 @@ use crate::object::Stored;
 use model::volume_backup::{
     self, ClaimBackups, Failure, Phase, Policy, Progress, Saved, Target, VolumeBackupChange,
 };
-use model::{BackupRunId, Claim, ClaimState, Cluster, NodeId, Refusal};
+use model::{BackupRunId, Claim, ClaimState, Cluster, Intent, NodeId, Refusal};
 use std::sync::Arc;
 
 /// The bytes of the ID of restic's snapshot: a SHA-256 in hexadecimal.
@@ -144,11 +144,12 @@ impl Run<'_> {
         for volume in volumes {
             let claim = self.known_claim(volume)?;
             ensure(claim.node == node, "the volumes of a backup need one node")?;
+            // Only the leader waits for a failover. Managers of 0.4.0 apply this entry during one, and all must agree.
+            let is_tolerated = claim.failing_over().is_some() && claim.backup_run().is_none();
             ensure(
-                claim.backup_run().is_none(),
-                "the volume is already being backed up",
+                claim.allows(Intent::Backup) || is_tolerated,
+                "the volume is already being backed up or moved",
             )?;
-            ensure(claim.moving().is_none(), "the volume is being moved")?;
             ensure(
                 claim.state != ClaimState::New,
                 "the volume has not been created",

@@ -30,6 +30,9 @@ enumerations! {
         Waiting = Waiting, Copying = Copying, Stopping = Stopping, Finishing = Finishing, Starting = Starting,
         Done = Done, Failed = Failed,
     }
+    "the fault of a move": model::moves::Fault, pb::MoveFault {
+        Source = Source, Target = Target, Canceled = Canceled, Other = Other,
+    }
     "the pass of a move": model::moves::Pass, pb::MovePass { First = First, Last = Last }
     "the format of a receiver": model::notify::Format, pb::ReceiverFormat {
         Json = Json, Slack = Slack, Ntfy = Ntfy, Ping = Ping,

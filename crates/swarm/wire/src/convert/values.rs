@@ -43,6 +43,7 @@ infallible! {
     f32 = f32: |it| *it, |it| it;
     String = String: |it| it.clone(), |it| it;
     Labels = Labels: |it| it.clone(), |it| it;
+    model::ServiceLabels = Labels: |it| it.to_map(), |it| it.into();
     Timestamp = i64: |at| at.0, |nanos| Self(nanos);
     Vec<u8> = Bytes: |data| Bytes::copy_from_slice(data), |bytes| bytes.into();
     JoinSecret, UnlockKey, RegistryAuth, PrivateKey = String: |secret| secret.0.clone(), |text| Self(text);

@@ -58,6 +58,7 @@ fn evidence(feature: Feature) -> &'static str {
         ClampedTimes | BucketHosts => "Change.clamp_times ",
         FormerTargets => "Backups.predates_target ",
         LabelAuthors => "ServiceSpec.labels_of ",
+        MoveFaults => "VolumeMove.fault ",
         Readiness => "Route.ready ",
     }
 }

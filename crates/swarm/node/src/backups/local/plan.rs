@@ -49,7 +49,7 @@ impl BackupPlan {
         containers.sort_by_key(|it| it.created_at);
         for container in containers.iter().filter(|it| !it.config.managed) {
             // Not the image's labels: its author must not choose when backups are deleted.
-            match Policy::of_labels(&container.config.labels) {
+            match model::VolumeLabels::of(&container.config.labels).backups {
                 Ok(None) => {}
                 Ok(Some(policy)) => plan.add(container, &policy, is_claimed),
                 Err(why) => plan.ignore(container, &why, "create it again with valid labels"),

@@ -18,6 +18,15 @@ fn phase() -> impl Strategy<Value = Phase> {
     ])
 }
 
+fn fault() -> impl Strategy<Value = Fault> {
+    select(vec![
+        Fault::Source,
+        Fault::Target,
+        Fault::Canceled,
+        Fault::Other,
+    ])
+}
+
 fn pass() -> impl Strategy<Value = Pass> {
     select(vec![Pass::First, Pass::Last])
 }
@@ -31,7 +40,7 @@ fn progress() -> impl Strategy<Value = Progress> {
 }
 
 pub fn volume_move() -> BoxedStrategy<Box<Move>> {
-    let names = (id(), id(), text(), text(), text());
+    let names = (id(), id(), text(), text(), text(), of(fault()));
     (
         names,
         phase(),
@@ -41,7 +50,7 @@ pub fn volume_move() -> BoxedStrategy<Box<Move>> {
         of(time()),
     )
         .prop_map(|(names, phase, progress, copied, since, stopped_at)| {
-            let (id, target, from, to, error) = names;
+            let (id, target, from, to, error, fault) = names;
             Box::new(Move {
                 id,
                 target,
@@ -53,6 +62,7 @@ pub fn volume_move() -> BoxedStrategy<Box<Move>> {
                 since,
                 stopped_at,
                 error,
+                fault,
             })
         })
         .boxed()
@@ -89,6 +99,11 @@ pub fn move_change() -> BoxedStrategy<MoveChange> {
         (id(), phase(), text()).prop_map(|(id, phase, error)| MoveChange::Enter {
             id,
             phase,
+            error
+        }),
+        (id(), fault(), text()).prop_map(|(id, fault, error)| MoveChange::Fail {
+            id,
+            fault,
             error
         }),
         (id(), text()).prop_map(|(id, volume)| MoveChange::Forget { id, volume }),
