@@ -5,5 +5,6 @@ pub mod checks;
 pub mod cpu;
 pub mod dashboard;
 pub mod hosts;
+pub mod load;
 pub mod moves;
 pub mod random;

@@ -9,6 +9,8 @@ export MALLOC_CONF="${MALLOC_CONF-thp:always,metadata_thp:always}"
 say() { printf '== %s\n' "$*"; }
 run() { printf '+ %s\n' "$*" >&2; "$@"; }
 die() { printf '%s: %s\n' "$(basename "$0")" "$*" >&2; exit 1; }
+# lacks NAME REASON  A prerequisite is missing.
+lacks() { die "$2"; }
 is_root() { [ "$(id -u)" = 0 ]; }
 
 # need COMMAND...  Installs the packages of missing commands with apt, or prints what to install if it cannot.
@@ -19,7 +21,8 @@ need() {
     done
     [ -n "$missing" ] || return 0
     if ! is_root || ! command -v apt-get >/dev/null; then
-        die "missing:$missing; install as root:$(for command in $missing; do printf ' %s' "$(package_of "$command")"; done)"
+        lacks "$(echo "$missing" | cut -d ' ' -f 2)" \
+            "missing:$missing; install as root:$(for command in $missing; do printf ' %s' "$(package_of "$command")"; done)"
     fi
     [ -n "${has_package_lists:-}" ] || run apt-get update -q </dev/null
     has_package_lists=1
@@ -45,6 +48,25 @@ without_services() {
         fi
         DEBIAN_FRONTEND=noninteractive run "$@"
     )
+}
+
+# unpack_packages DIRECTORY PACKAGE...  For packages whose installation would enable a service. An existing directory stays.
+unpack_packages() (
+    directory=$1
+    shift
+    [ ! -d "$directory" ] || exit 0
+    run rm -rf "$directory.partial"
+    run mkdir -p "$directory.partial"
+    cd "$directory.partial"
+    run apt-get download -q "$@" || { run apt-get update -q && run apt-get download -q "$@"; }
+    for package in *.deb; do run dpkg -x "$package" .; done
+    rm ./*.deb
+    run mv "$directory.partial" "$directory"
+) </dev/null
+
+# unlisted_skips FILE  Prints the first words of its lines that .ci/allowed-skips does not list, each after a space.
+unlisted_skips() {
+    awk 'FILENAME == ARGV[1] { seen[$1]; next } !($1 in seen) { seen[$1]; printf " %s", $1 }' .ci/allowed-skips "$1"
 }
 
 # Whether a command is there and usable: a busybox that needs shared libraries does not run in an empty image.

@@ -1,4 +1,4 @@
-# Shared by package and try-arm64: sourced after common.sh. Builds and runs the binary for either architecture.
+# Shared by package and the case `arm64`: sourced after common.sh. Builds and runs the binary for either architecture.
 
 # select_architecture NAME  Sets machine, debian_arch and triple, and emulator, which is empty for this machine's own.
 select_architecture() {

@@ -1,9 +1,8 @@
-# Virtual machines with Debian's kernel: sourced after common.sh by the scripts that try something on one. Their processor is
+# Virtual machines with Debian's kernel: sourced by the cases that try something on one. Their processor is
 # emulated, so they are slow. `kernel` is the file to boot, `release` its version.
-# `kernel_root` may name a directory with an unpacked kernel, instead of the installed one. With `arm64_root`, such a directory
-# for arm64, the machine is an arm64 without AppArmor.
+# `kernel_root` may name a directory with an unpacked kernel, instead of the installed one or else the gate's.
+# With `arm64_root`, such a directory for arm64, the machine is an arm64 without AppArmor.
 
-is_root || die "this needs root"
 need cpio busybox modprobe
 if [ -n "${arm64_root:-}" ]; then
     qemu="qemu-system-aarch64 -M virt -cpu neoverse-n1" console="console=ttyAMA0 apparmor=0"
@@ -12,10 +11,14 @@ else
 fi
 need "${qemu%% *}"
 kernel_root=${arm64_root:-${kernel_root:-}}
-kernel=$(ls "$kernel_root"/boot/vmlinuz-*cloud* 2>/dev/null | tail -n 1)
-[ -n "$kernel" ] || die "no kernel for the machine: apt-get install linux-image-cloud-amd64"
+if [ -z "$kernel_root" ] && ! ls /boot/vmlinuz-*cloud* >/dev/null 2>&1; then
+    install_test_kernel
+    kernel_root=$target/kernel
+fi
+kernel=$(printf '%s\n' "$kernel_root"/boot/vmlinuz-*cloud* | tail -n 1)
+[ -f "$kernel" ] || lacks virtual-machine "there is no kernel for it: apt-get install linux-image-cloud-amd64"
 release=${kernel##*/vmlinuz-}
-# Scripts may change these before try_machine.
+# Cases may change these before try_machine.
 hardware="-accel tcg,thread=multi -smp 2 -m 3000" machine_seconds=900
 
 # add_modules ROOT MODULE...: with what they need, in ROOT/modules, named in the order in which they have to be loaded.
@@ -26,6 +29,7 @@ add_modules() {
     for module in "$@"; do
         modprobe -d "${kernel_root:-/}" -S "$release" --show-depends "$module" | sed -n 's/^insmod \([^ ]*\).*/\1/p'
     done | while read -r file; do
+        # shellcheck disable=SC2144 # at most one file matches
         [ -e "$into/"*"-${file##*/}" ] || cp "$file" "$into/$(date +%s%N)-${file##*/}"
     done
 }

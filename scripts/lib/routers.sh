@@ -1,4 +1,4 @@
-# Shared by measure-router and try-router-conformance: sourced after common.sh. Runs the router and its peers with the same
+# Shared by the cases `router` and `router-conformance`. Runs the router and its peers with the same
 # job: TLS on port 443 and plain HTTP on port 80, in front of 127.0.0.1:8000 and 127.0.0.2:8000.
 #   STARLING_TOOLS   where the peers are installed (target/tools)
 #   STARLING_ROUTER  the router's example `standalone`, instead of building it
@@ -7,19 +7,20 @@ tools=${STARLING_TOOLS:-$(cargo_target_dir)/tools}
 site=site0.example.com
 PATH=$tools/routers/bin:$tools/routers/sbin:$PATH:/usr/sbin
 
-# Installs and builds what is missing, and runs the script again in namespaces of its own, which end with all their processes.
-install_and_isolate() {
-    is_root || die "this needs root"
+install_proxies() {
     need ip openssl curl haproxy
-    have micromamba || die "install micromamba, with which current versions of nginx, Caddy and Traefik are installed"
+    have micromamba || lacks micromamba "install micromamba, with which current versions of nginx, Caddy and Traefik are installed"
     [ -x "$tools/routers/bin/traefik" ] || run micromamba create -y -q -p "$tools/routers" -c conda-forge nginx caddy traefik=3.7.1
     if [ -z "${STARLING_ROUTER:-}" ]; then
-        need_rust
-        run cargo build --release --locked -p router --example standalone
+        compile run cargo build --release --locked -p router --example standalone
         STARLING_ROUTER=$(built release examples/standalone)
     fi
+}
+
+# isolate ARGUMENT...  Runs the case again in namespaces of its own, which end with all their processes.
+isolate() {
     export STARLING_ROUTER ISOLATED=1
-    exec unshare --net --mount --pid --fork --kill-child --mount-proc "scripts/$(basename "$0")" "$@"
+    exec unshare --net --mount --pid --fork --kill-child --mount-proc "$self" --direct "$STARLING_CASE" "$@"
 }
 
 # Moves to an empty directory in memory, with a certificate for the sites.

@@ -1,4 +1,4 @@
-"""The writers of scripts/try-snapshots, which move amounts between accounts in /data, and the checks of their sums.
+"""The writers of scripts/slow snapshots, which move amounts between accounts in /data, and the checks of their sums.
 
     snapshot-writers.py write|check sqlite|mmap
 """

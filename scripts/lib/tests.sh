@@ -1,4 +1,4 @@
-# Shared by verify, check, soak and try-cgroup2: sourced after common.sh. How tests are built, what they need, and what they left out.
+# Shared by verify, check, slow and bench: sourced after common.sh. How tests are built, what they need, and what they left out.
 
 target=$(cargo_target_dir)
 
@@ -8,7 +8,7 @@ same_features="-p starling -p test-support"
 
 # From here on, clippy compiles the workspace's crates. A separate `cargo clippy` would analyse them and all their
 # dependencies a second time. Clippy leaves out some of the compiler's optimizations, so this is not for benchmarks.
-compile_with_clippy() { export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/lib/clippy-wrapper; }
+compile_with_clippy() { export RUSTC_WORKSPACE_WRAPPER="$PWD/scripts/lib/clippy-wrapper"; }
 
 # without_warnings CARGO-COMMAND ARGUMENTS...  Cargo repeats the warnings of crates that it does not build again.
 without_warnings() {
@@ -70,20 +70,22 @@ check_web_application() {
     fi
 }
 
-# Format, lints, types and unit tests of the program behind scripts/bench, and of the host drill's application.
-check_bench() (
+# Format, lints and types of the host drill's application.
+check_shop() (
     tools=$target/python
     need python3 python3-venv
     [ -x "$tools/bin/pip" ] || run python3 -m venv "$tools"
     run "$tools/bin/pip" install -q --disable-pip-version-check --no-compile ruff==0.14.0 mypy==1.18.2
     cd scripts/lib
-    run "$tools/bin/ruff" format --no-cache --config bench/ruff.toml --diff bench shop.py
-    run "$tools/bin/ruff" check --no-cache --config bench/ruff.toml bench shop.py
-    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" bench shop.py
-    run python3 -B -m unittest bench.tests
+    style="--no-cache --line-length 120 --target-version py311"
+    # shellcheck disable=SC2086 # words on purpose
+    run "$tools/bin/ruff" format $style --diff shop.py
+    # shellcheck disable=SC2086
+    run "$tools/bin/ruff" check $style --select B,C4,E,F,I,PTH,RET,SIM,UP,W shop.py
+    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" shop.py
 )
 
-# QEMU, and Debian's kernel in target/kernel, for scripts/try-cgroup2. Does nothing except on Debian for x86-64.
+# QEMU, and Debian's kernel in target/kernel, for virtual machines. Does nothing except on Debian for x86-64.
 install_test_kernel() {
     grep -qsx ID=debian /etc/os-release && [ "$(uname -m)" = x86_64 ] || return 0
     need qemu-system-x86_64 cpio depmod
@@ -123,18 +125,8 @@ install_test_tools() {
     install_log_receivers
     install_test_kernel
     # Unpacked, not installed: the package would enable its service, and bring another `docker` command.
-    if [ -z "${STARLING_DOCKERD:-}" ] && [ ! -d "$target/dockerd" ] && is_root && have apt-get; then
-        run rm -rf "$target/dockerd.partial"
-        run mkdir -p "$target/dockerd.partial"
-        (
-            cd "$target/dockerd.partial"
-            packages="docker.io containerd runc tini libdevmapper1.02.1"
-            # shellcheck disable=SC2086
-            run apt-get download -q $packages || { run apt-get update -q && run apt-get download -q $packages; }
-            for package in *.deb; do run dpkg -x "$package" .; done
-            rm ./*.deb
-        ) </dev/null
-        run mv "$target/dockerd.partial" "$target/dockerd"
+    if [ -z "${STARLING_DOCKERD:-}" ] && is_root && have apt-get; then
+        unpack_packages "$target/dockerd" docker.io containerd runc tini libdevmapper1.02.1
     fi
     if ! "$target/python/bin/python" -c 'import docker' 2>/dev/null; then
         run python3 -m venv "$target/python"
@@ -174,6 +166,6 @@ list_not_checked() {
     say "NOT CHECKED for lack of a prerequisite; these do not count as passed"
     sort -u "$STARLING_NOT_CHECKED"
     [ -n "${CI:-}" ] || return 0
-    unlisted=$(awk 'FILENAME == ARGV[1] { seen[$1]; next } !($1 in seen) { seen[$1]; printf " %s", $1 }' .ci/allowed-skips "$STARLING_NOT_CHECKED")
+    unlisted=$(unlisted_skips "$STARLING_NOT_CHECKED")
     [ -z "$unlisted" ] || die "FAILED: CI must not skip these checks:$unlisted. Provide what they need, or add them to .ci/allowed-skips"
 }

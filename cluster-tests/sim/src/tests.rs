@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-/// The default number of seeds. `scripts/soak` runs more.
+/// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
 const REGRESSION_SEEDS: [u64; 9] = [302, 343, 664, 867, 1722, 1741, 5126, 70_039, 971_251_012];
@@ -29,7 +29,13 @@ pub(crate) fn seeds(default: u64) -> Range<u64> {
         return seed..seed + 1;
     }
     let first = env_number("STARLING_FIRST_SEED").unwrap_or(0);
-    first..first + env_number("STARLING_SEEDS").unwrap_or(default)
+    first..first + count_of_seeds(default)
+}
+
+/// The cost of a seed differs widely, so `STARLING_SEED_FACTOR` multiplies each simulation's own number.
+fn count_of_seeds(default: u64) -> u64 {
+    let factor = env_number("STARLING_SEED_FACTOR").unwrap_or(1);
+    env_number("STARLING_SEEDS").unwrap_or(default * factor)
 }
 
 /// Runs one seed with its trace, to investigate a failure.
@@ -79,7 +85,7 @@ fn the_rules_hold_on_every_seed() {
     if let Some(seed) = env_number("STARLING_SEED") {
         return run_one_seed(seed);
     }
-    let seeds = env_number("STARLING_SEEDS").unwrap_or(SEEDS);
+    let seeds = count_of_seeds(SEEDS);
     let first = env_number("STARLING_FIRST_SEED").unwrap_or(0);
     let enough = env_number("STARLING_FAILURES").unwrap_or(ENOUGH_FAILURES);
     let started = Instant::now();

@@ -1,4 +1,4 @@
-//! The verdicts of `scripts/soak cluster`. They need no hosts, so the gate tests them.
+//! The verdicts of `scripts/slow cluster`. They need no hosts, so the gate tests them.
 
 pub mod growth;
 pub mod history;

@@ -1,4 +1,4 @@
-//! What a host runs: the `starling` daemon, or any program for tests of this library itself.
+//! What a host runs: the `starling` daemon, Docker's for comparisons, or any program.
 
 use std::env;
 use std::ffi::OsString;
@@ -8,6 +8,19 @@ use anyhow::{Context, Result, bail};
 
 /// Variable that names another `starling` binary than the one beside the tests.
 const BINARY_VARIABLE: &str = "STARLING_BIN";
+
+/// Starts dockerd with the directory of its programs, the data root, the socket and the parent cgroup. Whatever its data
+/// root, it writes to /var/lib/docker and /opt/containerd, so overlays take those writes.
+const DOCKERD: &str = r#"
+    for path in /var/lib /opt; do
+        own=/run/dockerd-writes$path
+        mkdir -p $own/upper $own/work
+        [ ! -d $path ] || mount -t overlay -o lowerdir=$path,upperdir=$own/upper,workdir=$own/work own $path
+    done
+    echo '{}' >/run/dockerd.json
+    PATH=$0:$PATH:/usr/sbin exec "$0/dockerd" --config-file /run/dockerd.json --data-root "$1" -H "unix://$2" \
+        --cgroup-parent "$3" --exec-opt native.cgroupdriver=cgroupfs
+"#;
 
 /// The program that is a host's daemon.
 #[derive(Clone, Debug)]
@@ -19,6 +32,8 @@ pub enum Daemon {
         /// Appended to the usual arguments.
         args: Vec<String>,
     },
+    /// The `dockerd` in this directory, which also has its runtime.
+    Docker(PathBuf),
     /// Any program; it counts as ready when it runs.
     Program(Vec<OsString>),
 }
@@ -46,7 +61,7 @@ impl Daemon {
     pub(super) fn at(&self, binary: &Path) -> Daemon {
         let args = match self {
             Daemon::Starling { args, .. } => args.clone(),
-            Daemon::Program(_) => Vec::new(),
+            Daemon::Docker(_) | Daemon::Program(_) => Vec::new(),
         };
         Daemon::Starling {
             binary: binary.to_owned(),
@@ -58,19 +73,28 @@ impl Daemon {
     pub fn binary(&self) -> Result<&Path> {
         match self {
             Daemon::Starling { binary, .. } => Ok(binary),
-            Daemon::Program(_) => bail!("this host does not run starling"),
+            Daemon::Docker(_) | Daemon::Program(_) => bail!("this host does not run starling"),
         }
     }
 
     /// Whether the daemon answers `/_ping` when it is ready.
     pub(super) fn has_api(&self) -> bool {
-        matches!(self, Daemon::Starling { .. })
+        !matches!(self, Daemon::Program(_))
     }
 
     /// The complete command line for a host with this directory and this parent cgroup.
     pub(super) fn command(&self, host_dir: &Path, cgroup: &str) -> Vec<OsString> {
         match self {
             Daemon::Program(command) => command.clone(),
+            Daemon::Docker(programs) => vec![
+                "sh".into(),
+                "-ec".into(),
+                DOCKERD.into(),
+                programs.into(),
+                host_dir.join("data").into(),
+                socket(host_dir).into(),
+                cgroup.into(),
+            ],
             Daemon::Starling { binary, args } => {
                 let mut command: Vec<OsString> = vec![binary.into(), "daemon".into()];
                 command.extend(["--data-root".into(), host_dir.join("data").into()]);

@@ -1,5 +1,5 @@
 //! PostgreSQL under pgbench, whose volume moves between two workers while faults strike. The gate runs a few cases, and
-//! `scripts/try-moves` all of them.
+//! `scripts/slow moves` all of them.
 
 mod database;
 mod faults;

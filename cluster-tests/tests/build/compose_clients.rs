@@ -149,7 +149,7 @@ fn check_lifecycle_with(docker_compose: &str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "each start of Compose 1 takes a second; scripts/try-tools runs it"]
+#[ignore = "each start of Compose 1 takes a second; scripts/slow tools"]
 fn debians_docker_compose() -> Result<()> {
     check_lifecycle_with("docker-compose")
 }

@@ -20,7 +20,7 @@ fn inspect_returns_what_was_asked_for() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs Ansible; scripts/try-tools runs it"]
+#[ignore = "needs Ansible; scripts/slow tools"]
 fn a_second_run_of_ansible_changes_nothing() -> Result<()> {
     let python = std::env::var("STARLING_ANSIBLE")
         .context("set STARLING_ANSIBLE to a Python with Ansible")?;

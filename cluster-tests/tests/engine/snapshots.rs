@@ -1,4 +1,4 @@
-//! Exports of a volume that is being written. `scripts/try-snapshots` has real databases, and XFS.
+//! Exports of a volume that is being written. `scripts/slow snapshots` has real databases, and XFS.
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;

@@ -10,7 +10,7 @@ use cluster_tests::hosts::writers::{Writers, all_there, service_names};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::{DEADLINE, expect_within};
 
-/// Covers each choice of victims twice. `scripts/soak` raises this and `FAILOVERS` through the environment.
+/// Covers each choice of victims twice. `scripts/slow speed` raises this and `FAILOVERS` through the environment.
 const ROUNDS: usize = 8;
 const FAILOVERS: usize = 4;
 /// How long the writers run before the kill, and after it.

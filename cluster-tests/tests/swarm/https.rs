@@ -239,7 +239,7 @@ fn start(story: &Story, refresh: &str, stop_delay: Duration) -> Result<Option<Si
 }
 
 #[test]
-#[ignore = "needs Traefik; scripts/try-https runs it"]
+#[ignore = "needs Traefik; scripts/slow traefik"]
 fn behind_traefik_updates_lose_no_request_and_certificates_last() -> Result<()> {
     let story = Story::begin("https");
     // On busy cores Traefik may take any time to apply a change, so the test ends the delay itself.
@@ -291,7 +291,7 @@ fn behind_traefik_updates_lose_no_request_and_certificates_last() -> Result<()> 
 }
 
 #[test]
-#[ignore = "takes two minutes; scripts/try-https runs it"]
+#[ignore = "takes two minutes; scripts/slow traefik"]
 fn with_traefik_s_default_poll_only_the_stop_delay_saves_requests() -> Result<()> {
     for seconds in [20, 0] {
         let story = Story::begin(&format!("a stop delay of {seconds} s"));

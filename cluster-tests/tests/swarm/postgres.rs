@@ -1,4 +1,4 @@
-//! PostgreSQL under pgbench is imported, moved, exported and restored, and loses no commit. `scripts/try-moves` has the
+//! PostgreSQL under pgbench is imported, moved, exported and restored, and loses no commit. `scripts/slow moves` has the
 //! remaining cases. Needs root.
 
 use anyhow::{Result, ensure};

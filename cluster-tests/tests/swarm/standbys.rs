@@ -1,4 +1,4 @@
-//! Standby copies and failovers, on real hosts. `scripts/try-standbys` runs all of them, and the gate a few. Needs root.
+//! Standby copies and failovers, on real hosts. The gate runs a few, and `scripts/slow` the others. Needs root.
 
 mod damage;
 mod drill;

@@ -1,5 +1,5 @@
 //! Soak-tests the engine of one host, runs real applications on it, and times moves, scrapes and image transfers.
-//! `scripts/try-engine` and `scripts/try-builds` run it.
+//! `scripts/slow` and `scripts/bench` run it.
 #![forbid(unsafe_code)]
 
 mod calls;

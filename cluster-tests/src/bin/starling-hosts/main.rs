@@ -32,6 +32,8 @@ enum Command {
         /// The directory crates/client/dashboard/web, after `npm ci`
         web: PathBuf,
     },
+    /// Start one host without a swarm, print its directory, and keep it up until a signal arrives
+    One,
     /// Show the clusters that were left up
     List,
     /// Run a command inside of a host of a cluster that was left up
@@ -77,6 +79,7 @@ fn run(command: Command) -> Result<i32> {
         Command::Browse { web } => {
             cluster_tests::dashboard::browse(&web.canonicalize()?).map(|()| 0)
         }
+        Command::One => one().map(|never| match never {}),
         Command::List => list().map(|()| 0),
         Command::Exec { host, command } => exec(&host, &command),
         Command::Down => down().map(|()| 0),
@@ -85,6 +88,14 @@ fn run(command: Command) -> Result<i32> {
         Command::Enter(arguments) => run_enter(&arguments).map(ended),
         Command::Echo => echo::serve().map(|()| 0),
         Command::Keep(arguments) => run_keep(&arguments).map(|()| 0),
+    }
+}
+
+fn one() -> Result<Infallible> {
+    let cluster = Cluster::builder().without_swarm().without_image().start()?;
+    println!("{}", cluster.host("m1").dir().display());
+    loop {
+        std::thread::park();
     }
 }
 

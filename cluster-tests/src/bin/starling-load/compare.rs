@@ -2,11 +2,11 @@
 //!
 //! Each case has a new cluster. All clients talk to one member, the leader or a follower. A write that fails ends the run.
 
-use crate::client::{Client, service};
 use crate::{Measured, cpu, etcd};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::{Cluster, Host, eventually};
+use cluster_tests::load::{Client, service};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};

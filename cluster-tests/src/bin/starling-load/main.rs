@@ -1,7 +1,6 @@
 //! Measures how many writes a cluster takes, and what one costs: many clients, each with one request under way.
 #![forbid(unsafe_code)]
 
-mod client;
 mod compare;
 mod cpu;
 mod etcd;

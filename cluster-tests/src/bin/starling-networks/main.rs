@@ -1,4 +1,4 @@
-//! Soak-tests and measures multi-host networks. `scripts/soak-networks` and `scripts/measure-scale` run it.
+//! Soak-tests and measures multi-host networks. `scripts/slow networks` and `scripts/bench scale` run it.
 #![forbid(unsafe_code)]
 
 mod databases;

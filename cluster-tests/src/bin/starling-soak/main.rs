@@ -1,11 +1,11 @@
-//! Real daemons under faults, while clients write and an operator takes backups and rotates keys. `scripts/soak cluster`
+//! Real daemons under faults, while clients write and an operator takes backups and rotates keys. `scripts/slow cluster`
 //! runs it.
 //!
 //! Six clients read, create, update and remove configs through all managers. Meanwhile a service is updated, backups are
 //! made, and the unlock key, the join tokens and the CA are rotated. One or two faults at a time last for 1 to 8 s, and
 //! hit the leader more often than other hosts:
 //!
-//! - A daemon gets SIGKILL or SIGSTOP. At the end, all daemons are killed at once. `scripts/try-power-loss` covers the
+//! - A daemon gets SIGKILL or SIGSTOP. At the end, all daemons are killed at once. `scripts/slow power-loss` covers the
 //!   loss of unsynced data.
 //! - nftables drops the packets from or to one host.
 //! - A host's own ext4 on a loop device is limited to 10 writes per second, or filled.

@@ -95,7 +95,8 @@ pub(crate) fn grouped(count: u64) -> String {
     }
 }
 
-fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
+/// Each value once, in the order of their first appearance.
+pub(crate) fn distinct<T: PartialEq>(all: impl Iterator<Item = T>) -> Vec<T> {
     let mut seen = Vec::new();
     for item in all {
         if !seen.contains(&item) {

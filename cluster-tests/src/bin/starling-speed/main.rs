@@ -1,8 +1,10 @@
-//! Measures builds of Starling and their peers in turn, and prints one table. `scripts/measure-speed` runs it.
+//! Measures builds of Starling and their peers in turn, and prints one table. `scripts/bench speed` and
+//! `scripts/bench docker-swarm` run it.
 #![forbid(unsafe_code)]
 
 mod bundle;
 mod commands;
+mod docker;
 mod figures;
 mod plot;
 mod swarms;
@@ -31,6 +33,8 @@ const ROWS: [(&str, usize, Round); 4] = [
 enum Command {
     /// Print medians and ranges
     Measure(Options),
+    /// Measure Starling and Docker Swarm in turn, on three managers and three workers
+    Docker(docker::Options),
     /// Draw the JSON of `measure`, or of starling-scale, as an SVG file
     Plot { json: PathBuf, svg: PathBuf },
     /// Run a command several times, and print the median in milliseconds
@@ -123,6 +127,7 @@ fn draw(json: &Path, svg: &Path) -> Result<()> {
 fn main() {
     let done = match Command::parse() {
         Command::Measure(options) => measure(&options),
+        Command::Docker(options) => docker::compare(&options),
         Command::Plot { json, svg } => draw(&json, &svg),
         Command::Repeat { command } => commands::repeat(&command).map(|time| println!("{time}")),
     };

@@ -13,8 +13,8 @@ const LABEL_WIDTH: f64 = 150.0;
 const BAR_WIDTH: f64 = 200.0;
 const LINE_HEIGHT: f64 = 22.0;
 
-const STRONG: &str = "#0969da";
-const FAINT: &str = "#afb8c1";
+pub(crate) const STRONG: &str = "#0969da";
+pub(crate) const FAINT: &str = "#afb8c1";
 const TEXT: &str = "#1f2328";
 
 /// The keys of `starling-scale` that are drawn, with their titles.
@@ -33,16 +33,18 @@ const SCALE: [(&str, &str); 6] = [
     ),
 ];
 
-struct Panel {
-    title: String,
-    bars: Vec<Bar>,
+pub(crate) struct Panel {
+    pub(crate) title: String,
+    pub(crate) bars: Vec<Bar>,
 }
 
-struct Bar {
-    label: String,
-    value: f64,
-    range: Option<(f64, f64)>,
-    color: &'static str,
+pub(crate) struct Bar {
+    pub(crate) label: String,
+    pub(crate) value: f64,
+    /// What stands behind the bar, instead of its value.
+    pub(crate) text: Option<String>,
+    pub(crate) range: Option<(f64, f64)>,
+    pub(crate) color: &'static str,
 }
 
 pub(crate) fn svg(report: &Value) -> Result<String> {
@@ -52,13 +54,18 @@ pub(crate) fn svg(report: &Value) -> Result<String> {
             "Each bar is one run, with so many hosts / tasks.",
         ),
         None => (
-            of_speed(report)
-                .context("these are not the figures of measure-speed or measure-hosts")?,
+            of_speed(report).context(
+                "these are not the figures of `scripts/bench speed` or `scripts/bench hosts`",
+            )?,
             "Bars are medians and lines are ranges. Shorter is better, except per second.",
         ),
     };
     let has_bars = panels.iter().any(|panel| !panel.bars.is_empty());
     ensure!(has_bars, "there are no figures to draw");
+    Ok(of_panels(&panels, caption))
+}
+
+pub(crate) fn of_panels(panels: &[Panel], caption: &str) -> String {
     let (mut body, mut top) = (String::new(), MARGIN);
     for pair in panels.chunks(2) {
         for (panel, left) in pair.iter().zip([MARGIN, MARGIN + PANEL_WIDTH]) {
@@ -72,12 +79,12 @@ pub(crate) fn svg(report: &Value) -> Result<String> {
     }
     let (width, height) = (2.0 * (PANEL_WIDTH + MARGIN), top + LINE_HEIGHT);
     // The background is part of the image, so that it is legible on a dark page too.
-    Ok(format!(
+    format!(
         "<svg xmlns='http://www.w3.org/2000/svg' width='{width}' height='{height}' viewBox='0 0 {width} {height}' \
          font-family='Helvetica, Arial, sans-serif' font-size='13' fill='{TEXT}'>\n\
          <rect width='100%' height='100%' rx='6' fill='white'/>\n\
          {body}<text x='{MARGIN}' y='{top}' font-style='italic'>{caption}</text>\n</svg>\n"
-    ))
+    )
 }
 
 /// The first bar of each panel is the build under test.
@@ -86,6 +93,7 @@ fn of_speed(report: &Value) -> Option<Vec<Panel>> {
         Some(Bar {
             label: series["name"].as_str()?.to_owned(),
             value: series["median"].as_f64()?,
+            text: None,
             range: series["min"].as_f64().zip(series["max"].as_f64()),
             color: if index == 0 { STRONG } else { FAINT },
         })
@@ -106,6 +114,7 @@ fn of_scale(sizes: &[Value]) -> Vec<Panel> {
         Some(Bar {
             label: format!("{} / {}", count(&size["hosts"])?, count(&size["tasks"])?),
             value: size[key].as_f64()?,
+            text: None,
             range: None,
             color: STRONG,
         })
@@ -136,7 +145,7 @@ fn draw(panel: &Panel) -> String {
             width(bar.value).max(1.0),
             bar.color,
             width(end(bar)).round() + 6.0,
-            number(bar.value),
+            escape(&bar.text.clone().unwrap_or_else(|| number(bar.value))),
         );
         if let Some((min, max)) = bar.range {
             let (min, max) = (width(min), width(max));

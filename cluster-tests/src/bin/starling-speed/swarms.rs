@@ -114,12 +114,12 @@ fn remove(cluster: &Cluster, name: &str) -> Result<()> {
     })
 }
 
-fn milliseconds(since: Instant) -> f64 {
+pub(crate) fn milliseconds(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1e3
 }
 
 /// Milliseconds of CPU time of all processes of a cluster, including its containers.
-fn used(cluster: &Cluster) -> Result<f64> {
+pub(crate) fn used(cluster: &Cluster) -> Result<f64> {
     let of_host = |host: &Host| -> Result<f64> {
         let group = host.cgroup();
         if let Ok(text) = read_to_string(format!("/sys/fs/cgroup/cpuacct{group}/cpuacct.usage")) {

@@ -83,7 +83,7 @@ fn other_tools_take_the_cli_for_dockers() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs the tools; scripts/try-tools installs them and runs it"]
+#[ignore = "needs the tools; scripts/slow tools"]
 fn the_real_tools_work() -> Result<()> {
     let tools = std::env::var("STARLING_TOOLS").context("STARLING_TOOLS")?;
     let story = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/tools/story");

@@ -167,7 +167,7 @@ impl Site<'_> {
 }
 
 #[test]
-#[ignore = "needs Wagtail; scripts/try-releases runs it"]
+#[ignore = "needs Wagtail; scripts/slow wagtail"]
 fn exit_code_problems_and_answers_agree_after_each_release() -> Result<()> {
     let wagtail = std::env::var("STARLING_WAGTAIL")?;
     let cluster = Cluster::builder().workers(1).start()?;

@@ -73,22 +73,22 @@ cells! {
     power_cut_of_the_leader: PowerCut, Leader;
     shutdown_of_the_primary: Shutdown, Primary;
     shutdown_of_all: Shutdown, All;
-    #[ignore = "scripts/try-standbys runs it"] power_cut_of_the_standby: PowerCut, Standby;
-    #[ignore = "scripts/try-standbys runs it"] shutdown_of_the_standby: Shutdown, Standby;
-    #[ignore = "scripts/try-standbys runs it"] shutdown_of_the_leader: Shutdown, Leader;
-    #[ignore = "scripts/try-standbys runs it"] dead_disk_of_the_primary: DeadDisk, Primary;
-    #[ignore = "scripts/try-standbys runs it"] dead_disk_of_the_standby: DeadDisk, Standby;
-    #[ignore = "scripts/try-standbys runs it"] dead_disk_of_the_leader: DeadDisk, Leader;
-    #[ignore = "scripts/try-standbys runs it"] dead_daemon_of_the_primary: DeadDaemon, Primary;
-    #[ignore = "scripts/try-standbys runs it"] dead_daemon_of_the_standby: DeadDaemon, Standby;
-    #[ignore = "scripts/try-standbys runs it"] dead_daemon_of_the_leader: DeadDaemon, Leader;
-    #[ignore = "scripts/try-standbys runs it"] partition_of_the_primary: OneWay, Primary;
-    #[ignore = "scripts/try-standbys runs it"] partition_of_the_standby: OneWay, Standby;
-    #[ignore = "scripts/try-standbys runs it"] partition_of_the_leader: OneWay, Leader;
-    #[ignore = "scripts/try-standbys runs it"] dead_router_of_the_holder: DeadRouter, Holder;
-    #[ignore = "scripts/try-standbys runs it"] hung_router_of_the_holder: HungRouter, Holder;
-    #[ignore = "scripts/try-standbys runs it"] no_carrier_of_the_holder: Unplugged, Holder;
-    #[ignore = "scripts/try-standbys runs it"] stale_router_of_the_holder: StaleRouter, Holder;
+    #[ignore = "scripts/slow host-drill"] power_cut_of_the_standby: PowerCut, Standby;
+    #[ignore = "scripts/slow host-drill"] shutdown_of_the_standby: Shutdown, Standby;
+    #[ignore = "scripts/slow host-drill"] shutdown_of_the_leader: Shutdown, Leader;
+    #[ignore = "scripts/slow host-drill"] dead_disk_of_the_primary: DeadDisk, Primary;
+    #[ignore = "scripts/slow host-drill"] dead_disk_of_the_standby: DeadDisk, Standby;
+    #[ignore = "scripts/slow host-drill"] dead_disk_of_the_leader: DeadDisk, Leader;
+    #[ignore = "scripts/slow host-drill"] dead_daemon_of_the_primary: DeadDaemon, Primary;
+    #[ignore = "scripts/slow host-drill"] dead_daemon_of_the_standby: DeadDaemon, Standby;
+    #[ignore = "scripts/slow host-drill"] dead_daemon_of_the_leader: DeadDaemon, Leader;
+    #[ignore = "scripts/slow host-drill"] partition_of_the_primary: OneWay, Primary;
+    #[ignore = "scripts/slow host-drill"] partition_of_the_standby: OneWay, Standby;
+    #[ignore = "scripts/slow host-drill"] partition_of_the_leader: OneWay, Leader;
+    #[ignore = "scripts/slow host-drill"] dead_router_of_the_holder: DeadRouter, Holder;
+    #[ignore = "scripts/slow host-drill"] hung_router_of_the_holder: HungRouter, Holder;
+    #[ignore = "scripts/slow host-drill"] no_carrier_of_the_holder: Unplugged, Holder;
+    #[ignore = "scripts/slow host-drill"] stale_router_of_the_holder: StaleRouter, Holder;
 }
 
 /// A row of the guide's table.

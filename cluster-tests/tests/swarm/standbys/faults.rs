@@ -1,4 +1,4 @@
-//! The cases of `scripts/try-standbys faults`.
+//! The cases of `scripts/slow standby-faults`.
 
 mod daemons;
 mod leases;

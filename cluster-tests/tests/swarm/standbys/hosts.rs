@@ -104,7 +104,7 @@ impl Swarm {
     fn check_disks(&self) -> Result<()> {
         ensure!(
             !self.disks.is_empty(),
-            "the hosts share this machine's disk: run scripts/try-standbys"
+            "the hosts share this machine's disk: run this test with scripts/slow"
         );
         Ok(())
     }

@@ -71,7 +71,7 @@ fn noise(bytes: u64) -> Result<Vec<u8>> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/bench standbys"]
 fn a_round_costs_what_has_changed() -> Result<()> {
     let megabytes = setting("STARLING_MEGABYTES", 10_000)?;
     let swarm = Swarm::without_image(1, 2, 3 * megabytes)?;
@@ -116,7 +116,7 @@ fn in_task(host: &Host, command: &str) -> Result<String> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/bench standbys"]
 fn pgbench_with_and_without_rounds() -> Result<()> {
     let (scale, seconds) = (
         setting("STARLING_SCALE", 50)?,

@@ -27,7 +27,7 @@ const ROWS: usize = 50;
 const ALONE: Duration = Duration::from_secs(3);
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow postgres-replication"]
 fn synchronous_replication_loses_no_acknowledged_row() -> Result<()> {
     let swarm = Swarm::without_image(1, 3, 0)?;
     let [m1, w1, w2, w3] = ["m1", "w1", "w2", "w3"].map(|it| swarm.cluster.host(it));

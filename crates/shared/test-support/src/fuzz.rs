@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 /// Runs `case` for the seeds from 0 to `cases`. It returns whether its input was accepted; both outcomes must occur.
 ///
-/// `STARLING_SEED` runs the single case that a failure reports. `scripts/soak` sets `STARLING_FUZZ_FROM`, the first
+/// `STARLING_SEED` runs the single case that a failure reports. `scripts/slow fuzz` sets `STARLING_FUZZ_FROM`, the first
 /// seed, and `STARLING_FUZZ_SECONDS`, the time for which each target runs.
 pub fn fuzz(cases: u64, case: impl Fn(u64) -> bool) {
     if let Some(seed) = setting("STARLING_SEED") {

@@ -16,7 +16,7 @@ use crate::standbys::writer::Writer;
 use crate::standbys::{BEYOND_A_LEASE, REPOSITORY};
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_failover_survives_kills_of_the_standby_and_the_leader() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;
@@ -38,7 +38,7 @@ fn a_failover_survives_kills_of_the_standby_and_the_leader() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_move_loses_nothing_when_its_standby_is_killed() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;
@@ -65,7 +65,7 @@ fn a_move_loses_nothing_when_its_standby_is_killed() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_locked_manager_keeps_its_lease() -> Result<()> {
     let swarm = Swarm::start(2, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;
@@ -92,7 +92,7 @@ fn a_locked_manager_keeps_its_lease() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_standby_that_leaves_keeps_its_copy_as_a_retired_volume() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;
@@ -140,7 +140,7 @@ fn the_reboot_of_a_machine_without_systemd_loses_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_primary_that_leaves_the_swarm_loses_nothing() -> Result<()> {
     loses_nothing(|primary| sh(primary, "starling swarm leave").map(drop))
 }

@@ -45,7 +45,7 @@ fn a_primary_that_is_cut_off_freezes_first_and_never_writes_again() -> Result<()
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_standby_that_reaches_both_sides_of_a_partition_waits_for_its_own_grants() -> Result<()> {
     partition(separate, |primary| {
         sh(primary, "nft delete table ip apart").map(drop)
@@ -53,7 +53,7 @@ fn a_standby_that_reaches_both_sides_of_a_partition_waits_for_its_own_grants() -
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn the_loss_of_all_managers_pauses_no_writer() -> Result<()> {
     let swarm = Swarm::start(3, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;
@@ -76,7 +76,7 @@ fn the_loss_of_all_managers_pauses_no_writer() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn removing_the_label_deletes_the_copy_and_ends_the_lease() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(&swarm, "data", AUTOMATIC)?;

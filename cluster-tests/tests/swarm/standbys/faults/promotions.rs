@@ -15,7 +15,7 @@ use crate::standbys::writer::Writer;
 use crate::standbys::{BEYOND_A_LEASE, REPOSITORY};
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn a_stale_standby_is_promoted_only_by_hand() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(
@@ -42,7 +42,7 @@ fn a_stale_standby_is_promoted_only_by_hand() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn without_leases_a_failover_needs_force() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(&swarm, "data", "--label starling.standby=every=2s")?;
@@ -72,7 +72,7 @@ fn without_leases_a_failover_needs_force() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn two_copies_of_two_volumes_survive_two_hosts() -> Result<()> {
     let swarm = Swarm::start(1, 3)?;
     let flags = "--label starling.standby=copies=2,every=2s,failover=auto --mount src=second,dst=/volumes/2";
@@ -114,7 +114,7 @@ fn set_backup_target(swarm: &Swarm) -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn ten_volumes_fail_over_at_once_and_their_backups_continue() -> Result<()> {
     let swarm = Swarm::start(1, 3)?;
     let primary = swarm.cluster.host("w1");
@@ -151,7 +151,7 @@ fn ten_volumes_fail_over_at_once_and_their_backups_continue() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn the_guide_s_restore_replaces_a_lost_host() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let [w1, w2] = ["w1", "w2"].map(|it| swarm.cluster.host(it));

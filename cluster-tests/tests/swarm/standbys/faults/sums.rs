@@ -93,7 +93,7 @@ fn all_copied(swarm: &Swarm) -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn daemons_are_killed_during_rounds() -> Result<()> {
     survives(|swarm, primary, standby| {
         let seed = setting("STARLING_SEED", std::process::id().into())?;
@@ -115,7 +115,7 @@ fn daemons_are_killed_during_rounds() -> Result<()> {
 }
 
 #[test]
-#[ignore = "scripts/try-standbys runs it"]
+#[ignore = "scripts/slow standby-faults"]
 fn the_standby_s_disk_is_full() -> Result<()> {
     survives(|swarm, primary, standby| {
         let fill = || {

@@ -15,7 +15,7 @@ use model::{
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Seeds in a normal run. `scripts/soak` runs more.
+/// Seeds in a normal run. `scripts/slow properties` runs more.
 const SEEDS: u64 = 150;
 /// The number of requests and faults per seed.
 const STEPS: usize = 150;

@@ -196,7 +196,7 @@ fn sctp_ports_are_published_if_the_kernel_supports_them() {
     if sctp().is_err() {
         test_support::not_checked(
             "sctp",
-            "this kernel has no SCTP: scripts/try-kernel tries it on one that has",
+            "this kernel has no SCTP: scripts/slow network-kernel tries it on one that has",
         );
         return;
     }

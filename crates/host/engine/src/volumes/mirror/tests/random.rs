@@ -137,7 +137,7 @@ fn a_clone_equals_a_tree_that_changed_between_and_during_passes() {
         let (pair, random) = (Pair::new(), std::cell::RefCell::new(Random(seed)));
         let open = |name| File::open(pair.path(name)).unwrap();
         let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
-        // Few test machines have reflinks; `scripts/try-snapshots` uses real ones.
+        // Few test machines have reflinks; `scripts/slow snapshots` uses real ones.
         cloner.fill = |mut from, mut to| io::copy(&mut from, &mut to).map(drop);
         cloner.large = u64::MAX;
         let change = |count| {

@@ -1,1 +1,0 @@
-"""Measures Starling beside Docker Swarm. `scripts/bench` provides the programs, and runs it."""
