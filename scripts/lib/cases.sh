@@ -67,10 +67,10 @@ start_host() {
     build_harness starling-hosts
     rm -f "$work/host"
     mkfifo "$work/host"
-    "$harness" one >"$work/host" &
+    "$harness" one >"$work/host" 2>"$work/host.log" &
     host_owner=$!
     at_exit stop_host
-    read -r host <"$work/host" || die "the host does not start"
+    read -r host <"$work/host" || die "the host does not start: $(cat "$work/host.log")"
     rm "$work/host"
     export STARLING_HOST="unix://$host/starling.sock" DOCKER_CONFIG="$host/client"
     unset DOCKER_HOST DOCKER_CONTEXT
