@@ -2,29 +2,42 @@
 //!
 //! An example is a line that begins with `$ ` in a `console` block, with the lines below it as its output. A prompt
 //! such as `w1$ ` names the host. The comparison ignores the width of columns and what differs between runs: IDs,
-//! tokens, times, durations, sizes and the host that the scheduler has chosen. `…` stands for the rest of a line or, alone, for
-//! any lines. A command whose output has a line that begins with `Error` must fail, and all others must succeed.
+//! tokens, times, durations, sizes and the host that the scheduler has chosen. `…` stands for a part of a line or, alone, for
+//! any lines. A command must fail if a line of its output begins with `Error`, or if `$ echo $?` and its exit code follow it. All others
+//! must succeed.
+//!
+//! Another block whose first line is a comment with a file's name, such as `# compose.yaml`, is that file. A `diff` block with
+//! such a line edits it.
+//!
+//! With `STARLING_SHOW=1`, a test prints each difference and goes on, so that one run shows an author all of a page's output.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
+use std::process::ExitStatus;
 use std::sync::LazyLock;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use regex::Regex;
 use test_support::DEADLINE;
 
-use super::{Cluster, IMAGE, eventually};
+use super::{Cluster, IMAGE, eventually, exit_code};
 
 /// The root of the checkout.
 pub const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The limit for one command, in seconds. Some wait for several updates in a row.
 const COMMAND_LIMIT: &str = "180";
+/// This line and the next belong to the output of the command before them.
+const EXIT_CODE: &str = "$ echo $?";
+/// With `STARLING_SHOW`, the wait for a state that the page may have wrong.
+const SHOW_WAIT: Duration = Duration::from_secs(3);
 /// A command with one of these words changes nothing, so it is repeated until it shows the state that the page does.
 const READING: &[&str] = &[
-    "ls", "ps", "inspect", "show", "history", "logs", "doctor", "copies", "curl", "wget",
+    "ls", "ps", "services", "inspect", "show", "history", "logs", "doctor", "copies", "curl",
+    "wget",
 ];
 
 /// What differs between runs, and the text that stands for it in a comparison.
@@ -32,7 +45,7 @@ static VARIABLE: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let patterns = [
         (r"SWMTKN-\S+", "TOKEN"),
         (
-            r"\d{4}-?\d\d-?\d\d([T -]\d\d:?\d\d(:?\d\d)?(\.\d+)?( ?(Z|UTC|\+00:?00))*)?",
+            r"\d{4}-?\d\d-?\d\d[T -]\d\d:?\d\d(:?\d\d)?(\.\d+)?( ?(Z|UTC|\+00:?00))*|\d{4}-\d\d-\d\d",
             "TIME",
         ),
         (r"\bretired-[0-9a-z]{8}\b", "retired-ID"),
@@ -85,10 +98,15 @@ fn comparable(lines: &[&str], placement: Placement) -> Vec<String> {
 }
 
 fn line_matches(shown: &str, printed: &str) -> bool {
-    match shown.strip_suffix('…') {
-        Some(beginning) => printed.starts_with(beginning.trim_end()),
-        None => shown == printed,
-    }
+    let parts = Vec::from_iter(shown.split('…').map(str::trim));
+    let [first, middle @ .., last] = &parts[..] else {
+        return shown == printed;
+    };
+    let rest = printed.strip_prefix(first).and_then(|rest| {
+        let mut middle = middle.iter();
+        middle.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
+    });
+    rest.is_some_and(|rest| rest.ends_with(last))
 }
 
 fn matches_in_order(shown: &[String], printed: &[String]) -> bool {
@@ -117,7 +135,11 @@ fn matches_in_any_order(shown: &[String], mut printed: Vec<String>) -> bool {
 impl Example {
     /// Whether the page shows it failing.
     pub fn fails(&self) -> bool {
-        self.output.iter().any(|line| line.starts_with("Error"))
+        self.shows_exit_code() || self.output.iter().any(|line| line.starts_with("Error"))
+    }
+
+    fn shows_exit_code(&self) -> bool {
+        self.output.iter().any(|line| line == EXIT_CODE)
     }
 
     /// Fails unless the page shows `printed`.
@@ -148,6 +170,7 @@ fn examples(text: &str) -> Result<Vec<Example>> {
     for block in blocks(text, "console") {
         for line in block.replace("\\\n", "").lines() {
             let prompt = line.trim_start().split_once("$ ");
+            let prompt = prompt.filter(|_| line != EXIT_CODE);
             let is_prompt = |it: &(&str, &str)| it.0.chars().all(char::is_alphanumeric);
             match (prompt.filter(is_prompt), examples.last_mut()) {
                 (Some((host, command)), _) => examples.push(Example {
@@ -161,6 +184,29 @@ fn examples(text: &str) -> Result<Vec<Example>> {
         }
     }
     Ok(examples)
+}
+
+/// The name in a block's first line, and its other lines.
+fn named_file(block: &str) -> Option<(&str, &str)> {
+    let comment = block.strip_prefix("# ").or(block.strip_prefix("-- "))?;
+    let (name, content) = comment.split_once('\n')?;
+    let is_name = name.contains('.') || name == "Dockerfile";
+    (is_name && !name.contains([' ', '/'])).then_some((name, content))
+}
+
+/// Applies a diff of one hunk without a header.
+fn patched(file: &str, diff: &str) -> Result<String> {
+    let without = |sign: char| -> String {
+        let lines = diff.lines().filter(|line| !line.starts_with(sign));
+        let text = |line: &str| format!("{}\n", line.get(1..).unwrap_or_default());
+        lines.map(text).collect()
+    };
+    let (old, new) = (without('+'), without('-'));
+    ensure!(
+        file.matches(&old).count() == 1,
+        "these lines:\n{old}must be exactly once in:\n{file}"
+    );
+    Ok(file.replace(&old, &new))
 }
 
 /// A page of the manual. It is read when the test runs, so a change of its text needs no build.
@@ -238,6 +284,14 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Works on m1, and has the commands `starling` and `wget`. All hosts get the image `busybox`.
     pub fn new(cluster: &'a Cluster) -> Result<Reader<'a>> {
+        for host in cluster.hosts() {
+            host.cli(&["tag", IMAGE, "busybox"])?;
+        }
+        Reader::without_image(cluster)
+    }
+
+    /// Like [`Reader::new`], for hosts that lack the tests' image.
+    pub fn without_image(cluster: &'a Cluster) -> Result<Reader<'a>> {
         let reader = Reader {
             cluster,
             host: "m1".into(),
@@ -248,9 +302,6 @@ impl<'a> Reader<'a> {
         fs::create_dir_all(&bin)?;
         symlink(cluster.host("m1").binary()?, bin.join("starling"))?;
         symlink("/bin/busybox", bin.join("wget"))?;
-        for host in cluster.hosts() {
-            host.cli(&["tag", IMAGE, "busybox"])?;
-        }
         Ok(reader)
     }
 
@@ -265,10 +316,15 @@ impl<'a> Reader<'a> {
         self.stand_ins.push((shown.into(), real.to_string()));
     }
 
-    /// Runs a script, and returns whether it has succeeded, and its standard output and standard error.
-    fn try_on(&self, host: &str, script: &str) -> Result<(bool, String)> {
+    /// A text of the page, with the stand-ins.
+    fn adapted(&self, text: &str) -> String {
         let replace = |text: String, (shown, real): &(String, String)| text.replace(shown, real);
-        let script = self.stand_ins.iter().fold(script.to_owned(), replace);
+        self.stand_ins.iter().fold(text.to_owned(), replace)
+    }
+
+    /// Runs a script, and returns how it has ended, and its standard output and standard error.
+    fn try_on(&self, host: &str, script: &str) -> Result<(ExitStatus, String)> {
+        let script = self.adapted(script);
         let dir = self.dir();
         let dir = dir.display();
         let script = format!(
@@ -279,13 +335,13 @@ impl<'a> Reader<'a> {
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         let replace = |text: String, (shown, real): &(String, String)| text.replace(real, shown);
         let printed = self.stand_ins.iter().fold(printed, replace);
-        Ok((output.status.success(), printed))
+        Ok((output.status, printed))
     }
 
     /// Runs a script that is not on the page, such as one that prepares it, and returns its output.
     pub fn sh(&self, script: &str) -> Result<String> {
-        let (succeeded, printed) = self.try_on(&self.host, script)?;
-        ensure!(succeeded, "$ {script}\n{printed}");
+        let (status, printed) = self.try_on(&self.host, script)?;
+        ensure!(status.success(), "$ {script}\n{printed}");
         Ok(printed)
     }
 
@@ -294,27 +350,80 @@ impl<'a> Reader<'a> {
         let command = &example.command;
         let attempt = || {
             let host = example.host.as_ref().unwrap_or(&self.host);
-            let (succeeded, printed) = self.try_on(host, command)?;
+            let (status, mut printed) = self.try_on(host, command)?;
+            if example.shows_exit_code() {
+                printed += &format!("{EXIT_CODE}\n{}\n", exit_code(status));
+            }
             example.check(&printed, self.placement)?;
-            let outcome = if succeeded { "succeeded" } else { "failed" };
             ensure!(
-                succeeded != example.fails(),
-                "$ {command}\nhas {outcome}:\n{printed}"
+                status.success() != example.fails(),
+                "$ {command}\nhas ended with {status}:\n{printed}"
             );
             Ok(printed)
         };
-        let printed = match command.split(' ').any(|word| READING.contains(&word)) {
-            true => eventually(command, DEADLINE, attempt)?,
-            false => attempt()?,
+        let (begin, shows) = (Instant::now(), std::env::var_os("STARLING_SHOW").is_some());
+        let outcome = match command.split(' ').any(|word| READING.contains(&word)) {
+            true => eventually(command, if shows { SHOW_WAIT } else { DEADLINE }, attempt),
+            false => attempt(),
         };
-        println!("$ {command}\n{printed}");
+        let printed = match outcome {
+            Err(difference) if shows => format!("DIFFERENT: {difference:#}"),
+            other => other?,
+        };
+        println!("$ {command}    # {:.1?}\n{printed}", begin.elapsed());
         Ok(printed)
     }
 
-    /// Runs and checks the examples of a section, and returns their output.
+    /// Writes the file that a block names, or applies the block to it.
+    fn saves(&self, language: &str, block: &str) -> Result<()> {
+        let Some((name, content)) = named_file(block) else {
+            return Ok(());
+        };
+        let (path, mut content) = (self.dir().join(name), self.adapted(content));
+        if language == "diff" {
+            content = patched(&fs::read_to_string(&path)?, &content)?;
+        }
+        Ok(fs::write(path, content)?)
+    }
+
+    /// Writes the files of a section, and runs and checks its examples, in the page's order. Returns their output.
     pub fn follows(&self, page: &Page, heading: &str) -> Result<String> {
-        let examples = page.examples(heading)?;
-        examples.iter().map(|it| self.types(it)).collect()
+        let mut printed = String::new();
+        for block in page.section(heading)?.split("```").skip(1).step_by(2) {
+            match block.split_once('\n').unwrap_or_default() {
+                ("console", _) => {
+                    for example in examples(&format!("```{block}```"))? {
+                        printed += &self.types(&example)?;
+                    }
+                }
+                (language, content) => self.saves(language, content)?,
+            }
+        }
+        page.taken.borrow_mut().insert(heading.into());
+        Ok(printed)
+    }
+
+    /// Follows the sections before `end` that the test has not taken yet.
+    pub fn follows_until(&self, page: &Page, end: &str) -> Result<()> {
+        page.section(end)?;
+        let headings = page.sections().map(|section| section.0);
+        self.follows_new(page, headings.take_while(|heading| *heading != end))
+    }
+
+    /// Follows all sections that the test has not taken yet.
+    pub fn completes(&self, page: Page) -> Result<()> {
+        self.follows_new(&page, page.sections().map(|section| section.0))?;
+        page.finish()
+    }
+
+    fn follows_new<'p>(&self, page: &Page, headings: impl Iterator<Item = &'p str>) -> Result<()> {
+        for heading in headings {
+            if !page.taken.borrow().contains(heading) {
+                let followed = self.follows(page, heading);
+                followed.with_context(|| format!("{heading:?} in {}", page.path))?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -334,10 +443,41 @@ mod tests {
             example.check(&printed, placement).is_ok()
         };
         assert!(fits("abcdefghijk1 web 3/3 on m1, 1m5s", Placement::Fixed));
+        assert!(fits("01875334cfef web 3/3 on m1, 2s", Placement::Fixed));
         assert!(!fits("abcdefghijk1 web 3/3 on w2, 1m5s", Placement::Fixed));
         assert!(fits("abcdefghijk1 web 3/3 on w2, 1m5s", Placement::Any));
         assert!(!fits("abcdefghijk1 web 2/3 on m1, 1m5s", Placement::Any));
         assert!(!fits("", Placement::Any));
+    }
+
+    #[test]
+    fn a_gap_stands_for_any_part_of_a_line() {
+        assert!(line_matches(
+            "task … has failed: …",
+            "task 1 has failed: exit"
+        ));
+        assert!(line_matches("… failed", "task 1 has failed"));
+        assert!(!line_matches(
+            "task … has failed",
+            "task 1 has failed twice"
+        ));
+        assert!(!line_matches("task … b … a …", "task a b"));
+    }
+
+    #[test]
+    fn a_diff_must_fit_exactly_one_place() {
+        assert_eq!(patched("a\nb\nc\n", " a\n-b\n+d\n").unwrap(), "a\nd\nc\n");
+        assert!(patched("a\nb\n", "-c\n").is_err());
+        assert!(patched("a\na\n", " a\n+b\n").is_err());
+    }
+
+    #[test]
+    fn an_exit_code_belongs_to_the_command_before_it() {
+        let [example] = &examples("```console\n$ false\n$ echo $?\n1\n```").unwrap()[..] else {
+            panic!("one example");
+        };
+        assert!(example.fails());
+        assert!(example.check("$ echo $?\n3\n", Placement::Any).is_err());
     }
 
     #[test]
