@@ -1,87 +1,52 @@
-//! Runs the `sh` examples of the README and of the first guide as they are written. Needs root.
+//! Runs the examples of the README and of the manual, and compares their output with the pages. Needs root.
 
-use std::fs;
-use std::os::unix::fs::symlink;
+mod data;
+mod releases;
+mod sites;
+mod start;
+mod team;
 
-use anyhow::{Context, Result, ensure};
-use cluster_tests::hosts::{Cluster, Host, IMAGE};
+use anyhow::Result;
+use cluster_tests::hosts::manual::{Page, Reader};
+use cluster_tests::hosts::{Cluster, eventually};
+use test_support::DEADLINE;
 
-/// The guide's hosts, their addresses there, and the test hosts that stand in for them.
-const HOSTS: [(&str, &str, &str); 3] = [
-    ("manager1", "10.0.0.1", "m1"),
-    ("worker1", "10.0.0.2", "w1"),
-    ("worker2", "10.0.0.3", "w2"),
-];
-/// The limit for one example, in seconds. Some wait for several updates in a row.
-const LIMIT: &str = "180";
-
-fn examples(page: &str) -> Vec<&str> {
-    let blocks = page.split("```sh\n").skip(1);
-    let examples: Vec<_> = blocks.filter_map(|b| b.split("```").next()).collect();
-    assert!(!examples.is_empty(), "the page has no example");
-    examples
+/// A reader whose updates watch their new tasks only briefly.
+fn quick_reader(cluster: &Cluster) -> Result<Reader<'_>> {
+    let mut reader = Reader::new(cluster)?;
+    reader.stand_in(
+        "starling service create",
+        "starling service create --update-monitor 200ms --rollback-monitor 200ms",
+    );
+    reader.stand_in(
+        "{order: start-first}",
+        "{order: start-first, monitor: 200ms}",
+    );
+    Ok(reader)
 }
 
-/// Starts hosts that are in no swarm, with the image `busybox` and the commands that the examples use.
-fn start(workers: u8) -> Result<Cluster> {
-    let cluster = Cluster::builder()
-        .workers(workers)
-        .without_swarm()
-        .start()?;
-    let bin = cluster.dir().join("bin");
-    fs::create_dir_all(&bin)?;
-    symlink(cluster.host("m1").binary()?, bin.join("starling"))?;
-    symlink("/bin/busybox", bin.join("wget"))?;
-    for host in cluster.hosts() {
-        host.cli(&["tag", IMAGE, "busybox"])?;
-    }
+/// Starts m1 and w1. A stall on a busy machine does not count as the loss of w1.
+fn two_hosts() -> Result<Cluster> {
+    let cluster = Cluster::builder().workers(1).start()?;
+    let patient = "swarm update --dispatcher-heartbeat 20s";
+    cluster.host("m1").cli_words(patient, &[])?;
     Ok(cluster)
 }
 
-fn run(cluster: &Cluster, host: &Host, example: &str, token: &str) -> Result<String> {
-    let path = format!("PATH={}/bin:/usr/bin:/bin", cluster.dir().display());
-    let token = format!("TOKEN={token}");
-    let output = host.exec(&[
-        "env",
-        "-u",
-        "http_proxy",
-        &path,
-        &token,
-        "timeout",
-        LIMIT,
-        "sh",
-        "-ec",
-        example,
-    ])?;
-    ensure!(output.status.success(), "{example}\n{output:?}");
-    Ok(String::from_utf8(output.stdout)?)
+/// Builds the application that the guides call the shop: a web server on port 8000, with the page `/health`.
+fn build_shop(reader: &Reader<'_>, name: &str, greeting: &str) -> Result<()> {
+    let script = format!(
+        r#"mkdir -p shop/www; cd shop; echo '{greeting}' >www/index.html; echo ok >www/health
+        printf '%s\n' 'FROM busybox' 'COPY www /www' 'STOPSIGNAL SIGKILL' 'CMD ["httpd", "-f", "-p", "8000", "-h", "/www"]' >Dockerfile
+        starling build -q -t {name} ."#
+    );
+    reader.sh(&script).map(drop)
 }
 
-#[test]
-fn the_readme_s_examples_run() -> Result<()> {
-    let cluster = start(0)?;
-    for example in examples(include_str!("../../../README.md")) {
-        run(&cluster, cluster.host("m1"), example, "")?;
+/// Follows a section whose commands are refused until a node has reported, which a person would not notice.
+fn follows_patiently(reader: &Reader<'_>, page: &Page, heading: &str) -> Result<()> {
+    for example in page.examples(heading)? {
+        eventually(&example.command, DEADLINE, || reader.types(&example))?;
     }
-    cluster.take_down()
-}
-
-#[test]
-fn the_first_guide_s_examples_run() -> Result<()> {
-    let cluster = start(2)?;
-    let mut token = String::new();
-    for example in examples(include_str!("../../../docs/start/first-cluster.md")) {
-        let mut hosts = HOSTS.iter();
-        let on = hosts.find(|(name, ..)| example.starts_with(&format!("# On {name}\n")));
-        let (.., host) = on.with_context(|| format!("no host is named in {example}"))?;
-        let mut example = example.to_owned();
-        for (_, address, host) in HOSTS {
-            example = example.replace(address, &cluster.host(host).address().to_string());
-        }
-        let printed = run(&cluster, cluster.host(host), &example, &token)?;
-        if example.contains("join-token") {
-            token = printed.lines().last().context("no token")?.to_owned();
-        }
-    }
-    cluster.take_down()
+    Ok(())
 }

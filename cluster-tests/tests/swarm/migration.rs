@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::registries::{REGISTRY, registry, sh};
 use cluster_tests::hosts::{Api, Background, Cluster, Host, Story, eventually, rootfs_tar};
 use cluster_tests::moves::programs;
@@ -49,6 +50,9 @@ secrets: {password: {external: true}, key: {file: ./secrets/shop_key}}
 configs: {page: {file: ./page}}
 "#;
 
+/// Runs the examples under a heading of the guide, whose output must have these phrases.
+type Follow<'a> = &'a dyn Fn(&str, &[&str]) -> Result<()>;
+
 struct Move {
     cluster: Cluster,
     /// The directory of PostgreSQL's programs.
@@ -76,16 +80,23 @@ fn a_docker_swarm_arrives_whole() -> Result<()> {
         dockerd(it.w1(), packages.as_ref())?,
     ];
     story.step("both swarms run on both hosts", || it.form_swarms())?;
+    let (reader, page) = (it.reader()?, Page::read("docs/guides/migrating.md")?);
+    let follow = |heading: &str, phrases: &[&str]| {
+        let printed = reader.follows(&page, heading)?;
+        has_no_secret(&printed)?;
+        has_all(&printed, phrases)
+    };
     let rows = story.step("Docker runs a stack with a database", || it.deploy())?;
     let before = it.docker_state()?;
     story.step("the check lists all problems and changes nothing", || {
-        it.check()
+        it.check(&follow)
     })?;
     story.step("a copy leaves Docker serving, and can be repeated", || {
-        it.copy()
+        it.copy(&follow)
     })?;
     ensure!(it.docker_state()? == before, "Docker has changed: {before}");
-    story.step("the switch", || it.switch(&rows))?;
+    story.step("the switch", || it.switch(&follow, &rows))?;
+    page.finish()?;
     story.step("a later run keeps what Starling has written", || {
         it.repeat()
     })?;
@@ -136,7 +147,25 @@ fn has_all(text: &str, phrases: &[&str]) -> Result<()> {
     Ok(())
 }
 
+fn has_no_secret(text: &str) -> Result<()> {
+    ensure!(
+        !text.contains(PASSWORD) && !text.contains("key-of-file"),
+        "{text}"
+    );
+    Ok(())
+}
+
 impl Move {
+    fn reader(&self) -> Result<Reader<'_>> {
+        let mut reader = Reader::without_image(&self.cluster)?;
+        for host in self.cluster.hosts() {
+            let real = format!("unix://{}", socket(host).display());
+            reader.stand_in(&format!("ssh://{}", host.name()), real);
+        }
+        reader.stand_in("./secrets", self.m1().dir().join("secrets").display());
+        Ok(reader)
+    }
+
     fn m1(&self) -> &Host {
         self.cluster.host("m1")
     }
@@ -321,15 +350,12 @@ impl Move {
             "{flags}: {}:\n{text}",
             output.status
         );
-        ensure!(
-            !text.contains(PASSWORD) && !text.contains("key-of-file"),
-            "{text}"
-        );
+        has_no_secret(&text)?;
         has_all(&text, phrases)?;
         Ok(text)
     }
 
-    fn check(&self) -> Result<()> {
+    fn check(&self, follow: Follow<'_>) -> Result<()> {
         let problems = [
             "awslogs",
             "rexray",
@@ -338,11 +364,7 @@ impl Move {
             "service shop_db can write",
         ];
         self.migrate("--check", 3, &problems)?;
-        self.migrate(
-            "--check --secrets DIR --secrets-from-tasks shop",
-            0,
-            &["service shop_db: would be created"],
-        )?;
+        follow("Check", &["service shop_db: would be created"])?;
         let api = self.m1().api();
         for path in ["/services", "/secrets", "/configs", "/images/json"] {
             ensure!(api.get(path)? == json!([]), "{path} has changed");
@@ -354,15 +376,15 @@ impl Move {
         Ok(())
     }
 
-    fn copy(&self) -> Result<()> {
+    fn copy(&self, follow: Follow<'_>) -> Result<()> {
         let first = [
             "image shop:1: copied",
             "/web:1: copied",
             "service shop_web: created",
             "service shop_db can write",
-            "rexray",
         ];
-        self.migrate("--secrets DIR --secrets-from-tasks", 1, &first)?;
+        follow("Copy", &first)?;
+        self.migrate("--secrets DIR --secrets-from-tasks", 1, &["rexray"])?;
         let services = || -> Result<Vec<Value>> {
             let specs =
                 ["shop_db", "shop_web"].map(|it| self.m1().api().get(&format!("/services/{it}")));
@@ -417,13 +439,12 @@ impl Move {
         })
     }
 
-    fn switch(&self, rows: &str) -> Result<()> {
+    fn switch(&self, follow: Follow<'_>, rows: &str) -> Result<()> {
         self.drain()?;
-        self.migrate("shop", 0, &["volume shop_data on w1: copied and claimed"])?;
-        self.migrate(
-            "--start shop",
-            0,
+        follow(
+            "Switch",
             &[
+                "volume shop_data on w1: copied and claimed",
                 "volume shop_data on w1: unchanged",
                 "service shop_db: started",
             ],

@@ -1,0 +1,73 @@
+//! The guides about routes, their certificates and floating addresses.
+
+use std::fs;
+
+use anyhow::Result;
+use cluster_tests::hosts::Cluster;
+use cluster_tests::hosts::manual::{Page, Reader};
+use cluster_tests::hosts::web::spare_address;
+use test_support::not_checked;
+
+use super::{build_shop, follows_patiently, quick_reader, two_hosts};
+use crate::pebble::Pebble;
+
+/// Makes `curl` find these names on the reader's host, and gives it further settings.
+pub(super) fn configure_curl(reader: &Reader<'_>, names: &[&str], more: &str) -> Result<()> {
+    let mut settings = format!("noproxy = *\n{more}\n");
+    for name in names {
+        settings += &format!("resolve = {name}:443:127.0.0.1\n");
+    }
+    Ok(fs::write(reader.dir().join(".curlrc"), settings)?)
+}
+
+#[test]
+fn https_and_a_floating_address() -> Result<()> {
+    if !Pebble::is_installed() {
+        not_checked("pebble", "Debian's package pebble is missing");
+        return Ok(());
+    }
+    let cluster = two_hosts()?;
+    let manager = cluster.host("m1");
+    let pebble = Pebble::start(&cluster, manager, manager.address())?;
+    let mut reader = quick_reader(&cluster)?;
+    reader.stand_in("--acme-email admin@example.com", pebble.flags());
+    build_shop(&reader, "shop", "Welcome")?;
+    let trust = format!("cacert = {}", pebble.root.display());
+    configure_curl(&reader, &["shop.example.com", "www.example.com"], &trust)?;
+    reader.completes(Page::read("docs/guides/https.md")?)?;
+
+    configure_curl(&reader, &[], &trust)?;
+    reader.stand_in("192.0.2.10", spare_address(&cluster));
+    reader.stand_in("192.0.2.2", cluster.host("w1").address());
+    let page = Page::read("docs/guides/floating-address.md")?;
+    reader.follows_until(&page, "Move it")?;
+    follows_patiently(&reader, &page, "Move it")?;
+    reader.completes(page)?;
+    drop(pebble);
+    cluster.take_down()
+}
+
+#[test]
+fn other_certificates() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let reader = quick_reader(&cluster)?;
+    build_shop(&reader, "shop", "Welcome")?;
+    let pair = rcgen::generate_simple_self_signed(["*.example.com".to_owned()])?;
+    let key = pair.signing_key.serialize_pem();
+    fs::write(reader.dir().join("chain.pem"), pair.cert.pem())?;
+    fs::write(reader.dir().join("key.pem"), key)?;
+    let names = ["shop.internal", "eu.example.com"];
+    configure_curl(&reader, &names, "cacert = chain.pem")?;
+    reader.completes(Page::read("docs/guides/route-certificates.md")?)?;
+    cluster.take_down()
+}
+
+/// Only the deploys are checked here. The tests in `https.rs` run the same files with Traefik itself.
+#[test]
+fn traefik_s_stacks() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let reader = Reader::new(&cluster)?;
+    reader.sh("starling tag busybox traefik:3.7; starling tag busybox nginx:1-alpine")?;
+    reader.completes(Page::read("docs/guides/traefik.md")?)?;
+    cluster.take_down()
+}
