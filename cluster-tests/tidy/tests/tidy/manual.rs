@@ -1,4 +1,4 @@
-//! Guides stay short enough to follow, and each page of the manual can be found.
+//! Guides stay short enough to follow, their examples are run, and each page of the manual can be found.
 
 use std::path::PathBuf;
 
@@ -42,6 +42,38 @@ fn each_guide_and_the_performance_page_are_short() {
             assert!(count <= limit, "{} has {count} words", path.display());
         }
     }
+}
+
+#[test]
+fn a_test_names_each_guide_that_shows_output() {
+    let mut tests = sources();
+    tests.retain(|(path, _)| path.starts_with(root().join("cluster-tests/tests")));
+    let mut pages = pages();
+    pages.retain(|(path, page)| {
+        let name = format!("docs/{}\"", path.display());
+        (path.starts_with("guides") || path.starts_with("start"))
+            && page.contains("```console")
+            && !tests.iter().any(|(_, test)| test.contains(&name))
+    });
+    let untested = Vec::from_iter(pages.iter().map(|(path, _)| path));
+    assert!(
+        untested.is_empty(),
+        "run these pages with hosts::manual::Page::read: {untested:?}"
+    );
+}
+
+#[test]
+fn no_guide_begins_with_a_warning() {
+    let mut pages = pages();
+    pages.retain(|(path, page)| {
+        let first_paragraph = page.split("\n\n").nth(1).unwrap_or_default();
+        path.starts_with("guides") && first_paragraph.starts_with("**")
+    });
+    let wrong = Vec::from_iter(pages.iter().map(|(path, _)| path));
+    assert!(
+        wrong.is_empty(),
+        "say first what these are for, and put each warning at its step: {wrong:?}"
+    );
 }
 
 #[test]
