@@ -32,7 +32,7 @@ static VARIABLE: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     let patterns = [
         (r"SWMTKN-\S+", "TOKEN"),
         (
-            r"\d{4}-?\d\d-?\d\d([T -]\d\d:?\d\d(:?\d\d)?(\.\d+)?( ?(Z|UTC|\+00:?00))*)?",
+            r"\d{4}-?\d\d-?\d\d[T -]\d\d:?\d\d(:?\d\d)?(\.\d+)?( ?(Z|UTC|\+00:?00))*|\d{4}-\d\d-\d\d",
             "TIME",
         ),
         (r"\bretired-[0-9a-z]{8}\b", "retired-ID"),
