@@ -1,5 +1,8 @@
 //! Runs the `sh` examples of the README and of the first guide as they are written. Needs root.
 
+mod operations;
+mod operations_volumes;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 

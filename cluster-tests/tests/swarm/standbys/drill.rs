@@ -1,4 +1,4 @@
-//! The table of `docs/guides/host-drill.md`: what each ordinary failure of each host costs a site with a database.
+//! The table of `docs/reference/outages.md`: what each ordinary failure of each host costs a site with a database.
 
 mod client;
 mod shop;
@@ -114,9 +114,9 @@ impl Cell {
             Fault::StaleRouter => "Update without daemon",
         };
         let start = format!("| {fault} | {} |", format!("{role:?}").to_lowercase());
-        let guide = std::fs::read_to_string(format!("{REPOSITORY}/docs/guides/host-drill.md"))?;
-        let row = guide.lines().find_map(|line| line.strip_prefix(&start));
-        let columns = Vec::from_iter(row.context("the guide lacks this cell")?.split('|'));
+        let table = std::fs::read_to_string(format!("{REPOSITORY}/docs/reference/outages.md"))?;
+        let row = table.lines().find_map(|line| line.strip_prefix(&start));
+        let columns = Vec::from_iter(row.context("the table lacks this cell")?.split('|'));
         let seconds = |column: &str| match column.split_whitespace().next() {
             Some("none") => anyhow::Ok(Duration::ZERO),
             number => Ok(Duration::from_secs(number.context("no number")?.parse()?)),

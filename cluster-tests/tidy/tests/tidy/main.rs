@@ -7,4 +7,5 @@ mod messages;
 mod openapi;
 mod promises;
 mod prose;
+mod quoted_messages;
 mod support;
