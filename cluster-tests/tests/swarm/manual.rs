@@ -1,6 +1,8 @@
 //! Runs the examples of the README and of the manual, and compares their output with the pages. Needs root.
 
 mod data;
+mod operations;
+mod operations_volumes;
 mod releases;
 mod sites;
 mod start;

@@ -7,5 +7,6 @@ mod messages;
 mod openapi;
 mod promises;
 mod prose;
+mod quoted_messages;
 mod slow;
 mod support;
