@@ -1,16 +1,31 @@
 # Mutation testing for scripts/soak: sourced, not run.
 
 MUTANTS_VERSION=27.1.0
-MUTATED_CRATES="store access orchestrator scheduler leader"
+MUTATED_CRATES="store access orchestrator scheduler leader model"
+# Of `model`, only the rules of claims, copies, moves, standbys and leases are mutated. The crates that decide by them test
+# them too. The simulator would exceed the limit of CPU time, and so seem to catch everything.
+MUTATED_IN_MODEL=crates/shared/model/src/volume
+TESTERS_OF_MODEL="model store orchestrator scheduler leader problems"
 LEAST_CAUGHT_PERCENT=90
 
-# test_mutants COUNT SEED [BASE]  Tests random mutants until COUNT have compiled, each with the tests of its own crate.
+# mutants_of CRATE ARGUMENT...  Runs cargo-mutants on the files of CRATE that are mutated.
+mutants_of() {
+    if [ "$1" = model ]; then
+        shift
+        set -- model --file "$MUTATED_IN_MODEL/**" --test-package "$(echo "$TESTERS_OF_MODEL" | tr ' ' ,)" "$@"
+    fi
+    cargo mutants --package "$@"
+}
+
+# test_mutants COUNT SEED [BASE]  Tests random mutants until COUNT have compiled, each with the tests of its own crate,
+# or with those of TESTERS_OF_MODEL.
 # It changes the directory and the environment, so call it in a subshell.
 test_mutants() {
     count=$1 seed=$2 base=$3
     work=$(cargo_target_dir)/mutants
     PATH=$work/tools/bin:$PATH
     need git prlimit
+    [ -d "$MUTATED_IN_MODEL" ] || die "there is no $MUTATED_IN_MODEL: correct MUTATED_IN_MODEL in scripts/lib/mutants.sh"
     if [ "$(cargo mutants --version 2>/dev/null)" != "cargo-mutants $MUTANTS_VERSION" ]; then
         run cargo install --locked --root "$work/tools" --version "$MUTANTS_VERSION" cargo-mutants
     fi
@@ -36,11 +51,13 @@ test_mutants() {
     host=$(rustc -vV | sed -n 's/^host: //p' | tr a-z- A-Z_)
     export "CARGO_TARGET_${host}_RUNNER=prlimit --cpu=30 --as=4000000000 --core=0 env RUSTC_BOOTSTRAP=1"
     : >"$work/all"
-    for crate in $MUTATED_CRATES; do
-        # Tests that fail anyway would seem to catch everything.
+    # Tests that fail anyway would seem to catch everything.
+    for crate in $(echo "$MUTATED_CRATES $TESTERS_OF_MODEL" | tr ' ' '\n' | sort -u); do
         run cargo test --quiet --locked --profile mutants --lib --package "$crate"
+    done
+    for crate in $MUTATED_CRATES; do
         # Each mutant is a shard of its own, because --re would also select all deletions of fields.
-        cargo mutants --list --package "$crate" "$@" >"$work/list"
+        mutants_of "$crate" --list "$@" >"$work/list"
         awk -v crate="$crate" -v all="$(wc -l <"$work/list")" '{ print crate, (NR - 1) "/" all, $0 }' "$work/list" >>"$work/all"
     done
 
@@ -57,7 +74,7 @@ test_mutants() {
             tried=$((tried + 1))
             rm -rf "$work/mutants.out"
             # The status is not 0 for a survivor either. The skipped test takes a third of the time of its crate's.
-            cargo mutants --package "$crate" "$@" --sharding round-robin --shard "$shard" \
+            mutants_of "$crate" "$@" --sharding round-robin --shard "$shard" \
                 --in-place --baseline skip --timeout 600 --output "$work" \
                 -- -- -Zunstable-options --fail-fast --skip exceed_one_log_entry </dev/null >"$work/log" 2>&1 || true
             outcome=$(find "$work/mutants.out" -maxdepth 1 -name '*.txt' -size +0 -exec basename {} .txt \; || true)
