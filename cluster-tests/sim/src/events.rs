@@ -81,14 +81,8 @@ pub(super) enum Event {
     },
     /// The leader gives a node its desired role.
     FollowRole { host: Id },
-    /// The operator and the hosts work on moves of volumes.
-    MoveTick,
-    /// A report about a move reaches the leader.
-    MoveReport(Box<(model::NodeId, model::moves::Report)>),
-    /// The operator and the hosts work on backups of volumes.
-    BackupTick,
-    /// A report about a backup reaches a manager that its host took for the leader.
-    BackupReport(Box<(Id, model::NodeId, model::volume_backup::Report)>),
+    /// The operator and the hosts work on moves and backups of volumes.
+    VolumeTick,
     /// The operator works on routes and floating addresses.
     RoutingTick,
     /// A fault is injected.

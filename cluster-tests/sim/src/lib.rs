@@ -10,11 +10,8 @@
 //! [`END`] the cluster must have converged on the desired state of its services.
 #![forbid(unsafe_code)]
 
-mod backups;
 mod checks;
 mod clients;
-#[cfg(test)]
-mod copies;
 mod daemon;
 mod events;
 mod executor;
@@ -24,7 +21,6 @@ mod log;
 mod manager;
 #[cfg(test)]
 mod membership;
-mod moves;
 mod network;
 #[cfg(test)]
 mod pacing;
@@ -36,8 +32,6 @@ mod script;
 mod session;
 mod slow;
 #[cfg(test)]
-mod standbys;
-#[cfg(test)]
 mod tests;
 mod volumes;
 mod workload;
@@ -47,6 +41,8 @@ pub use script::run_script;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
+pub use volumes::Counts;
+pub use volumes::database::run as run_volumes;
 use world::World;
 
 /// The number of managers. They run on the first hosts.

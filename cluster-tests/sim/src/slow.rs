@@ -37,6 +37,15 @@ pub(super) struct Load {
 }
 
 impl Load {
+    /// Returns how often this leader has lately taken the node for down. It knows nothing of the host's former nodes.
+    fn count_mistake(&mut self, now: Timestamp, term: u64, node: &NodeId) -> usize {
+        self.mistakes.retain(|(at, of, former)| {
+            *of == term && former == node && now.since(*at) < MISTAKES_WITHIN
+        });
+        self.mistakes.push((now, term, node.clone()));
+        self.mistakes.len()
+    }
+
     /// The absence limit and the presence port that a session begins with.
     pub(super) fn supervisor(&self) -> (Option<Duration>, Option<u16>) {
         let supervisor = self.is_supervised.then_some((ABSENCE_LIMIT, PRESENCE_PORT));
@@ -121,14 +130,26 @@ impl World {
             return;
         }
         self.summary.mistaken += 1;
-        let counts = |(at, of, node): &(Timestamp, u64, NodeId)| {
-            *of == term && *node == new.id && now.since(*at) < MISTAKES_WITHIN
-        };
-        load.mistakes.retain(counts);
-        load.mistakes.push((now, term, new.id.clone()));
-        let count = load.mistakes.len();
+        let count = load.count_mistake(now, term, &new.id);
         if load.is_supervised || count > MOST_MISTAKES {
             self.fail(|| format!("overload cascades: host {host} is only slow, and was declared down {count} times"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mistakes_about_a_slow_host_count_anew_only_for_a_new_node() {
+        for (last, is_rejected) in [("rejoined", false), ("node", true)] {
+            let mut load = Load::default();
+            for _ in 0..MOST_MISTAKES {
+                load.count_mistake(Timestamp(0), 1, &"node".into());
+            }
+            let count = load.count_mistake(Timestamp(0), 1, &last.into());
+            assert_eq!(count > MOST_MISTAKES, is_rejected, "{last}");
         }
     }
 }

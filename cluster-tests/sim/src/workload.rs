@@ -361,7 +361,7 @@ impl World {
         fit_to_mode(&mut spec);
         connect(&mut spec);
         self.set_route(&mut spec);
-        super::volumes::add_volumes(&mut spec);
+        super::volumes::workload::add_volumes(&mut spec);
         self.set_backup_labels(&mut spec);
         super::schedules::add_schedule(&mut spec);
         spec

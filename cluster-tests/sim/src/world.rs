@@ -1,6 +1,5 @@
 //! The state of the simulation and its event loop.
 
-use super::backups::Backups;
 use super::checks::Checker;
 use super::clients::Clients;
 use super::events::{Event, ScheduledEvent};
@@ -8,13 +7,13 @@ use super::faults::Faults;
 use super::host::Host;
 use super::log::Log;
 use super::manager::Manager;
-use super::moves::Moves;
 use super::network::Network;
 use super::plans::DryRun;
 use super::rng::Rng;
 use super::routing::Routing;
 use super::script::Line;
 use super::session::Session;
+use super::volumes::workload::Volumes;
 use super::{CALM, END, FIRST_HOSTS, Failure, HOSTS, MANAGERS, Summary};
 use model::cluster::{JoinSecret, RootCa};
 use model::node::{ManagerStatus, NodeSpec, NodeStatus, Role};
@@ -48,8 +47,7 @@ pub(super) struct World {
     pub(super) sessions: Vec<Session>,
     pub(super) clients: Clients,
     pub(super) faults: Faults,
-    pub(super) moves: Moves,
-    pub(super) backups: Backups,
+    pub(super) volumes: Volumes,
     pub(super) routing: Routing,
     pub(super) checker: Checker,
     pub(super) calm: bool,
@@ -85,8 +83,7 @@ impl World {
             sessions: Vec::new(),
             clients: Clients::default(),
             faults: Faults::default(),
-            moves: Moves::new(seed),
-            backups: Backups::new(seed),
+            volumes: Volumes::new(seed, START),
             routing: Routing::new(seed),
             checker: Checker::default(),
             calm: false,
@@ -165,7 +162,7 @@ impl World {
         let mut changes = vec![
             Change::CreateCluster(Box::new(cluster)),
             Change::RaiseFormat {
-                format: match self.routing.is_on || self.backups.is_on {
+                format: match self.routing.is_on || self.volumes.has_backups {
                     true => model::Feature::Routes.format(),
                     false => model::Feature::Claims.format(),
                 },
@@ -193,8 +190,7 @@ impl World {
         }
         self.plan_hops(self.seed);
         self.plan_slow_hosts(self.seed);
-        self.plan_moves(self.seed);
-        self.plan_backups();
+        self.plan_volumes();
         self.plan_routing();
         self.after(Duration::from_secs(2), Event::NextRequest);
         self.after(Duration::from_secs(5), Event::Fault);
@@ -340,10 +336,7 @@ impl World {
                 number,
             } => self.health_check(host, boot, task, started, number),
             Event::FollowRole { host } => self.follow_role(host),
-            Event::MoveTick => self.move_tick(),
-            Event::MoveReport(report) => self.move_report(*report),
-            Event::BackupTick => self.backup_tick(),
-            Event::BackupReport(report) => self.backup_report(*report),
+            Event::VolumeTick => self.volume_tick(),
             Event::RoutingTick => self.routing_tick(),
             Event::Fault => self.fault(),
             Event::Heal { number } => self.heal(number),

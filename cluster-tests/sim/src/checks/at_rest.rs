@@ -43,8 +43,7 @@ impl World {
         }
         let outcome = self.managers_agree().and_then(|()| {
             self.requests_are_answered()?;
-            self.moves_have_ended()?;
-            self.backups_have_ended()?;
+            self.volumes_are_at_rest()?;
             self.services_match_their_specs()?;
             self.hosts_run_what_they_should()?;
             super::images::spread(&self.checker.reference)?;
@@ -136,12 +135,7 @@ impl World {
     fn services_match_their_specs(&self) -> Result<(), String> {
         let view = &self.checker.reference;
         for service in view.services() {
-            let rest = AtRest {
-                view,
-                service,
-                now: self.now,
-            };
-            rest.check()
+            check_service(view, service, self.now)
                 .map_err(|e| format!("service {}: {e}", service.id))?;
         }
         self.checker.memory.deadlines.overdue(view, self.now)?;
@@ -194,6 +188,10 @@ impl World {
         }
         Ok(())
     }
+}
+
+pub(super) fn check_service(view: &Store, service: &Service, now: Timestamp) -> Result<(), String> {
+    AtRest { view, service, now }.check()
 }
 
 /// A service after the cluster has settled.

@@ -48,7 +48,11 @@ fn is_contained(view: &Store, service: &Service, created: &Task) -> CheckResult 
     }
 }
 
-fn transition(step: &Step<'_>, old: &Service, new: &Service) -> Result<(), &'static str> {
+pub(super) fn transition(
+    step: &Step<'_>,
+    old: &Service,
+    new: &Service,
+) -> Result<(), &'static str> {
     let cause = step.changes.iter().find_map(|change| match change {
         Change::UpdateService { id, cause, .. } if *id == new.id => Some(*cause),
         _ => None,

@@ -9,6 +9,8 @@ mod canaries;
 mod claims;
 mod deadlines;
 mod devices;
+#[cfg(test)]
+mod exemptions;
 mod failures;
 mod images;
 mod jobs;
@@ -201,10 +203,7 @@ impl World {
                     old: Some(old),
                     new: Some(new),
                     ..
-                }) => {
-                    self.check_move(old, new);
-                    self.check_backup(old, new);
-                }
+                }) => self.check_claim(old, new),
                 Event::Node(Changed { id, new: None, .. }) => self.node_was_removed(id),
                 Event::Node(Changed {
                     id,

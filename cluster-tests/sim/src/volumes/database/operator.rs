@@ -1,16 +1,18 @@
-//! What happens to the swarm: the commands of an operator, and faults.
+//! The commands of an operator.
 
-use super::host::{DEAD_DISK, Directory};
-use super::{HOSTS, VOLUME, World};
-use leader::Input;
+use super::World;
+use crate::volumes::VOLUME;
+use crate::volumes::disk::{DEAD_DISK, Directory, Lease};
+use crate::volumes::network::Message;
 use model::backup::Recovery;
 use model::control::Write;
 use model::copies::{VolumeCopy, chain_after};
 use model::moves::retired_name;
 use model::restore::Import;
+use model::standby::STANDBY_LABEL;
+use model::volume_backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
 use model::{
-    Change, Claim, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec, TaskId, TaskState,
-    TaskStatus,
+    Availability, Change, Claim, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec, TaskId,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,31 +24,31 @@ const NODE_WAIT: Duration = Duration::from_secs(8);
 
 impl World {
     pub(super) fn operate(&mut self) {
-        let host = self.rng.below(HOSTS);
+        if self.office.is_none() {
+            return self.elect();
+        }
+        let host = self.rng.below(self.agents.len());
         let (node, volume) = (self.hosts[host].node.clone(), VOLUME.to_owned());
         match self.rng.below(100) {
-            0..22 => self.deploy(1),
+            0..18 => self.deploy(1),
+            18..20 => drop(self.request(Write::VolumeBackups(VolumeBackupChange::Request(volume)))),
+            20..21 => drop(self.request(Write::VolumeBackups(VolumeBackupChange::Cancel(volume)))),
+            21..22 => drop(self.request(Write::CancelMove(volume))),
             22..28 => self.deploy(0),
             28..30 => {
                 if let Some(id) = self.store.service_by_name("db").map(|it| it.id.clone()) {
                     self.request(Write::RemoveService(id));
                 }
             }
-            30..42 => {
-                let (target, avoid) = (Some(node), Vec::new());
-                self.request(Write::MoveVolume {
-                    volume,
-                    target,
-                    avoid,
-                });
-            }
+            30..42 => drop(self.move_to(host)),
             42..47 => {
                 if self.request(Write::ReleaseClaim(volume)) {
-                    self.give_up_all("released", host);
+                    self.hosts.overrule();
+                    self.hosts.give_up_all("released", host);
                 }
             }
             47..54 => {
-                let files = self.stored.clone().unwrap_or_default();
+                let files = self.hosts.stored.clone();
                 drop(self.import(host, files, true));
             }
             54..59 => drop(self.choose(host)),
@@ -61,19 +63,46 @@ impl World {
             88..90 => {
                 let (id, force) = (node, true);
                 if !self.hosts[host].is_up && self.request(Write::RemoveNode { id, force }) {
-                    self.note("removed a node", host);
+                    self.hosts.note("removed a node", host);
                 }
             }
             90..93 => {
-                self.note("saved", self.store.claim(VOLUME).map(|it| it.task.clone()));
+                self.hosts
+                    .note("saved", self.store.claim(VOLUME).map(|it| it.task.clone()));
                 self.backup = self.store.snapshot();
             }
             93..97 => self.restore(),
-            _ => {
-                self.step(Input::LostLeadership);
-                self.take_office();
-            }
+            _ => self.elect(),
         }
+    }
+
+    /// Deploys with random labels.
+    pub(super) fn relabel(&mut self) {
+        self.labels.clear();
+        match self.rng.below(100) {
+            0..10 => {}
+            10..20 => self.label(BACKUP_LABEL, "every=1m"),
+            20..30 => {
+                self.label(BACKUP_LABEL, "every=1m");
+                self.label(SNAPSHOT_LABEL, "mode=stop");
+            }
+            30..50 => self.ask_for_standbys(None, "manual"),
+            _ => self.ask_for_standbys(None, "auto"),
+        }
+        self.deploy(1);
+    }
+
+    /// Chooses the labels of the next deploy. The default of `copies` is any number that the other hosts can have.
+    pub(super) fn ask_for_standbys(&mut self, copies: Option<usize>, failover: &str) {
+        let copies = copies.unwrap_or_else(|| 1 + self.rng.below(self.agents.len() - 1));
+        let policy = format!("copies={copies},every=3s,max-loss=30s,failover={failover}");
+        self.labels.clear();
+        self.label(BACKUP_LABEL, "every=1m");
+        self.label(STANDBY_LABEL, &policy);
+    }
+
+    fn label(&mut self, key: &str, value: &str) {
+        self.labels.insert(key.into(), value.into());
     }
 
     /// Creates or updates the service, which replaces its task and ends a freeze.
@@ -83,12 +112,12 @@ impl World {
             labels: self.labels.clone(),
             ..ServiceSpec::default()
         };
-        crate::volumes::add_volumes(&mut spec);
+        crate::volumes::workload::add_volumes(&mut spec);
         spec.mode = Mode::Replicated {
             replicas: Some(replicas),
         };
         let task = Arc::make_mut(&mut spec.task);
-        (task.container.image, task.force_update) = ("db:1".into(), self.tick());
+        (task.container.image, task.force_update) = ("db:1".into(), self.hosts.tick());
         let spec = Arc::new(spec);
         let write = match self.store.service_by_name("db") {
             None => Write::CreateService(spec),
@@ -101,13 +130,12 @@ impl World {
         self.request(write);
     }
 
-    pub(super) fn give_up_all(&mut self, kind: &'static str, host: usize) {
-        self.note(kind, host);
-        let disks = self.hosts.iter_mut().flat_map(|it| {
-            let standbys = it.standbys.values_mut().map(|it| &mut it.files);
-            it.disk.values_mut().chain(standbys)
-        });
-        disks.for_each(|copy| copy.is_given_up = true);
+    pub(super) fn move_to(&mut self, host: usize) -> Result<(), String> {
+        self.ask(Write::MoveVolume {
+            volume: VOLUME.into(),
+            target: Some(self.hosts[host].node.clone()),
+            avoid: Vec::new(),
+        })
     }
 
     fn claim(&mut self, host: usize, mark: TaskId) -> Result<(), String> {
@@ -118,8 +146,9 @@ impl World {
             mark: mark.clone(),
             replace: true,
         })?;
+        self.hosts.overrule();
         if old.is_some_and(|it| it.task != mark && it.failing_over().is_some()) {
-            self.note("ended a failover", host);
+            self.hosts.note("ended a failover", host);
         }
         Ok(())
     }
@@ -132,9 +161,12 @@ impl World {
         force: bool,
     ) -> Result<(), String> {
         let (own, claim) = (&self.hosts[host], self.store.claim(VOLUME).cloned());
-        let node = self.store.node(&own.node).filter(|_| own.session.is_some());
+        let node = self
+            .store
+            .node(&own.node)
+            .filter(|_| self.agents[host].session.is_some());
         let node = node.ok_or("the node is not connected")?;
-        if own.has_dead_disk {
+        if own.disk.is_dead {
             return Err(DEAD_DISK.into());
         }
         let replaces_claim = claim.as_ref().map_or(Ok(true), |claim| {
@@ -150,19 +182,21 @@ impl World {
             import.replaces_claim()
         })?;
         let arrives = claim.as_ref().is_some_and(|it| it.node != own.node);
-        for (id, files) in std::mem::take(&mut self.hosts[host].sealed) {
-            self.note("retired a sealed copy", host);
+        for ((_, id), files) in std::mem::take(&mut self.hosts[host].disk.sealed) {
+            self.hosts.note("retired a sealed copy", host);
             let name = retired_name(VOLUME, &id);
-            self.hosts[host].disk.insert(name, files.marked(""));
+            self.hosts[host].disk.volumes.insert(name, files.marked(""));
         }
         if arrives {
-            self.vacate(host)?;
+            self.hosts.vacate(host, VOLUME)?;
         }
         let own = &self.hosts[host];
-        if own.is_running() {
+        if !own.users.is_empty() {
             return Err("the volume is in use: stop its service first".into());
         }
-        if own.is_arriving() || own.disk.get(VOLUME).is_some_and(|it| it.is_leaving) {
+        if own.disk.is_arriving(VOLUME)
+            || own.disk.volumes.get(VOLUME).is_some_and(|it| it.is_leaving)
+        {
             return Err("the volume is being moved".into());
         }
         let kept = claim.as_ref().filter(|_| !replaces_claim);
@@ -170,24 +204,35 @@ impl World {
         let claimed = claim.as_deref().map(VolumeCopy::of);
         let known = self.store.copies_of(VOLUME).into_iter().map(|(_, it)| it);
         let follows = chain_after(mark.as_str(), claimed.iter().chain(known));
-        let now = self.tick();
+        let lease = own
+            .disk
+            .volumes
+            .get(VOLUME)
+            .map_or(Lease::Unlimited, |it| it.lease);
+        let now = self.hosts.tick();
         let imported = Directory {
+            lease,
             follows,
             written: now,
             imported: now,
             is_given_up: true,
             ..files.marked(mark.as_str())
         };
-        let replaced = self.hosts[host].disk.insert(VOLUME.into(), imported);
+        let replaced = self.hosts[host]
+            .disk
+            .volumes
+            .insert(VOLUME.into(), imported);
         match arrives {
-            true => self.lose("import", replaced),
-            false => self.remove_on_purpose(replaced),
+            true => self.hosts.check_loss("import", replaced),
+            false => self.hosts.remove_on_purpose(replaced),
         }
         if replaces_claim {
             self.claim(host, mark)?;
         }
-        self.give_up_all(if arrives { "taken over" } else { "imported" }, host);
-        (self.hosts[host].disk.entry(VOLUME.into())).and_modify(|it| it.is_given_up = false);
+        self.hosts
+            .give_up_all(if arrives { "taken over" } else { "imported" }, host);
+        (self.hosts[host].disk.volumes.entry(VOLUME.into()))
+            .and_modify(|it| it.is_given_up = false);
         Ok(())
     }
 
@@ -207,15 +252,19 @@ impl World {
         if renewed.is_none_or(|it| self.claim(host, it).is_err()) {
             self.claim(host, mark)?;
         }
-        self.give_up_all("chosen", host);
+        self.hosts.give_up_all("chosen", host);
         Ok(())
     }
 
     /// `volume rm --force` of one of the host's copies.
     fn remove(&mut self, host: usize) {
         let own = &self.hosts[host];
-        let names = Vec::from_iter(own.disk.keys().cloned());
-        if names.is_empty() || own.session.is_none() || own.is_running() || own.has_dead_disk {
+        let names = Vec::from_iter(own.disk.volumes.keys().cloned());
+        if names.is_empty()
+            || self.agents[host].session.is_none()
+            || !own.users.is_empty()
+            || own.disk.is_dead
+        {
             return;
         }
         let (volume, node) = (self.rng.pick(&names).clone(), own.node.clone());
@@ -229,43 +278,66 @@ impl World {
             }) {
                 return;
             }
-            self.give_up_all("removed", host);
+            self.hosts.overrule();
+            self.hosts.give_up_all("removed", host);
         }
-        let files = self.hosts[host].disk.remove(&volume);
+        let files = self.hosts[host].disk.volumes.remove(&volume);
         let written = files.as_ref().map(|it| it.written);
-        self.remove_on_purpose(files);
-        self.note("deleted", (host, &volume));
+        self.hosts.remove_on_purpose(files);
+        self.hosts.note("deleted", (host, &volume));
         // Whoever removes a copy by name gives up the writes in it.
-        for copy in self.hosts.iter_mut().flat_map(|it| it.disk.values_mut()) {
+        for copy in self
+            .hosts
+            .all
+            .iter_mut()
+            .flat_map(|it| it.disk.volumes.values_mut())
+        {
             copy.is_given_up |= Some(copy.written) <= written;
         }
     }
 
-    pub(super) fn lose_power(&mut self, host: usize) {
-        self.note("lost power", host);
-        let own = &mut self.hosts[host];
-        (own.is_up, own.session) = (false, None);
-        let statuses = own.has.tasks.values_mut().map(|(_, status)| status);
-        for status in statuses.filter(|it| it.state == TaskState::Running) {
-            *status = TaskStatus::new(TaskState::Failed, self.now, "the host was restarted");
-        }
+    pub(super) fn set_availability(&mut self, host: usize, to: Availability) -> Result<(), String> {
+        let node = self.store.node(&self.hosts[host].node);
+        let node = node.ok_or("no such node")?;
+        let (id, version, mut spec) = (node.id.clone(), node.meta.version, node.spec.clone());
+        spec.availability = to;
+        self.hosts.note("availability", (host, to));
+        self.ask(Write::UpdateNode { id, version, spec })
+    }
+
+    /// `volume failover`, for which the API chooses the youngest copy that it has heard of.
+    pub(super) fn fail_over(&mut self, host: Option<usize>, force: bool) -> Result<(), String> {
+        let heard = self.standbys();
+        let copies = heard.iter().flat_map(|it| &it.copies);
+        let copies =
+            copies.filter(|it| host.is_none() || host == self.hosts.host_of(&it.member.node));
+        let copies = copies.filter(|it| it.is_reachable && it.age.is_some());
+        let youngest = copies.min_by_key(|it| it.age).ok_or("it has no standby")?;
+        let is_impaired = youngest.is_overdue || heard.iter().any(|it| !it.obstacle.is_empty());
+        self.ask(Write::FailOver {
+            volume: VOLUME.into(),
+            target: youngest.member.node.clone(),
+            is_impaired,
+            force,
+        })?;
+        let begun = self.store.claim(VOLUME).and_then(|it| it.failing_over());
+        (self.hosts.history.requested).extend(begun.map(|it| it.id.clone()));
+        Ok(())
     }
 
     /// The host joins as a new node. It keeps its volumes, and loses its tasks.
     pub(super) fn join(&mut self, host: usize) {
-        self.note("joined", host);
-        for id in Vec::from_iter(self.hosts[host].standbys.keys().cloned()) {
-            self.retire_standby(host, &id);
-        }
-        let own = &mut self.hosts[host];
+        self.hosts.note("joined", host);
+        self.hosts.leave(host);
+        let (own, agent) = (&mut self.hosts[host], &mut self.agents[host]);
         own.node = NodeId::generate(&mut self.ids);
-        (own.session, own.is_heard, own.has, own.orders) = Default::default();
+        (agent.session, agent.has) = Default::default();
         let node = Node {
             id: own.node.clone(),
             meta: Meta::default(),
             spec: Default::default(),
             role: Role::Worker,
-            description: Some(own.description.clone()),
+            description: Some(agent.description.clone()),
             status: Default::default(),
             certificate: None,
             manager: None,
@@ -275,9 +347,10 @@ impl World {
     }
 
     /// The managers are lost, and the last backup is restored as `swarm restore` does it.
-    fn restore(&mut self) {
-        self.note("restored", ());
-        self.step(Input::LostLeadership);
+    pub(super) fn restore(&mut self) {
+        self.hosts.note("restored", ());
+        self.lose_quorum();
+        self.hosts.overrule();
         let mut state = self.backup.clone();
         state.index = self.store.index() + (1 << 32);
         state.tasks.retain(|task| task.placed_on().is_some());
@@ -293,21 +366,27 @@ impl World {
             epoch: state.index,
             unheard: nodes.clone(),
             awaited: nodes,
-            wait_until: self.now + NODE_WAIT,
+            wait_until: self.hosts.now + NODE_WAIT,
             frozen: earlier.frozen,
         });
         self.store = Store::restore(state);
-        for host in &mut self.hosts {
-            (host.session, host.is_heard) = (None, false);
-        }
+        self.hosts.all.iter_mut().for_each(|it| it.is_heard = false);
+        // The connections to the former managers have ended.
+        let packets = &mut self.hosts.network.packets;
+        packets.retain(|it| !matches!(it.message, Message::Report(..) | Message::Orders(..)));
         // A copy was used after its successor was made, which was unknown or not chosen. The chain then decides, not the truth.
-        let copies = || self.hosts.iter().flat_map(|it| it.disk.values());
+        let copies = || {
+            self.hosts
+                .all
+                .iter()
+                .flat_map(|it| it.disk.volumes.values())
+        };
         let is_behind = |old: &Directory| {
             copies().any(|new| new.follows.contains(&old.mark) && new.written < old.written)
         };
         if copies().any(|old| !old.is_given_up && is_behind(old)) {
-            self.give_up_all("forked", 0);
+            self.hosts.give_up_all("forked", 0);
         }
-        self.take_office();
+        self.elect();
     }
 }

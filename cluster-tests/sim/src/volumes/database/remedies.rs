@@ -3,14 +3,15 @@
 //! The hosts that are down stay down, and the operator has no archive. They never release or remove a volume, since the
 //! volume has a backup.
 
-use super::{HOSTS, VOLUME, World};
+use super::World;
+use crate::volumes::VOLUME;
 use model::Availability;
 use model::control::Write;
 use problems::{Facts, Kind};
 use std::collections::BTreeSet;
 
 /// The steps that the operator waits before each look at the problems. They outlast every time limit of a failover.
-const PATIENCE: usize = 200;
+pub(super) const PATIENCE: usize = 200;
 /// The steps that a service gets to stop, and that it must run to count as running.
 const MOMENT: usize = 10;
 /// The most looks at the problems, and the most refusals in a row that lead to another command.
@@ -34,14 +35,19 @@ fn asks_to_stop(text: &str) -> bool {
 }
 
 impl World {
-    /// Fails unless the service runs again.
-    pub(super) fn bring_back(&mut self) {
-        let spare = self.rng.below(HOSTS);
-        if self.hosts.iter().all(|it| !it.is_up || it.has_dead_disk) {
+    pub(super) fn recover(&mut self) {
+        self.bring_back(false);
+    }
+
+    /// Ends the faults of the network, and fails unless the service runs again. With `settles`, an old task is not enough.
+    pub(super) fn bring_back(&mut self, settles: bool) {
+        self.calm_down();
+        let spare = self.rng.below(self.agents.len());
+        if self.hosts.all.iter().all(|it| !it.is_up || it.disk.is_dead) {
             self.hosts[spare].is_up = true;
             self.set_disk(spare, false);
         }
-        for host in 0..HOSTS {
+        for host in self.hosts.numbers() {
             if self.hosts[host].is_up && self.store.node(&self.hosts[host].node).is_none() {
                 self.join(host);
             }
@@ -49,50 +55,65 @@ impl World {
         self.deploy(1);
         let mut done = BTreeSet::new();
         for _ in 0..MAX_LOOKS {
-            if self.comes_to_run() {
+            if self.comes_to_run(settles) {
                 return;
             }
             let problems = self.problems();
             let is_followed = problems.iter().any(|(kind, text)| match kind {
                 Kind::ServiceFrozen => {
-                    let other = self.store.services().find(|it| it.spec.name != "db");
-                    if let Some(id) = other.map(|it| it.id.clone()) {
-                        self.request(Write::RemoveService(id));
-                    }
+                    self.remove_other_services();
                     self.deploy(1);
                     true
                 }
                 // The claim was released, so this is not about the volume.
                 _ if self.store.claim(VOLUME).is_none() && text.contains("not available") => {
-                    (0..HOSTS).for_each(|it| drop(self.set_availability(it, Availability::Active)));
+                    self.hosts
+                        .numbers()
+                        .for_each(|it| drop(self.set_availability(it, Availability::Active)));
                     true
                 }
                 _ => self.follow_advice(text, &mut done, 0),
             });
             if !is_followed {
                 // The host's own problem advises to replace the disk, which takes longer than any command.
-                let mut hosts = self.hosts.iter();
-                match hosts.position(|it| it.is_up && it.has_dead_disk) {
+                let mut hosts = self.hosts.all.iter();
+                match hosts.position(|it| it.is_up && it.disk.is_dead) {
                     Some(host) => self.replace_disk(host),
-                    None => self.fail(&format!("no remedy works: {problems:#?}")),
+                    None => return self.hosts.fail(format!("no remedy works: {problems:#?}")),
                 }
             }
         }
-        self.fail(&format!("the remedies never end: {:#?}", self.problems()));
+        self.hosts
+            .fail(format!("the remedies never end: {:#?}", self.problems()));
+    }
+
+    /// A restore makes them for the tasks of services that its backup lacks.
+    pub(super) fn remove_other_services(&mut self) {
+        let others = self.store.services().filter(|it| it.spec.name != "db");
+        for id in Vec::from_iter(others.map(|it| it.id.clone())) {
+            self.request(Write::RemoveService(id));
+        }
     }
 
     fn primary_with_dead_disk(&self) -> Option<usize> {
-        let host = self.host_of(&self.store.claim(VOLUME)?.node)?;
-        (self.hosts[host].is_up && self.hosts[host].has_dead_disk).then_some(host)
+        let host = self.primary()?;
+        (self.hosts[host].is_up && self.hosts[host].disk.is_dead).then_some(host)
     }
 
-    fn comes_to_run(&mut self) -> bool {
+    /// Whether a new task could start with the claimed volume.
+    fn is_settled(&self) -> bool {
+        let claimed = self.primary().zip(self.store.claim(VOLUME));
+        !self.store.is_in_doubt(VOLUME)
+            && claimed.is_some_and(|(host, claim)| {
+                self.hosts[host].disk.has_mark(VOLUME, claim.task.as_str())
+            })
+    }
+
+    fn comes_to_run(&mut self, settles: bool) -> bool {
         let mut running = 0;
         (0..PATIENCE).any(|_| {
             self.pass_time();
-            let claim = self.store.claim(VOLUME);
-            let host = claim.and_then(|it| self.host_of(&it.node));
-            let runs = host.is_some_and(|it| self.hosts[it].is_running());
+            let runs = self.runs() && (!settles || self.is_settled());
             running = if runs { running + 1 } else { 0 };
             running == MOMENT
         })
@@ -101,12 +122,12 @@ impl World {
     /// Those that keep a service from running, in the order of the list.
     fn problems(&self) -> Vec<(Kind, String)> {
         let facts = Facts {
-            standbys: (self.coordinator).status(&self.store, self.now.since(self.took_office)),
+            standbys: self.standbys(),
             ..Facts::default()
         };
-        let mut all = problems::of_swarm(&self.store, &facts, self.now);
+        let mut all = problems::of_swarm(&self.store, &facts, self.hosts.now);
         for service in self.store.services() {
-            all.extend(problems::of_service(&self.store, service, self.now));
+            all.extend(problems::of_service(&self.store, service, self.hosts.now));
         }
         problems::sort(&mut all);
         let texts = all.iter().map(|it| {
@@ -119,7 +140,7 @@ impl World {
     /// Runs the commands in `text` until one is accepted. One that is in `done` has not helped with this claim.
     fn follow_advice(&mut self, text: &str, done: &mut BTreeSet<String>, refusals: usize) -> bool {
         let mut all = Vec::from_iter(commands(text).flat_map(|command| {
-            let hosts = (0..HOSTS).filter(|it| self.hosts[*it].is_up);
+            let hosts = self.hosts.numbers().filter(|it| self.hosts[*it].is_up);
             hosts.map(|host| command.replace("NODE", &format!("host{host}")))
         }));
         all.dedup();
@@ -150,19 +171,22 @@ impl World {
         }
         let result = loop {
             let result = self.execute(&command);
-            self.note("advised", (&command, &result));
+            self.hosts.note("advised", (&command, &result));
             let Some(Err(why)) = &result else {
                 break result;
             };
-            let holder = (0..HOSTS).find(|it| why.contains(&format!("container own{it}")));
-            if let Some(host) = holder {
+            let holder = self
+                .hosts
+                .numbers()
+                .find(|it| why.contains(&format!("container own{it}")));
+            if let Some(host) = holder.filter(|it| self.hosts[*it].holds_stray) {
                 self.hosts[host].holds_stray = false;
             } else if let Some(host) = self
                 .primary_with_dead_disk()
                 .filter(|_| why.contains("turn it off"))
             {
                 self.lose_power(host);
-                self.note("remedy: turn off", host);
+                self.hosts.note("remedy: turn off", host);
                 (0..PATIENCE).for_each(|_| self.pass_time());
             } else if why.contains("--force") && !command.contains("--force") {
                 command += " --force";
@@ -192,20 +216,12 @@ impl World {
         let (kind, result) = match (&words[..], host) {
             (["volume", "failover", ..], _) => ("remedy: failover", self.fail_over(host, force)),
             (["volume", "backup", "restore", ..], _) => {
-                let files = self.stored.clone().expect("a backup");
-                let claimed = self.store.claim(VOLUME).map(|it| it.node.clone());
-                let host = host.or_else(|| self.host_of(&claimed?))?;
+                let files = self.hosts.stored.clone();
+                let host = host.or_else(|| self.primary())?;
                 ("remedy: restore", self.import(host, files, force))
             }
             (["volume", "claim", ..], Some(host)) => ("remedy: claim", self.choose(host)),
-            (["volume", "move", ..], Some(host)) => {
-                let write = Write::MoveVolume {
-                    volume: VOLUME.into(),
-                    target: Some(self.hosts[host].node.clone()),
-                    avoid: Vec::new(),
-                };
-                ("remedy: move", self.ask(write))
-            }
+            (["volume", "move", ..], Some(host)) => ("remedy: move", self.move_to(host)),
             (["node", "activate", _], Some(host)) => {
                 let result = self.set_availability(host, Availability::Active);
                 ("remedy: activate", result)
@@ -213,7 +229,7 @@ impl World {
             _ => return None,
         };
         if result.is_ok() {
-            self.note(kind, host);
+            self.hosts.note(kind, host);
         }
         Some(result)
     }

@@ -1,0 +1,344 @@
+//! Each rule that was widened for a seed has a history just inside its exemption, and one just outside.
+
+use super::updates::Updates;
+use super::{CheckResult, Step, VIEW_AGE, at_rest, canaries, slots};
+use crate::volumes::database::cluster;
+use crate::volumes::workload::add_volumes;
+use model::node::{DrainConfig, NodeStatus};
+use model::service::{RevisionCause, Service, UpdateConfig, UpdateOrder};
+use model::task::{RestartCondition, RestartPolicy};
+use model::{
+    Availability, Change, Claim, ClaimState, DesiredState, Meta, Mode, NewTask, Node, NodeState,
+    Proposal, Role, ServiceSpec, TaskState, TaskStatus, Timestamp,
+};
+use std::sync::Arc;
+use store::Store;
+
+const NOW: Timestamp = Timestamp(0);
+const SERVICE: &str = "service";
+
+/// A log with the nodes `a` and `b` and one service, under the rules of slots and updates.
+struct History {
+    store: Store,
+    updates: Updates,
+}
+
+fn spec(name: &str, replicas: u64, order: UpdateOrder) -> ServiceSpec {
+    let mut spec = ServiceSpec {
+        name: name.into(),
+        mode: Mode::Replicated {
+            replicas: Some(replicas),
+        },
+        ..ServiceSpec::default()
+    };
+    spec.update = Some(UpdateConfig {
+        order,
+        ..spec.update_config()
+    });
+    Arc::make_mut(&mut spec.task).restart = Some(RestartPolicy {
+        condition: RestartCondition::None,
+        ..spec.task.restart_policy()
+    });
+    add_volumes(&mut spec);
+    spec
+}
+
+fn node_status(state: NodeState) -> NodeStatus {
+    NodeStatus {
+        state,
+        ..NodeStatus::default()
+    }
+}
+
+fn set_state(task: &str, state: TaskState) -> Change {
+    let (id, status) = (task.into(), TaskStatus::new(state, NOW, ""));
+    Change::SetTaskStatus { id, status }
+}
+
+fn set_desired(task: &str, desired: DesiredState) -> Change {
+    let id = task.into();
+    Change::SetDesired { id, desired }
+}
+
+#[track_caller]
+fn assert_verdict(result: CheckResult, is_accepted: bool, why: &str) {
+    match result {
+        Ok(()) => assert!(is_accepted, "the rule accepts too much"),
+        Err(what) => assert!(!is_accepted && what.contains(why), "{what}"),
+    }
+}
+
+impl History {
+    /// The task `first` has been running in slot 1 on `a` for a while.
+    fn new(spec: ServiceSpec) -> History {
+        let mut history = History {
+            store: Store::new(),
+            updates: Updates::default(),
+        };
+        let format = model::feature::Release::CURRENT.format();
+        let mut changes = vec![
+            Change::CreateCluster(Box::new(cluster())),
+            Change::RaiseFormat { format },
+        ];
+        changes.extend(["a", "b"].map(|id| {
+            Change::CreateNode(Box::new(Node {
+                id: id.into(),
+                meta: Meta::default(),
+                spec: Default::default(),
+                role: Role::Worker,
+                description: Some(Default::default()),
+                status: node_status(NodeState::Ready),
+                certificate: None,
+                manager: None,
+                copies: Default::default(),
+            }))
+        }));
+        let (id, spec) = (SERVICE.into(), spec.into());
+        changes.push(Change::CreateService { id, spec });
+        history.commit(changes).unwrap();
+        history.place("first", 1, DesiredState::Running, TaskState::Running);
+        history.idle(VIEW_AGE + 1);
+        history
+    }
+
+    fn service(&self) -> &Service {
+        self.store.service(&SERVICE.into()).unwrap()
+    }
+
+    fn commit(&mut self, changes: Vec<Change>) -> CheckResult {
+        let (index, at) = (self.store.index() + 1, NOW);
+        let proposal = Proposal {
+            request: None,
+            at,
+            changes,
+        };
+        let applied = self.store.apply(index, std::slice::from_ref(&proposal));
+        assert_eq!(applied.outcomes, [Ok(())], "{proposal:?}");
+        let step = Step {
+            index,
+            now: NOW,
+            at,
+            view: &self.store,
+            changes: &proposal.changes,
+            events: &applied.events,
+        };
+        self.updates.note(&step);
+        slots::check(&step, &self.updates)?;
+        self.updates.check(&step)
+    }
+
+    fn idle(&mut self, entries: u64) {
+        (0..entries).for_each(|_| self.commit(Vec::new()).unwrap());
+    }
+
+    fn create(&self, task: &str, slot: u64, desired: DesiredState) -> Change {
+        Change::CreateTask(NewTask {
+            id: task.into(),
+            service: SERVICE.into(),
+            spec_version: self.service().spec_version,
+            slot,
+            node: None,
+            desired,
+            start_after: None,
+            restarts: Vec::new(),
+        })
+    }
+
+    /// Creates a task on `a`.
+    fn place(&mut self, task: &str, slot: u64, desired: DesiredState, state: TaskState) {
+        let changes = vec![
+            self.create(task, slot, desired),
+            Change::AttachTask {
+                id: task.into(),
+                attachments: Vec::new(),
+                status: TaskStatus::new(TaskState::Pending, NOW, ""),
+            },
+            Change::AssignTask {
+                id: task.into(),
+                node: "a".into(),
+                generic: Vec::new(),
+                status: TaskStatus::new(TaskState::Assigned, NOW, ""),
+            },
+            set_state(task, state),
+        ];
+        self.commit(changes).unwrap();
+    }
+
+    fn change_spec(&self, spec: ServiceSpec, cause: RevisionCause) -> Change {
+        Change::UpdateService {
+            id: SERVICE.into(),
+            if_version: self.service().meta.version,
+            spec: spec.into(),
+            cause,
+            status: None,
+        }
+    }
+
+    fn update(&mut self, spec: ServiceSpec) {
+        let change = self.change_spec(spec, RevisionCause::Update);
+        self.commit(vec![change]).unwrap();
+    }
+
+    fn update_image(&mut self) {
+        let mut spec = ServiceSpec::clone(&self.service().spec);
+        Arc::make_mut(&mut spec.task).container.image = "next".into();
+        self.update(spec);
+    }
+
+    fn drain_start_first(&mut self) {
+        let node = self.store.node(&"a".into()).unwrap();
+        let (id, if_version, mut spec) = (node.id.clone(), node.meta.version, node.spec.clone());
+        spec.availability = Availability::Drain;
+        spec.drain = Some(DrainConfig {
+            parallelism: 1,
+            order: UpdateOrder::StartFirst,
+        });
+        let change = Change::UpdateNodeSpec {
+            id,
+            if_version,
+            spec,
+        };
+        self.commit(vec![change]).unwrap();
+        self.idle(VIEW_AGE + 1);
+    }
+
+    fn at_rest(&self) -> CheckResult {
+        at_rest::check_service(&self.store, self.service(), NOW)
+    }
+}
+
+/// The entries since a change that the leader may have missed, and one more.
+const DELAYS: [(u64, bool); 2] = [(VIEW_AGE, true), (VIEW_AGE + 1, false)];
+
+#[test]
+fn tasks_overlap_only_just_after_the_spec_became_stop_first() {
+    for (delay, is_accepted) in DELAYS {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StartFirst));
+        history.update(spec("web", 1, UpdateOrder::StopFirst));
+        history.idle(delay);
+        let second = history.create("second", 1, DesiredState::Running);
+        assert_verdict(history.commit(vec![second]), is_accepted, "may run while");
+    }
+}
+
+#[test]
+fn tasks_overlap_only_just_after_a_drained_node_went_down() {
+    for (delay, is_accepted) in DELAYS {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+        history.drain_start_first();
+        let (id, status) = ("a".into(), node_status(NodeState::Down));
+        (history.commit(vec![Change::SetNodeStatus { id, status }])).unwrap();
+        history.idle(delay);
+        let second = history.create("second", 1, DesiredState::Running);
+        assert_verdict(history.commit(vec![second]), is_accepted, "1 task running");
+    }
+}
+
+#[test]
+fn tasks_overlap_only_just_after_the_task_of_a_drained_node_ended() {
+    for (delay, is_accepted) in DELAYS {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+        history.drain_start_first();
+        let dismissed = set_desired("first", DesiredState::Shutdown);
+        (history.commit(vec![dismissed, set_state("first", TaskState::Shutdown)])).unwrap();
+        history.idle(delay);
+        let both = ["second", "third"].map(|id| history.create(id, 1, DesiredState::Running));
+        assert_verdict(history.commit(both.into()), is_accepted, "1 task running");
+    }
+}
+
+#[test]
+fn under_stop_first_an_old_task_stays_only_if_its_own_successor_has_failed() {
+    for is_successor in [true, false] {
+        let mut history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+        history.update_image();
+        let mut changes = vec![history.create("second", 1, DesiredState::Ready)];
+        changes.extend(is_successor.then(|| Change::SetPredecessor {
+            id: "second".into(),
+            predecessor: "first".into(),
+        }));
+        changes.push(set_state("second", TaskState::Rejected));
+        changes.push(set_desired("second", DesiredState::Shutdown));
+        history.commit(changes).unwrap();
+        assert_verdict(history.at_rest(), is_successor, "runs an old task");
+    }
+}
+
+#[test]
+fn a_prepared_successor_waits_only_while_another_slot_is_held_up() {
+    for is_held_up in [true, false] {
+        let mut history = History::new(spec("web", 2, UpdateOrder::StopFirst));
+        history.update_image();
+        history.place("second", 1, DesiredState::Ready, TaskState::Ready);
+        let mut waiting = history.create("other", 2, DesiredState::Ready);
+        if let Change::CreateTask(task) = &mut waiting {
+            task.start_after = Some(NOW);
+        }
+        match is_held_up {
+            true => history.commit(vec![waiting]).unwrap(),
+            false => history.place("other", 2, DesiredState::Running, TaskState::Running),
+        }
+        assert_verdict(history.at_rest(), is_held_up, "has two tasks");
+    }
+}
+
+#[test]
+fn a_slot_whose_task_has_ended_counts_only_if_it_keeps_a_volume() {
+    for (name, removed, is_accepted) in [
+        ("queue", &["third"][..], true),
+        ("queue", &["third", "first"], false),
+        ("web", &["third"], false),
+    ] {
+        let mut history = History::new(spec(name, 2, UpdateOrder::StopFirst));
+        history.place("second", 2, DesiredState::Running, TaskState::Failed);
+        history.place("third", 3, DesiredState::Running, TaskState::Running);
+        (history.commit(vec![set_desired("second", DesiredState::Shutdown)])).unwrap();
+        history.idle(VIEW_AGE);
+        let removals = removed
+            .iter()
+            .map(|id| set_desired(id, DesiredState::Remove));
+        assert_verdict(
+            history.commit(removals.collect()),
+            is_accepted,
+            "scaled down",
+        );
+    }
+}
+
+#[test]
+fn a_healthy_task_is_stopped_only_if_it_reads_a_claim_on_another_node() {
+    // The first of these services only reads its volume.
+    for (name, holder, is_accepted) in [("job", "b", true), ("job", "a", false), ("db", "b", false)]
+    {
+        let mut history = History::new(spec(name, 1, UpdateOrder::StopFirst));
+        let node = history.store.node(&holder.into()).unwrap();
+        let claim = Claim::with_mark("data".into(), "mark".into(), "db", node, ClaimState::Marked);
+        (history.commit(vec![Change::CreateClaim(Box::new(claim))])).unwrap();
+        let stop = set_desired("first", DesiredState::Shutdown);
+        assert_verdict(history.commit(vec![stop]), is_accepted, "is up to date");
+    }
+}
+
+#[test]
+fn a_failed_update_keeps_an_unpromoted_spec_but_never_returns_to_one() {
+    for is_kept in [true, false] {
+        let history = History::new(spec("web", 1, UpdateOrder::StopFirst));
+        let (mut old, mut new) = (history.service().clone(), history.service().clone());
+        old.history
+            .iter_mut()
+            .for_each(|it| it.is_unpromoted = true);
+        new.spec_version += u64::from(!is_kept);
+        let rollback =
+            history.change_spec(ServiceSpec::clone(&new.spec), RevisionCause::FailedUpdate);
+        let step = Step {
+            index: history.store.index(),
+            now: NOW,
+            at: NOW,
+            view: &history.store,
+            changes: &[rollback],
+            events: &[],
+        };
+        let verdict = canaries::transition(&step, &old, &new).map_err(String::from);
+        assert_verdict(verdict, is_kept, "was not promoted");
+    }
+}

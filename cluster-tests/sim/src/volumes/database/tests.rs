@@ -1,0 +1,95 @@
+//! Runs the simulation of volumes over many seeds, and checks that they reach what the rules are about.
+
+use crate::Counts;
+
+/// The default number of seeds. `scripts/soak` runs more.
+const SEEDS: u64 = 70;
+/// Further seeds that have found a bug. They repeat it only while the simulation makes the same random choices.
+const REGRESSION_SEEDS: [u64; 0] = [];
+
+/// What the default seeds must contain.
+const EVENTS: &[&str] = &[
+    "an overruled host writes",
+    "chosen",
+    "claimed a report",
+    "deleted a standby",
+    "deleted an unwanted standby",
+    "discarded",
+    "ended a failover",
+    "failover failed",
+    "frozen",
+    "granted by a standby",
+    "joined",
+    "move failed in its pause",
+    "moved without rounds",
+    "not reserved",
+    "promoted for a dead disk",
+    "pruned",
+    "released",
+    "remedy: activate",
+    "remedy: claim",
+    "remedy: disk",
+    "remedy: failover",
+    "remedy: move",
+    "remedy: restore",
+    "remedy: turn off",
+    "removed",
+    "retired a sealed copy",
+    "retired a standby",
+    "retired a stray",
+    "retired for a move",
+    "revoked",
+    "started",
+    "stopped for a backup",
+];
+
+/// Further events, each with the circumstances in which it must occur besides [`ALWAYS`].
+const COMBINATIONS: &[(&str, &[&str])] = &[
+    ("moved", &[]),
+    ("moved by rounds", &[]),
+    ("promoted automatically", &["backup", "shutdown"]),
+    ("handed over", &["shutdown"]),
+    ("backed up", &["move", "shutdown"]),
+    ("imported", &["backup", "doubt", "shutdown"]),
+    ("taken over", &["doubt"]),
+    ("restored", &["backup", "failover", "move", "shutdown"]),
+    ("shut down", &["backup", "failover", "move"]),
+    ("lost the volume", &["backup", "move"]),
+];
+const ALWAYS: [&str; 4] = ["dead disk", "lease", "one-way partition", "restored swarm"];
+
+fn assert_all_occurred(total: &Counts) {
+    let combinations = COMBINATIONS.iter().flat_map(|(event, own)| {
+        (ALWAYS.iter().chain(*own)).map(|circumstance| (*event, *circumstance))
+    });
+    let wanted = EVENTS.iter().map(|event| (*event, "")).chain(combinations);
+    let missing = Vec::from_iter(wanted.filter(|key| !total.contains_key(key)));
+    assert!(missing.is_empty(), "these never occurred: {missing:?}");
+}
+
+#[test]
+fn the_rules_of_volumes_hold_under_all_faults() {
+    let (mut total, mut failures) = (Counts::new(), Vec::new());
+    let seeds = crate::tests::seeds(SEEDS);
+    let is_full = seeds.start == 0 && seeds.end >= SEEDS;
+    for seed in seeds.chain(REGRESSION_SEEDS.into_iter().filter(|_| is_full)) {
+        match crate::run_volumes(seed) {
+            Ok(counts) => {
+                for (key, count) in counts {
+                    *total.entry(key).or_default() += count;
+                }
+            }
+            Err(failure) => failures.push(failure),
+        }
+    }
+    println!("{total:?}");
+    for failure in failures.iter().skip(1) {
+        println!("seed {}: {}", failure.seed, failure.what);
+    }
+    if let Some(failure) = failures.first() {
+        panic!("{failure}");
+    }
+    if is_full {
+        assert_all_occurred(&total);
+    }
+}
