@@ -81,7 +81,11 @@ pub(super) fn create(
         new.service.clone_from(&old.service);
         new.unrelated.clone_from(&old.unrelated);
         if view.has(Feature::Copies) {
-            new.follows = chain(new.task.as_str(), VolumeCopy::of(old).marks());
+            // The node reopens a copy that a move has left only if the chain has its mark, for which a full one has no room.
+            let chosen = node.copies.list.iter().find(|copy| copy.name == volume);
+            let replaced = VolumeCopy::of(old);
+            let nearest = [&replaced].into_iter().chain(chosen).map(|copy| &copy.mark);
+            new.follows = chain(new.task.as_str(), nearest.chain(&replaced.follows));
         }
     }
     changes.push(Change::CreateClaim(Box::new(new)));

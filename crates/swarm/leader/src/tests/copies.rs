@@ -351,6 +351,19 @@ fn an_older_copy_that_is_chosen_with_a_new_mark_succeeds_the_rejected_one() {
 }
 
 #[test]
+fn a_full_chain_makes_room_for_the_chosen_copy() {
+    let (mut h, id) = harness_with_db();
+    h.enable_copies();
+    h.scale(&id, 0);
+    for number in 0..=model::copies::MAX_CHAIN {
+        h.choose("a", &format!("import{number}")).unwrap();
+    }
+    h.has("b", &[copy("left", &[])]);
+    h.choose("b", "chosen").unwrap();
+    assert!(h.claimed_copy().succeeds(&copy("left", &[])));
+}
+
+#[test]
 fn a_restoring_host_gets_an_adopted_claim_only_with_its_volume() {
     let mut h = unreported();
     h.choose("c", "import").unwrap();
