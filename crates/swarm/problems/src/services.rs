@@ -16,7 +16,7 @@ pub fn of_service(view: &Store, service: &Service, now: Timestamp) -> Vec<Proble
     let mut all = Vec::from_iter(held_back(service));
     if !service.is_idle() {
         let tasks = Vec::from_iter(view.tasks_of_service(&service.id).cloned());
-        all.extend(of_update(service, &tasks, now));
+        all.extend(of_update(view, service, &tasks, now));
         all.extend(of_rollback(service, now));
         match service.spec.mode.is_job() {
             true => all.extend(jobs::of_job(view, service, &tasks, now)),
@@ -83,7 +83,12 @@ fn of_replicas(
     })
 }
 
-fn of_update(service: &Service, tasks: &[Arc<Task>], now: Timestamp) -> Option<Problem> {
+fn of_update(
+    view: &Store,
+    service: &Service,
+    tasks: &[Arc<Task>],
+    now: Timestamp,
+) -> Option<Problem> {
     // The dependency with the canaries has the problem.
     let status = service
         .update_status
@@ -126,9 +131,10 @@ fn of_update(service: &Service, tasks: &[Arc<Task>], now: Timestamp) -> Option<P
                 "the {what} of service {name} cannot continue ({})",
                 task.status.error
             );
+            let remedy = volumes::on_inactive_node(view, task).unwrap_or_else(|| see_tasks(name));
             Some(since(
                 task.meta.created_at,
-                Kind::UpdateStuck.warning(name, text, see_tasks(name)),
+                Kind::UpdateStuck.warning(name, text, remedy),
             ))
         }
     }

@@ -314,6 +314,50 @@ fn a_failure_is_a_problem_until_a_task_runs_but_a_start_or_an_election_is_none()
 }
 
 #[test]
+fn an_update_that_waits_for_the_volume_of_a_drained_node_names_the_remedy() {
+    let (mut store, mut service) = with_service(Mode::default());
+    let mut spec = ServiceSpec::clone(&service.spec);
+    std::sync::Arc::make_mut(&mut spec.task).container.mounts = vec![model::container::Mount {
+        kind: model::container::MountKind::Volume(None),
+        source: "data".into(),
+        target: "/data".into(),
+        read_only: false,
+        consistency: String::new(),
+    }];
+    service.id = "mounter".into();
+    spec.name = "mounter".into();
+    let node = store.node(&"n".into()).unwrap();
+    let drain = Change::UpdateNodeSpec {
+        id: node.id.clone(),
+        if_version: node.meta.version,
+        spec: model::node::NodeSpec {
+            availability: model::Availability::Drain,
+            ..node.spec.clone()
+        },
+    };
+    let (id, spec) = (service.id.clone(), spec.into());
+    apply(&mut store, vec![drain, Change::CreateService { id, spec }]);
+    let task = model::NewTask {
+        id: "a".into(),
+        service: service.id.clone(),
+        spec_version: store.service(&service.id).unwrap().spec_version,
+        slot: 1,
+        node: None,
+        desired: DesiredState::Ready,
+        start_after: None,
+        restarts: Vec::new(),
+    };
+    let waits = set_task("a", TaskState::Pending, "n is drained");
+    apply(&mut store, vec![Change::CreateTask(task), waits]);
+    service.update_status = Some(update_status(UpdateState::Updating));
+    let all = of_service(&store, &service, Timestamp(0));
+    let stuck = all
+        .iter()
+        .find(|it| Kind::of(it) == Some(Kind::UpdateStuck));
+    assert!(stuck.unwrap().remedy.contains("node activate n"), "{all:?}");
+}
+
+#[test]
 fn a_rollback_counts_for_a_day_and_canaries_after_one() {
     let (mut store, mut service) = with_service(Mode::default());
     assign(&mut store, &service, "a");
