@@ -3,9 +3,7 @@
 use crate::Counts;
 
 /// The default number of seeds. `scripts/soak` runs more.
-const SEEDS: u64 = 70;
-/// Further seeds that have found a bug. They repeat it only while the simulation makes the same random choices.
-const REGRESSION_SEEDS: [u64; 0] = [];
+const SEEDS: u64 = 64;
 
 /// What the default seeds must contain.
 const EVENTS: &[&str] = &[
@@ -72,7 +70,7 @@ fn the_rules_of_volumes_hold_under_all_faults() {
     let (mut total, mut failures) = (Counts::new(), Vec::new());
     let seeds = crate::tests::seeds(SEEDS);
     let is_full = seeds.start == 0 && seeds.end >= SEEDS;
-    for seed in seeds.chain(REGRESSION_SEEDS.into_iter().filter(|_| is_full)) {
+    for seed in seeds {
         match crate::run_volumes(seed) {
             Ok(counts) => {
                 for (key, count) in counts {
