@@ -290,11 +290,36 @@ pub fn at_risk<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<&'a str> 
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
     use crate::Driver;
     use crate::container::VolumeOptions;
     use std::sync::Arc;
+
+    pub(crate) fn node(id: &str) -> Node {
+        Node {
+            id: id.into(),
+            meta: Meta::default(),
+            spec: Default::default(),
+            role: crate::Role::Worker,
+            description: None,
+            status: Default::default(),
+            certificate: None,
+            manager: None,
+            copies: Default::default(),
+        }
+    }
+
+    /// A claim of `data` on `w1`, with the mark `mark`.
+    pub(crate) fn claim() -> Claim {
+        Claim::with_mark(
+            "data".into(),
+            "mark".into(),
+            "db",
+            &node("w1"),
+            ClaimState::Marked,
+        )
+    }
 
     /// The volume of a service's first slot, and whether the service claims it.
     fn judged(source: &str, mode: Mode, edit: impl FnOnce(&mut Mount)) -> Option<(String, bool)> {
@@ -364,6 +389,27 @@ mod tests {
         for options in [cache, share] {
             let edit = |mount: &mut Mount| mount.kind = MountKind::Volume(Some(options));
             assert_eq!(judged("data", Mode::default(), edit), None);
+        }
+    }
+
+    #[test]
+    fn only_a_limit_below_the_replicas_needs_several_hosts() {
+        for (replicas, max_replicas, needs) in
+            [(1, 1, false), (2, 0, false), (2, 1, true), (2, 2, false)]
+        {
+            let mut spec = ServiceSpec {
+                mode: Mode::Replicated {
+                    replicas: Some(replicas),
+                },
+                ..ServiceSpec::default()
+            };
+            let placement = &mut Arc::make_mut(&mut spec.task).placement;
+            placement.get_or_insert_default().max_replicas = max_replicas;
+            assert_eq!(
+                spec.needs_several_hosts().is_some(),
+                needs,
+                "{replicas}, {max_replicas}"
+            );
         }
     }
 }

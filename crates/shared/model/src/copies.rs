@@ -13,6 +13,18 @@
 //!
 //! A standby copy is reported under the name that it gets when it is retired. Its mark is that of its source with a
 //! suffix: it comes before the source, and after all that the source succeeds.
+//!
+//! For example, with each copy written as its mark and then its chain:
+//!
+//! ```text
+//! 1. A task creates data on w1, and the swarm is backed up.  w1: a
+//! 2. The volume moves to w2.                                 w1: a (retired)   w2: b, a
+//! 3. It gets a standby on w3.                                w3: b.standby, a
+//! 4. The backup is restored, with the claim a on w1. w2 reports b, which is unsettled, so no task starts.
+//! 5. b has a in its chain, and succeeds b.standby too. The leader gives the claim to w2.
+//! ```
+//!
+//! Had w2 returned only after the restore's wait, an operator would have had to choose.
 
 use crate::moves::retired_name;
 use crate::named_volumes::NamedVolumes;
@@ -112,7 +124,8 @@ impl VolumeCopy {
         self.name != self.volume
     }
 
-    /// Whether it is later in the chain than `other`. A retired copy stands for the one that a move has made of it.
+    /// Whether it is later in the chain than `other`. A retired copy stands for the one that a move has made of it:
+    /// a retired `a` succeeds a claim with the mark `a`, because it proves that the volume has moved on since that claim.
     pub fn succeeds(&self, other: &VolumeCopy) -> bool {
         self.follows.contains(&other.mark)
             || (self.mark == other.mark && self.is_retired() && !other.is_retired())
@@ -143,7 +156,8 @@ pub fn chain<'a>(own: &str, marks: impl IntoIterator<Item = &'a String>) -> Vec<
     chain
 }
 
-/// The chain of a copy that succeeds all of `earlier`. The copies that tasks could get are the last to be forgotten.
+/// The chain of a copy that succeeds all of `earlier`. The copies that tasks could get are the last to be forgotten:
+/// after a retired `a`, `b` with the chain `a`, and `x`, it is `b, x, a`. Copies that succeed `own` are left out.
 pub fn chain_after<'a>(
     own: &str,
     earlier: impl IntoIterator<Item = &'a VolumeCopy>,
@@ -288,5 +302,58 @@ mod tests {
         assert_eq!((list.len(), list[0].mark.as_str()), (MAX_COPIES, "b"));
         assert_eq!(list[0].follows, marks[..MAX_CHAIN]);
         assert!(list[1..].iter().all(|it| it.name.starts_with("data.")));
+    }
+
+    #[test]
+    fn a_copy_succeeds_neither_itself_nor_an_unrelated_one() {
+        let (live, retired) = (copy("data", "a", &[]), copy("data.old", "a", &[]));
+        assert!(!live.succeeds(&live) && !retired.succeeds(&retired) && !live.succeeds(&retired));
+        assert!(!retired.succeeds(&copy("data", "x", &[])));
+    }
+
+    #[test]
+    fn a_standby_copy_has_both_its_suffix_and_its_name() {
+        let standby = VolumeCopy::of_standby("data", "s1", &["a".into()]).unwrap();
+        assert_eq!(standby.source(), Some("a"));
+        assert!(!standby.is_standby(&"s2".into()));
+        assert!(!copy(&standby.name, "a", &[]).is_standby(&"s1".into()));
+    }
+
+    #[test]
+    fn a_chain_has_valid_marks_up_to_the_longest() {
+        let [longest, too_long] = [MAX_MARK, MAX_MARK + 1].map(|bytes| "m".repeat(bytes));
+        let marks = ["own", "", &too_long, &longest, "a b", "a_.-1", "a_.-1"].map(String::from);
+        assert_eq!(chain("own", &marks), [&longest, "a_.-1"]);
+    }
+
+    #[test]
+    fn a_doubt_says_how_each_copy_relates_to_the_claim_and_what_helps() {
+        let claim = Claim {
+            follows: vec!["older".into()],
+            ..crate::claim::tests::claim()
+        };
+        let standby = VolumeCopy::of_standby("data", "s1", &["x".into()]).unwrap();
+        assert_eq!(Doubt::of(Some(&claim), &[]), None);
+        for (other, problem, remedy) in [
+            (
+                copy("data", "next", &["mark"]),
+                "has a newer copy",
+                "choose one",
+            ),
+            (copy("data", "mark", &[]), "has that copy", "choose one"),
+            (
+                copy("data", "x", &[]),
+                "has a copy that may be newer",
+                "choose one",
+            ),
+            (copy("data.old", "mark", &[]), "has retired", "was moved to"),
+            (standby, "has a standby's copy", "volume export"),
+        ] {
+            let doubt = Doubt::of(Some(&claim), &[("w2", &other)]).unwrap();
+            assert!(
+                doubt.problem.contains(problem) && doubt.remedy.contains(remedy),
+                "{doubt:?}"
+            );
+        }
     }
 }

@@ -400,4 +400,67 @@ mod tests {
         assert!(!released::move_failed_on(&error, "b"));
         assert!(released::move_was_canceled(Move::CANCELED));
     }
+
+    /// It has stopped the tasks at 1 s, and entered its phase at 4 s.
+    fn move_in(phase: Phase) -> Move {
+        Move {
+            id: "move".into(),
+            target: "w2".into(),
+            from: "w1".into(),
+            to: "w2".into(),
+            phase,
+            progress: Progress::default(),
+            copied: false,
+            since: Timestamp(4_000_000_000),
+            stopped_at: Some(Timestamp(1_000_000_000)),
+            error: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_move_pauses_from_the_stop_and_can_fail_until_the_switch() {
+        for (phase, is_under_way, is_paused, pause) in [
+            (Phase::Waiting, true, false, None),
+            (Phase::Copying, true, false, None),
+            (Phase::Stopping, true, true, None),
+            (Phase::Finishing, true, true, None),
+            (Phase::Starting, false, false, None),
+            (Phase::Done, false, false, Some(Duration::from_secs(3))),
+            (Phase::Failed, false, false, None),
+        ] {
+            let mut claim = crate::claim::tests::claim();
+            claim.moved = Some(Box::new(move_in(phase)));
+            assert_eq!(
+                (claim.is_paused(), move_in(phase).pause()),
+                (is_paused, pause),
+                "{phase:?}"
+            );
+            assert_eq!(claim.is_unproven(0), !is_under_way, "{phase:?}");
+            claim.restore();
+            let restored = if is_under_way { Phase::Failed } else { phase };
+            assert_eq!(claim.moved.unwrap().phase, restored);
+        }
+    }
+
+    #[test]
+    fn a_claim_is_unproven_until_a_later_switch_or_a_failed_move() {
+        let mut claim = crate::claim::tests::claim();
+        claim.meta.version = 7;
+        assert!(claim.is_unproven(7) && !claim.is_unproven(6));
+        claim.discarded.push(Leftover {
+            id: "move".into(),
+            node: "w2".into(),
+            host: "w2".into(),
+            mark: "mark".into(),
+        });
+        assert!(!claim.is_unproven(7));
+        claim.restore();
+        assert!(claim.is_unproven(7));
+    }
+
+    #[test]
+    fn the_name_of_a_retired_copy_fits_a_directory_entry() {
+        assert_eq!(retired_name("data", "0123456789"), "data.retired-98765432");
+        assert!(retired_name(&"v".repeat(255), &"1".repeat(25)).len() <= 255);
+    }
 }

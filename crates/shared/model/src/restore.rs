@@ -93,3 +93,96 @@ impl Import<'_> {
         Err(format!("volume {name} is claimed on {}, {why}", claim.host))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::claim::tests::{claim, node};
+    use crate::copies::VolumeCopy;
+    use crate::standby::Member;
+
+    fn import<'a>(claim: &'a Claim, node: &'a Node) -> Import<'a> {
+        Import {
+            claim,
+            node,
+            force: false,
+            is_lost: false,
+            is_in_doubt: false,
+            awaits_nodes: false,
+        }
+    }
+
+    #[test]
+    fn an_import_in_place_gets_a_new_mark_if_another_copy_could_undo_it() {
+        let (plain, own) = (claim(), node("w1"));
+        let base = import(&plain, &own);
+        assert_eq!(base.replaces_claim(), Ok(false));
+        assert_eq!(
+            Import {
+                is_in_doubt: true,
+                ..base
+            }
+            .replaces_claim(),
+            Ok(true)
+        );
+        assert_eq!(
+            Import {
+                awaits_nodes: true,
+                ..base
+            }
+            .replaces_claim(),
+            Ok(true)
+        );
+        let member = Member {
+            id: "copy".into(),
+            node: "w2".into(),
+            host: "w2".into(),
+        };
+        for (members, dropped) in [(0, 0), (1, 0), (0, 1)] {
+            let mut claim = claim();
+            let state = claim.standbys.get_or_insert_default();
+            (state.members, state.dropped) =
+                (vec![member.clone(); members], vec![member.clone(); dropped]);
+            assert_eq!(
+                import(&claim, &own).replaces_claim(),
+                Ok(members + dropped > 0)
+            );
+        }
+    }
+
+    #[test]
+    fn an_import_elsewhere_needs_a_lost_or_doubtful_claim_a_free_name_and_force() {
+        let claim = claim();
+        for (is_lost, is_in_doubt, has, force, refusal) in [
+            (false, false, "other", true, Some("no task would use it")),
+            (
+                true,
+                false,
+                "data",
+                true,
+                Some("would replace another copy"),
+            ),
+            (true, false, "other", false, Some("use --force")),
+            (true, false, "other", true, None),
+            (false, true, "other", true, None),
+        ] {
+            let mut other = node("w2");
+            other.copies.list = [VolumeCopy {
+                name: has.into(),
+                ..VolumeCopy::default()
+            }]
+            .into();
+            let result = Import {
+                is_lost,
+                is_in_doubt,
+                force,
+                ..import(&claim, &other)
+            }
+            .replaces_claim();
+            match refusal {
+                Some(why) => assert!(result.unwrap_err().contains(why), "{why}"),
+                None => assert_eq!(result, Ok(true)),
+            }
+        }
+    }
+}

@@ -89,7 +89,8 @@ impl Standbys {
         self.policy.is_automatic && !self.members.is_empty()
     }
 
-    /// Whether the primary was enforcing leases when it sent this snapshot, and still is.
+    /// Whether the primary was enforcing leases when it sent this snapshot, and still is. One from before the change to
+    /// `failover=auto` proves nothing: the primary may have been cut off before it heard of that.
     pub fn is_fenced_by(&self, snapshot: &Snapshot) -> bool {
         self.needs_lease() && !self.is_restored() && snapshot.term == self.term
     }
@@ -190,4 +191,75 @@ pub struct CopyStatus {
     pub is_overdue: bool,
     /// Why its last round has failed, if it has.
     pub error: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn automatic() -> Standbys {
+        let member = Member {
+            id: "copy".into(),
+            node: "w2".into(),
+            host: "w2".into(),
+        };
+        Standbys {
+            policy: Policy {
+                is_automatic: true,
+                ..Policy::default()
+            },
+            term: "t1".into(),
+            members: vec![member],
+            ..Standbys::default()
+        }
+    }
+
+    fn snapshot(term: &str) -> Snapshot {
+        Snapshot {
+            term: term.into(),
+            age: Duration::ZERO,
+            bytes: 0,
+        }
+    }
+
+    #[test]
+    fn only_a_snapshot_of_the_present_automatic_term_proves_a_lease() {
+        assert!(automatic().is_fenced_by(&snapshot("t1")));
+        assert!(!automatic().is_fenced_by(&snapshot("t0")));
+        let edits: [fn(&mut Standbys); 3] = [
+            |state| state.policy.is_automatic = false,
+            |state| state.members.clear(),
+            |state| state.restore("restored"),
+        ];
+        for edit in edits {
+            let mut state = automatic();
+            edit(&mut state);
+            assert!(!state.is_fenced_by(&snapshot(&state.term)), "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_restore_forgets_drops_and_ends_only_a_failover_that_is_under_way() {
+        for (age, before, after) in [
+            (None, "", "restored"),
+            (None, "full", "full"),
+            (Some(Duration::ZERO), "", ""),
+        ] {
+            let mut state = automatic();
+            state.dropped = state.members.clone();
+            state.failover = Some(Failover {
+                id: "failover".into(),
+                from: "w1".into(),
+                to: state.members[0].clone(),
+                is_forced: false,
+                since: Timestamp(0),
+                age,
+                error: before.into(),
+            });
+            state.restore("restored");
+            state.restore("restored again");
+            assert_eq!((state.term.as_str(), state.dropped.len()), ("_t1", 0));
+            assert_eq!(state.failover.unwrap().error, after);
+        }
+    }
 }

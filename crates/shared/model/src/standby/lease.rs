@@ -6,6 +6,16 @@
 //! That covers leases from other sets of standbys too. The primary sends a snapshot only to a standby that it knows, so
 //! each later lease needs that standby. For the earlier ones, the standby assumes a grant when it first sees a snapshot
 //! of the term, as it does after a restart. A new leader assumes one as well.
+//!
+//! For example, the primary `a` has the standby `b`, and loses first the leader and then `b`:
+//!
+//! ```text
+//!  0 s    a asks the leader, which grants: a may write until 15 s. Then that link fails.
+//!  5 s    Two renewals are missed, so a asks b, which grants: a may write until 20 s. Then that link fails too.
+//! 16.5 s  The leader's grant has expired. It begins a failover, and b grants nothing from now on.
+//! 20 s    The supervisor of a freezes the writers.
+//! 21.5 s  The grant of b has expired too, and b is promoted.
+//! ```
 
 use super::{Job, Orders, Peer, Primary, Snapshot};
 use crate::{NodeId, StandbyId};
@@ -36,7 +46,8 @@ struct Grant {
 }
 
 impl Leases {
-    /// The state after a restart, with the orders that were stored. Their grants do not count again.
+    /// The state after a restart, with the orders that were stored. Their grants do not count again: a primary that was
+    /// off for an hour would otherwise write for 15 s beside the standby that has replaced it.
     pub fn restarted(orders: Orders) -> Leases {
         Leases {
             orders,
@@ -60,7 +71,8 @@ impl Leases {
         }
     }
 
-    /// Takes the leader's answer to a call that began at `asked`. No older orders may be on the disk any more.
+    /// Takes the leader's answer to a call that began at `asked`. The lease counts from then, so an answer that took
+    /// 4 s leaves 11 s. No older orders may be on the disk any more: after a restart, they could name too few standbys.
     pub fn follow(&mut self, orders: Orders, asked: Duration) {
         let leased = orders.primaries.iter().filter(|it| it.needs_lease);
         self.held = BTreeMap::from_iter(leased.filter_map(|it| {
@@ -84,7 +96,8 @@ impl Leases {
         all.filter(move |it| it.needs_lease && self.end(it) < limit)
     }
 
-    /// Takes the grants for requests that began at `asked`. They count only if all present standbys are among them.
+    /// Takes the grants for requests that began at `asked`. They count only if all present standbys are among them:
+    /// if only `b` of `b` and `c` has granted, the leader may be promoting `c`.
     pub fn renew(&mut self, term: &str, granted: &[StandbyId], asked: Duration) {
         let has_granted = |it: &Peer| granted.contains(&it.copy);
         let mut groups = self.orders.primaries.iter();
@@ -115,7 +128,8 @@ impl Leases {
         is_granted
     }
 
-    /// The time since the last grant, for a report of the copy `id` with this snapshot.
+    /// The time since the last grant, for a report of the copy `id` with this snapshot. The first snapshot of a term counts
+    /// as one: a standby that was added at 10 s cannot know that its predecessor granted a lease at 9 s.
     pub fn since_grant(
         &mut self,
         id: &StandbyId,
@@ -139,20 +153,30 @@ impl Leases {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::moves::Pass;
     use crate::standby::Standby;
 
-    #[test]
-    fn only_the_ordered_nodes_get_snapshots_and_leases() {
-        let peer = |copy: &str, node: &str| Peer {
+    const MOMENT: Duration = Duration::from_nanos(1);
+
+    fn at(seconds: u64) -> Duration {
+        Duration::from_secs(seconds)
+    }
+
+    fn peer(copy: &str, node: &str) -> Peer {
+        Peer {
             copy: copy.into(),
             node: node.into(),
             addr: None,
-        };
+        }
+    }
+
+    /// The node is the primary of the copies `one` on `a` and `two` on `c`, and keeps the copy `kept` for `b`.
+    fn orders(edit: impl FnOnce(&mut Orders)) -> Orders {
         let mut orders = Orders::default();
         orders.primaries.push(Primary {
             term: "t1".into(),
             volumes: Vec::new(),
-            standbys: vec![peer("sent", "a")],
+            standbys: vec![peer("one", "a"), peer("two", "c")],
             every: LEASE,
             max_pause: LEASE,
             needs_lease: true,
@@ -166,15 +190,149 @@ mod tests {
             job: Job::Follow,
             images: Vec::new(),
         });
-        let mut leases = Leases::restarted(orders.clone());
-        assert_eq!(leases.end(&orders.primaries[0]), None);
-        for asked in [("a", "sent"), ("a", "kept"), ("b", "sent"), ("b", "kept")] {
+        edit(&mut orders);
+        orders
+    }
+
+    /// The leader has granted a lease that ends at 115 s.
+    fn leased() -> Leases {
+        let mut leases = Leases::default();
+        leases.follow(orders(|_| {}), at(100));
+        leases
+    }
+
+    fn end(leases: &Leases) -> Option<Duration> {
+        leases.end(&leases.orders().primaries[0])
+    }
+
+    fn since_grant(leases: &mut Leases, term: &str, now: u64) -> Duration {
+        let snapshot = Snapshot {
+            term: term.into(),
+            age: Duration::ZERO,
+            bytes: 0,
+        };
+        leases.since_grant(&"kept".into(), Some(&snapshot), at(now))
+    }
+
+    #[test]
+    fn a_grant_expires_only_after_a_slow_primary_has_frozen() {
+        assert!(LEASE.mul_f64(1.05) + Duration::from_millis(500) <= EXPIRY);
+    }
+
+    #[test]
+    fn only_the_ordered_nodes_get_snapshots_and_leases() {
+        let mut leases = Leases::restarted(orders(|_| {}));
+        assert_eq!(end(&leases), None);
+        for asked in [("a", "one"), ("a", "kept"), ("b", "one"), ("b", "kept")] {
             let (node, copy) = (asked.0.into(), asked.1.into());
             assert_eq!(
                 leases.served_to(&node, &copy).is_some(),
-                asked == ("a", "sent")
+                asked == ("a", "one")
             );
             assert_eq!(leases.grant(&node, &copy, LEASE), asked == ("b", "kept"));
         }
+    }
+
+    #[test]
+    fn a_lease_counts_from_the_request_and_lasts_until_its_term_ends() {
+        assert_eq!(end(&leased()), Some(at(115)));
+        for (term, needs_lease, is_granted, asked, expected) in [
+            ("t1", true, true, 102, Some(117)),
+            ("t1", true, true, 99, Some(115)),
+            ("t1", true, false, 102, Some(115)),
+            ("t1", false, true, 102, None),
+            ("next", true, false, 102, None),
+            ("next", true, true, 99, Some(114)),
+        ] {
+            let mut leases = leased();
+            let next = orders(|orders| {
+                let group = &mut orders.primaries[0];
+                (group.term, group.needs_lease, group.is_granted) =
+                    (term.into(), needs_lease, is_granted);
+            });
+            leases.follow(next, at(asked));
+            assert_eq!(end(&leases), expected.map(at), "{leases:?}");
+        }
+    }
+
+    #[test]
+    fn the_standbys_are_asked_after_two_periods_without_a_renewal() {
+        assert_eq!(leased().unrenewed(at(104)).count(), 0);
+        assert_eq!(leased().unrenewed(at(104) + MOMENT).count(), 1);
+        for needs_lease in [true, false] {
+            let stored = orders(|it| it.primaries[0].needs_lease = needs_lease);
+            let asked = Leases::restarted(stored).unrenewed(at(0)).count();
+            assert_eq!(asked, usize::from(needs_lease));
+        }
+    }
+
+    #[test]
+    fn only_all_standbys_of_the_term_renew_a_lease() {
+        for (term, granted, asked, expected) in [
+            ("t1", &["one", "two"][..], 105, 120),
+            ("t1", &["one", "two"], 99, 115),
+            ("t1", &["one", "one", "kept"], 105, 115),
+            ("t1", &[], 105, 115),
+            ("former", &["one", "two"], 105, 115),
+        ] {
+            let (mut leases, granted) = (leased(), granted.iter().map(|id| StandbyId::from(*id)));
+            leases.renew(term, &Vec::from_iter(granted), at(asked));
+            assert_eq!(leases.held, [("t1".into(), at(expected))].into());
+        }
+        let mut manual = Leases::restarted(orders(|it| it.primaries[0].needs_lease = false));
+        manual.renew("t1", &["one".into(), "two".into()], at(105));
+        assert_eq!(end(&manual), None);
+    }
+
+    #[test]
+    fn a_copy_grants_during_a_move_but_not_once_it_is_to_be_promoted() {
+        let moving = Job::Move {
+            id: "move".into(),
+            pass: Pass::Last,
+        };
+        for (job, is_granted, since) in [
+            (moving, true, 3),
+            (Job::Reserve("failover".into()), false, 10),
+        ] {
+            let mut leases = leased();
+            since_grant(&mut leases, "t2", 100);
+            leases.follow(orders(|it| it.standbys[0].job = job), at(105));
+            assert_eq!(
+                leases.grant(&"b".into(), &"kept".into(), at(107)),
+                is_granted
+            );
+            assert_eq!(since_grant(&mut leases, "t2", 110), at(since));
+        }
+    }
+
+    #[test]
+    fn a_standby_assumes_a_grant_with_a_new_term_a_restart_or_a_new_order() {
+        let mut leases = leased();
+        assert_eq!(since_grant(&mut leases, "t2", 100), at(0));
+        assert_eq!(since_grant(&mut leases, "t2", 130), at(30));
+        assert_eq!(since_grant(&mut leases, "t3", 140), at(0));
+        assert_eq!(since_grant(&mut leases, "t3", 141), at(1));
+        leases = Leases::restarted(leases.orders().clone());
+        assert_eq!(since_grant(&mut leases, "t3", 150), at(0));
+        leases.follow(
+            orders(|it| it.standbys[0].primary.copy = "other".into()),
+            at(155),
+        );
+        assert_eq!(since_grant(&mut leases, "t3", 160), at(0));
+    }
+
+    #[test]
+    fn known_addresses_fill_in_only_those_that_the_leader_lacks() {
+        let addr = |port| Some(std::net::SocketAddr::from(([10, 0, 0, 1], port)));
+        let with = |one, two, kept| {
+            orders(|orders| {
+                let standbys = &mut orders.primaries[0].standbys;
+                (standbys[0].addr, standbys[1].addr) = (one, two);
+                orders.standbys[0].primary.addr = kept;
+            })
+        };
+        let mut next = with(None, addr(9), None);
+        Leases::restarted(with(addr(1), addr(2), addr(3))).complete(&mut next);
+        assert_eq!(next, with(addr(1), addr(9), addr(3)));
     }
 }
