@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_about_a_slow_host_count_anew_only_for_a_new_node() {
+    fn mistakes_about_a_slow_host_count_from_zero_only_for_a_new_node() {
         for (last, is_rejected) in [("rejoined", false), ("node", true)] {
             let mut load = Load::default();
             for _ in 0..MOST_MISTAKES {
