@@ -35,7 +35,9 @@ fn postgresql_moves_and_loses_no_commit() -> Result<()> {
             (Step::Stopping, Victim::Leader),
         ] {
             story.step(&format!("kill -9 of {victim:?} at {step:?}"), || {
-                load.kill_at(step, victim)
+                let outcome = load.kill_at(step, victim)?;
+                ensure!(outcome == "done", "the move did not resume: {outcome}");
+                Ok(())
             })?;
         }
         story.step("a lost volume is restored from its export", || {

@@ -113,7 +113,7 @@ pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeMark, VolumeRequest,
     VolumeView,
 };
-pub use volumes::{IncomingVolume, PreparedSnapshot, Snapshot, Transfer};
+pub use volumes::{IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, Snapshot, Transfer};
 pub use volumes::{
     ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
 };

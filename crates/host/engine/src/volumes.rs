@@ -16,22 +16,23 @@ pub(crate) mod image;
 pub(crate) mod lease;
 mod mark;
 mod mirror;
+mod older;
 mod snapshot;
 mod standby;
 mod store;
 pub(crate) mod subpath;
-mod transfer;
 
 pub(crate) use copy::KEPT_ATTRIBUTES;
 pub use mark::VolumeMark;
 pub use mirror::Transfer;
+pub use older::IncomingVolume;
 pub(crate) use snapshot::Pauses;
 pub use snapshot::{PreparedSnapshot, Snapshot};
 pub use standby::{
-    ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
+    IncomingCopy, MoveSource, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot,
+    StandbySource,
 };
 pub(crate) use store::Store;
-pub use transfer::IncomingVolume;
 
 use crate::clock;
 use crate::config::{ContainerConfig, MountConfig, MountKind, VolumeMount};

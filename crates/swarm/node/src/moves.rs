@@ -1,10 +1,13 @@
 //! This node's part in moves of volumes: it follows the leader's orders, each of which can be repeated at any time.
 
 mod inventory;
+mod older;
 mod receive;
+mod resume;
 mod send;
 
-pub(crate) use receive::copied;
+pub(crate) use receive::{copied, relay};
+pub(crate) use resume::{CONNECT_LIMIT, Resumption, unreachable};
 pub(crate) use send::{Grants, ORDER_WAIT, socket_pair};
 
 use crate::copies::{Copies, back_off};
@@ -121,7 +124,9 @@ impl Moves {
     async fn obey_all(&self, mut orders: watch::Receiver<Orders>) {
         let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
         loop {
-            let now = orders.borrow_and_update().orders.clone();
+            let Orders {
+                index, orders: now, ..
+            } = orders.borrow_and_update().clone();
             let keys: Vec<Key> = now.iter().filter_map(key).collect();
             jobs.retain(|key, _| keys.contains(key));
             self.grants.keep_only(&now);
@@ -131,6 +136,13 @@ impl Moves {
                     tracing::warn!(%error, "cannot complete or undo the move of a volume");
                     has_failed = true;
                 }
+            }
+            // Until a leader has sent orders, the moves of an earlier daemon may still resume.
+            if index > 0
+                && let Err(error) = blocking(&self.engine, Engine::discard_unused_incoming).await
+            {
+                tracing::warn!(%error, "cannot delete the temporary copy of a move that has ended");
+                has_failed = true;
             }
             // It may have been a retired copy.
             let removed =

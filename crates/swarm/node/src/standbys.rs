@@ -64,6 +64,7 @@ async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
     let file = data_root.join(stored::NAME);
     blocking(engine, move |engine| {
         stored::remove(&file)?;
+        engine.discard_unused_incoming()?;
         engine
             .standby_copies()?
             .iter()

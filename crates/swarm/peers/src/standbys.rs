@@ -75,7 +75,8 @@ impl Peers {
             Some(host) => host.round(&node, request).await,
             None => Err("it serves no standbys".into()),
         };
-        self.serve_stream(connection, opened).await
+        self.serve_stream(connection, opened, Answer::Volume(Signal {}))
+            .await
     }
 
     /// Answers a primary's request with the result of `decide`.

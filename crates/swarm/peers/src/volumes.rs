@@ -11,20 +11,40 @@ use wire::pb::peers::reply::Kind as Answer;
 use wire::pb::peers::request::Kind as Asked;
 use wire::pb::peers::{Reply, Request, Signal, VolumeRequest};
 
-/// The stall limits for which the other node may be silent. A move starts over if its connection fails.
+/// The stall limits for which the other node may be silent. A move with an older node fails with its connection.
 const STALLS_PER_SILENCE: u32 = 3;
+
+/// What the stream of a move has. The two nodes agree on it for each connection, since either may have been upgraded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MoveStream {
+    /// Rounds, as for a standby.
+    Rounds,
+    /// The passes of 0.3.0 and 0.4.0.
+    Older,
+}
 
 /// Decides who gets this node's volumes.
 #[async_trait]
 pub trait VolumeSource: Send + Sync {
     /// The stream of the volume for the move `id`, or the reason why `node` does not get it.
-    async fn open(&self, node: &NodeId, id: &str, volume: &str) -> Result<UnixStream, String>;
+    async fn open(
+        &self,
+        node: &NodeId,
+        id: &str,
+        volume: &str,
+        stream: MoveStream,
+    ) -> Result<UnixStream, String>;
 }
 
 /// A connection on which the source has agreed to send a volume.
-pub struct VolumeConnection(Connection);
+pub struct VolumeConnection(Connection, MoveStream);
 
 impl VolumeConnection {
+    /// What the source of a move sends.
+    pub fn stream(&self) -> MoveStream {
+        self.1
+    }
+
     /// Connects `local` to the source's stream until either closes.
     pub async fn relay(self, local: UnixStream) -> io::Result<()> {
         self.0.relay(local).await
@@ -50,6 +70,7 @@ impl Peers {
         let asked = Asked::Volume(VolumeRequest {
             move_id: id.into(),
             name: volume.into(),
+            takes_rounds: true,
         });
         self.open_stream(node, addr, asked).await
     }
@@ -74,15 +95,15 @@ impl Peers {
         asked: Asked,
     ) -> io::Result<VolumeConnection> {
         let (mut connection, answer) = self.request(node, addr, asked).await?;
-        let why = match answer {
-            Some(Answer::Volume(_)) => {
-                connection.set_stall(self.limits.stall * STALLS_PER_SILENCE);
-                return Ok(VolumeConnection(connection));
-            }
-            Some(Answer::Refused(why)) => why.replace(char::is_control, " "),
-            _ => "its answer is unknown".into(),
+        let refused = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        let stream = match answer {
+            Some(Answer::Rounds(_)) => MoveStream::Rounds,
+            Some(Answer::Volume(_)) => MoveStream::Older,
+            Some(Answer::Refused(why)) => return refused(why.replace(char::is_control, " ")),
+            _ => return refused("its answer is unknown".into()),
         };
-        Err(io::Error::new(io::ErrorKind::PermissionDenied, why))
+        connection.set_stall(self.limits.stall * STALLS_PER_SILENCE);
+        Ok(VolumeConnection(connection, stream))
     }
 
     pub(crate) async fn serve_volume(
@@ -91,20 +112,29 @@ impl Peers {
         request: VolumeRequest,
     ) -> io::Result<()> {
         let node = connection.peer().clone();
+        let (stream, consent) = match request.takes_rounds {
+            true => (MoveStream::Rounds, Answer::Rounds(Signal {})),
+            false => (MoveStream::Older, Answer::Volume(Signal {})),
+        };
         let opened = match &self.volumes {
-            Some(source) => source.open(&node, &request.move_id, &request.name).await,
+            Some(source) => {
+                source
+                    .open(&node, &request.move_id, &request.name, stream)
+                    .await
+            }
             None => Err("it serves no volumes".into()),
         };
-        self.serve_stream(connection, opened).await
+        self.serve_stream(connection, opened, consent).await
     }
 
     pub(crate) async fn serve_stream(
         &self,
         mut connection: Connection,
         opened: Result<UnixStream, String>,
+        consent: Answer,
     ) -> io::Result<()> {
         let answer = match &opened {
-            Ok(_) => Answer::Volume(Signal {}),
+            Ok(_) => consent,
             Err(why) => Answer::Refused(why.clone()),
         };
         connection.send(&Reply { kind: Some(answer) }).await?;

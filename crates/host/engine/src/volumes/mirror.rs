@@ -1,4 +1,4 @@
-//! Copies a changing directory tree to another host or into a snapshot, in passes over one stream.
+//! Copies a changing directory tree into a snapshot, or to an [older](super::older) host, in passes over one stream.
 //!
 //! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous
 //! pass. Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after
@@ -8,7 +8,7 @@
 //! Neither the tree nor the stream is trusted. Both sides open one name at a time, without following symlinks or
 //! entering mounts, and then act on the descriptor.
 //!
-//! A move skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
+//! A pass, like the index of a [`LiveTree`], skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
 //! time, so that a later write through a mapping sets another, and it was read after the writes [`in_flight`] had ended.
 //! Every other file is hashed again. A file of the copy that another program has changed fails the pass, or is cloned again.
 
@@ -19,6 +19,7 @@ mod frame;
 mod in_flight;
 mod index;
 pub(super) mod listing;
+mod live;
 mod metadata;
 mod receive;
 pub(super) mod seal;
@@ -30,14 +31,16 @@ pub(super) mod tests;
 pub(super) use clone::{Cloner, can_clone};
 pub(super) use frame::{Fields, Frame, invalid, put};
 pub(super) use index::{Basis, Index, Written};
+pub(super) use live::LiveTree;
 pub(super) use metadata::set_nocow;
 pub(super) use receive::Receiver;
-pub(super) use send::{Sender, fingerprint, measure, settle};
+pub(super) use send::{Sender, changed, fingerprint, measure, read, settle};
 pub(super) use stack::identity;
 
 use ring::digest::{Context, SHA256};
-use std::io;
+use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 
 /// The bytes that are compared and sent as one. Smaller blocks need more memory, larger ones a longer last pass.
 const BLOCK: u64 = 64 << 10;
@@ -45,6 +48,12 @@ const BLOCK: u64 = 64 << 10;
 const MAX_PASSES: usize = 5;
 /// After a pass with fewer bytes, another one would not noticeably shorten the last.
 const FEW_BYTES: u64 = 4 << 20;
+/// After a longer reading of a move's copy, further passes fetch what was written meanwhile, to keep the last one short.
+pub(super) const SHORT_READING: Duration = Duration::from_secs(1);
+/// The bytes that are buffered on each side of a stream, so that small files share a system call.
+pub(super) const BUFFER: usize = 64 << 10;
+/// The directory beside a mirror for [`Receiver::new`].
+pub(super) const INODES: &str = "inodes";
 
 /// The first half of a SHA-256 or a BLAKE3.
 pub(super) type Hash = [u8; 16];
@@ -77,6 +86,43 @@ pub(super) fn converge(mut pass: impl FnMut() -> io::Result<u64>) -> io::Result<
         previous = bytes;
     }
     Ok(())
+}
+
+/// Words an error of the receiving host for the user, and keeps its kind.
+pub(super) fn explain(error: io::Error) -> io::Error {
+    let text = match error.kind() {
+        // This one has the figures.
+        ErrorKind::StorageFull if error.get_ref().is_some_and(|it| it.is::<NoRoom>()) => {
+            return error;
+        }
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            "the target's disk is full: free some space there, or choose another node"
+        }
+        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
+            "the connection to the source host was lost"
+        }
+        _ => return error,
+    };
+    io::Error::new(error.kind(), text)
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the target's disk is full: the volume needs {needed} MB, and {free} MB are free")]
+struct NoRoom {
+    needed: u64,
+    free: u64,
+}
+
+/// Refuses a move whose bytes do not fit on the target.
+pub(super) fn check_fits(needed: u64, free: u64) -> io::Result<()> {
+    if needed <= free {
+        return Ok(());
+    }
+    let (needed, free) = (needed.div_ceil(1_000_000), free / 1_000_000);
+    Err(io::Error::new(
+        ErrorKind::StorageFull,
+        NoRoom { needed, free },
+    ))
 }
 
 fn shorten(context: Context) -> Hash {

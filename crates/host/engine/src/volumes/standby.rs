@@ -14,9 +14,14 @@
 //! Nothing in `files` changes before a round is verified, synced and committed. Applying the journal can be repeated, and
 //! precedes each use of the copy, and so does a [`check`]. A round fetches whatever that has found damaged. The trees are
 //! made only for a promotion, so no round acts on a path that the peer chose.
+//!
+//! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
+//! keeps a temporary copy.
 
 mod check;
+mod incoming;
 mod journal;
+mod live;
 mod promote;
 mod read_back;
 mod receive;
@@ -27,6 +32,8 @@ mod staging;
 mod tests;
 mod wire;
 
+pub use incoming::IncomingCopy;
+pub use live::MoveSource;
 pub use read_back::{ReadBack, ReadBackStep};
 pub use source::{RoundOptions, StandbySource};
 
@@ -41,7 +48,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 /// The most bytes of a copy's ID, which is a file name.
@@ -77,7 +84,9 @@ pub struct StandbySnapshot {
 pub(super) struct Standbys {
     paths: Paths,
     /// Each is locked while its copy is changed, and before the index of volumes.
-    locks: Mutex<BTreeMap<String, Arc<Mutex<Option<Progress>>>>>,
+    locks: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Progress>>>>>,
+    /// The transfers of temporary copies, by the names of their directories.
+    incoming: Mutex<BTreeMap<String, Weak<Transfer>>>,
     /// When the rate allows the next step of reading a copy back.
     reads_from: Mutex<Instant>,
 }
@@ -109,6 +118,7 @@ impl Standbys {
         let standbys = Standbys {
             paths: paths.clone(),
             locks: Mutex::default(),
+            incoming: Mutex::default(),
             reads_from: Mutex::new(Instant::now()),
         };
         for (id, directory) in standbys.all().unwrap_or_default() {
@@ -147,8 +157,17 @@ impl Standbys {
                 "{id:?} is not a valid ID of a standby copy"
             )));
         }
-        let own = Arc::clone(lock(&self.locks).entry(id.into()).or_default());
-        let done = work(&self.paths.standbys().join(id), &mut lock(&own));
+        self.change_at(&self.paths.standbys().join(id), work)
+    }
+
+    /// The same for the copy in any directory.
+    fn change_at(
+        &self,
+        directory: &Path,
+        work: impl FnOnce(&Path, &mut Option<Progress>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let own = Arc::clone(lock(&self.locks).entry(directory.into()).or_default());
+        let done = work(directory, &mut lock(&own));
         drop(own);
         lock(&self.locks).retain(|_, it| Arc::strong_count(it) > 1 || lock(it).is_some());
         done
@@ -203,6 +222,7 @@ impl Engine {
                 .paths
                 .check_beside_volumes(&self.0.paths.standbys())?;
             let round = receive::Round {
+                kind: wire::Kind::Snapshot,
                 directory,
                 volumes: &volumes,
                 socket: &socket,
@@ -214,7 +234,7 @@ impl Engine {
             if had != promote::as_copies(id, directory) {
                 self.0.volumes.note_change();
             }
-            ran.map_err(super::transfer::explain)?;
+            ran.map_err(super::mirror::explain)?;
             tracing::info!(
                 id,
                 volumes = volumes.join(","),

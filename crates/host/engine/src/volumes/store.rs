@@ -4,6 +4,8 @@ mod moves;
 mod replace;
 mod vacate;
 
+pub(super) use moves::Leaving;
+
 use super::standby::Standbys;
 use super::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeRequest, VolumeView, device,

@@ -7,6 +7,7 @@ mod health;
 mod leases;
 mod life;
 mod limits;
+mod live_moves;
 mod moves;
 mod older_kernels;
 mod options;

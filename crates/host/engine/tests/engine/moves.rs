@@ -1,4 +1,4 @@
-//! A volume moves between two engines.
+//! The states of a volume that moves between two engines, with the stream of 0.4.0. `live_moves` has the rounds.
 
 use crate::support::Host;
 use engine::contents::{CopyIn, VolumeImport};
@@ -275,7 +275,7 @@ async fn a_volume_that_is_replaced_after_the_grant_is_not_sealed() {
     leave(&a).await;
     a.engine().remove_volume("data", false).await.unwrap();
     a.engine().create_volume(request()).await.unwrap();
-    assert!(refusal(incoming.finish()).contains("was removed, replaced"));
+    assert!(refusal(incoming.finish()).contains("was removed or replaced"));
     assert!(!b.engine().has_copy("move1", "data").unwrap());
 
     std::fs::write(a.path("data/volumes/data/filling"), "").unwrap();

@@ -1,28 +1,26 @@
-//! The target of a move: it pulls the volume from the source, and reports how far it is.
+//! The target of a move: it pulls rounds of the volume from the source, and reports how far it is.
 
 use super::send::socket_pair;
-use super::{Key, Moves, blocking};
-use engine::{Engine, Transfer};
+use super::{CONNECT_LIMIT, Key, Moves, Resumption, blocking, unreachable};
+use engine::{Engine, IncomingCopy, Transfer};
 use model::moves::{Image, News, Pass, Progress, Source};
-use peers::VolumeConnection;
+use peers::{MoveStream, VolumeConnection};
 use std::io;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-/// How long the source is tried, whose daemon may be restarting, and the pause between attempts.
-const CONNECT_LIMIT: Duration = Duration::from_secs(20);
-const CONNECT_AGAIN: Duration = Duration::from_millis(250);
 /// The pause between reports of progress.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 
 /// The parts of the order that change.
-type Ordered = (Source, Pass);
+pub(super) type Ordered = (Source, Pass);
 
-/// Dropping it ends the transfer and deletes the copy, unless that is sealed.
+/// Dropping it ends the transfer. The copy stays, since this daemon may only be restarting.
 pub(crate) struct Receiving {
     ordered: watch::Sender<Ordered>,
     transfer: Arc<Transfer>,
@@ -61,21 +59,18 @@ pub(crate) fn copied(pass: Pass, transfer: &Transfer) -> News {
     News::Copied { pass, progress }
 }
 
-/// Runs a step of the first pass. If the last pass is ordered meanwhile, an earlier daemon has reported the first one.
-/// Its copy is gone, and the tasks must not stay stopped while the whole volume is copied again.
-async fn unless_last<T>(
-    order: &watch::Receiver<Ordered>,
-    step: impl Future<Output = T>,
-) -> io::Result<T> {
-    let mut order = order.clone();
-    let last = async { drop(order.wait_for(|it| it.1 == Pass::Last).await) };
-    tokio::select! {
-        biased;
-        () = last => Err(io::Error::other(
-            "the daemon was restarted and has lost the first copy: start the move again",
-        )),
-        done = step => Ok(done),
-    }
+/// Returns when the last pass is ordered.
+pub(super) async fn await_last(order: &watch::Receiver<Ordered>) {
+    drop(order.clone().wait_for(|it| it.1 == Pass::Last).await);
+}
+
+/// Connects a socket for a blocking thread to the source. Dropping the task closes both.
+pub(crate) fn relay(
+    connection: VolumeConnection,
+) -> io::Result<(UnixStream, AbortOnDropHandle<io::Result<()>>)> {
+    let (socket, relayed) = socket_pair()?;
+    let task = isolation::plain::spawn(connection.relay(relayed));
+    Ok((socket, AbortOnDropHandle::new(task)))
 }
 
 impl Moves {
@@ -91,8 +86,18 @@ impl Moves {
         let (ordered, order) = watch::channel((source, pass));
         let transfer = Arc::<Transfer>::default();
         let (moves, key, shared) = (self.clone(), key.clone(), Arc::clone(&transfer));
+        // Before the task runs, so that an earlier daemon's copy counts as in use.
+        let copy = Arc::new(self.engine.incoming_copy(
+            key.0.as_str(),
+            &key.1,
+            Arc::clone(&transfer),
+        ));
         let task = isolation::plain::spawn(async move {
-            let news = match moves.receive(&key, order, &images, &shared).await {
+            let received = moves.receive(&key, &order, &images, &copy, &shared).await;
+            if let Err(error) = blocking(&moves.engine, move |_| copy.discard()).await {
+                tracing::warn!(volume = key.1, %error, "cannot delete the temporary copy of a volume");
+            }
+            let news = match received {
                 Ok(()) => copied(Pass::Last, &shared),
                 Err(error) => {
                     tracing::warn!(volume = key.1, %error, "cannot receive a volume");
@@ -113,8 +118,9 @@ impl Moves {
     async fn receive(
         &self,
         key: &Key,
-        mut order: watch::Receiver<Ordered>,
+        order: &watch::Receiver<Ordered>,
         images: &[Image],
+        copy: &Arc<IncomingCopy>,
         transfer: &Arc<Transfer>,
     ) -> io::Result<()> {
         let (id, volume) = key.clone();
@@ -127,63 +133,100 @@ impl Moves {
         if blocking(&self.engine, has_copy).await? {
             return Ok(());
         }
-        let fetched = unless_last(&order, self.copies.prefetch(images)).await?;
-        fetched.map_err(io::Error::other)?;
-        let connection = unless_last(&order, self.connect(key, &order)).await??;
-        let (socket, relayed) = socket_pair()?;
-        let mut relay = AbortOnDropHandle::new(isolation::plain::spawn(connection.relay(relayed)));
-        let ((id, volume), shared) = (key.clone(), Arc::clone(transfer));
-        let begin = move |engine: &Engine| {
-            let incoming = engine.receive_volume(id.as_str(), &volume, socket, shared)?;
-            incoming.copy()
-        };
-        let first = self.with_progress(key, Pass::First, transfer, begin);
-        let incoming = unless_last(&order, first).await??;
-        let last = async { drop(order.wait_for(|it| it.1 == Pass::Last).await) };
         tokio::select! {
             biased;
-            () = last => {}
+            // An earlier daemon has completed the first pass, and so has got the images.
+            () = await_last(order) => {}
+            fetched = self.copies.prefetch(images) => fetched.map_err(io::Error::other)?,
+        }
+        let mut resumption = Resumption::new(CONNECT_LIMIT);
+        loop {
+            let source = order.borrow().0.clone();
+            let attempt = match self.connect(key, &source).await {
+                Ok(connection) if connection.stream() == MoveStream::Older => {
+                    return self
+                        .receive_from_older(key, order, connection, transfer)
+                        .await;
+                }
+                Ok(connection) => self.fetch(key, order, connection, copy, transfer).await,
+                Err(error) => Err(error),
+            };
+            match attempt {
+                Ok(()) => return Ok(()),
+                Err(error) => resumption.pause_after(error, transfer).await?,
+            }
+        }
+    }
+
+    /// Fetches rounds over one connection, until the copy is sealed.
+    async fn fetch(
+        &self,
+        key: &Key,
+        order: &watch::Receiver<Ordered>,
+        connection: VolumeConnection,
+        copy: &Arc<IncomingCopy>,
+        transfer: &Transfer,
+    ) -> io::Result<()> {
+        let (socket, mut relay) = relay(connection)?;
+        let (copy, ordered) = (Arc::clone(copy), order.clone());
+        let first = move |_: &Engine| {
+            copy.copy(&socket, || ordered.borrow().1 == Pass::Last)?;
+            Ok((copy, socket))
+        };
+        let (copy, socket) = self
+            .with_progress(key, Pass::First, transfer, first)
+            .await?;
+        self.report_first(key, order, transfer, &mut relay).await?;
+        let last = move |_: &Engine| copy.finish(&socket);
+        self.with_progress(key, Pass::Last, transfer, last).await
+    }
+
+    /// Reports the first pass until the last one is ordered, whose progress is then counted.
+    pub(super) async fn report_first(
+        &self,
+        key: &Key,
+        order: &watch::Receiver<Ordered>,
+        transfer: &Transfer,
+        relay: &mut AbortOnDropHandle<io::Result<()>>,
+    ) -> io::Result<()> {
+        tokio::select! {
+            biased;
+            () = await_last(order) => {}
             () = self.repeat(key, copied(Pass::First, transfer)) => {}
-            _ = &mut relay => return Err(io::Error::other("the connection to the source host was lost")),
+            _ = relay => {
+                let text = "the connection to the source host was lost";
+                return Err(io::Error::new(io::ErrorKind::ConnectionReset, text));
+            }
         }
         transfer.bytes.store(0, Relaxed);
         transfer.total.store(0, Relaxed);
-        let finish = move |_: &Engine| incoming.finish();
-        self.with_progress(key, Pass::Last, transfer, finish).await
+        Ok(())
     }
 
-    async fn connect(
-        &self,
-        (id, volume): &Key,
-        order: &watch::Receiver<Ordered>,
-    ) -> io::Result<VolumeConnection> {
-        let began = Instant::now();
-        loop {
-            let source = order.borrow().0.clone();
-            let why = match source.addr {
-                Some(addr) => {
-                    let to = addr.to_string();
-                    let opening = self
-                        .peers
-                        .open_volume(&source.node, &to, id.as_str(), volume);
-                    match opening.await {
-                        Ok(connection) => return Ok(connection),
-                        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                            error.to_string()
-                        }
-                        Err(error) => {
-                            format!("{error}: open TCP port {} between the nodes", addr.port())
-                        }
+    async fn connect(&self, (id, volume): &Key, source: &Source) -> io::Result<VolumeConnection> {
+        let why = match source.addr {
+            Some(addr) => {
+                let to = addr.to_string();
+                match self
+                    .peers
+                    .open_volume(&source.node, &to, id.as_str(), volume)
+                    .await
+                {
+                    Ok(connection) => return Ok(connection),
+                    Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                        error.to_string()
+                    }
+                    Err(error) => {
+                        format!("{error}: open TCP port {} between the nodes", addr.port())
                     }
                 }
-                None => "it does not listen for other nodes: see 'starling swarm doctor'".into(),
-            };
-            if began.elapsed() > CONNECT_LIMIT {
-                let text = format!("cannot get the volume from {}: {why}", source.hostname);
-                return Err(io::Error::other(text));
             }
-            sleep(CONNECT_AGAIN).await;
-        }
+            None => "it does not listen for other nodes: see 'starling swarm doctor'".into(),
+        };
+        Err(unreachable(format!(
+            "cannot get the volume from {}: {why}",
+            source.hostname
+        )))
     }
 
     /// Runs `work` on a blocking thread, and reports its progress.
@@ -210,27 +253,5 @@ impl Moves {
                 () = report => {}
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_first_pass_never_runs_while_the_last_one_is_ordered() {
-        let source = Source {
-            node: "a".into(),
-            hostname: "a".into(),
-            addr: None,
-        };
-        let (ordered, order) = watch::channel((source, Pass::First));
-        assert_eq!(unless_last(&order, async { 1 }).await.unwrap(), 1);
-        let overtaken = async {
-            ordered.send_modify(|it| it.1 = Pass::Last);
-            std::future::pending::<()>().await;
-        };
-        assert!(unless_last(&order, overtaken).await.is_err());
-        assert!(unless_last(&order, async {}).await.is_err());
     }
 }

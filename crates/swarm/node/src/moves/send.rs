@@ -2,10 +2,10 @@
 
 use super::{Key, blocking, key};
 use async_impl::async_impl;
-use engine::Engine;
+use engine::{Engine, MoveSource};
 use model::moves::{Order, Pass};
 use model::{Claim, NodeId};
-use peers::VolumeSource;
+use peers::{MoveStream, VolumeSource};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::Shutdown;
@@ -13,7 +13,7 @@ use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
 /// How long a request waits for its order, which may reach the target first. It is below the target's stall limit.
@@ -23,8 +23,15 @@ struct Grant {
     target: NodeId,
     /// Its receivers see the end of the grant as the channel's closing.
     pass: watch::Sender<Pass>,
-    /// Admits one connection, so that the target cannot occupy more than one thread.
-    turn: Arc<Semaphore>,
+    turn: Arc<Turn>,
+}
+
+/// Admits one connection, so that the target cannot occupy more than one thread.
+#[derive(Default)]
+struct Turn {
+    source: Arc<Mutex<MoveSource>>,
+    /// Tells that connection of a later one. The target may notice a broken connection long before this node does.
+    superseded: watch::Sender<()>,
 }
 
 /// The volumes that this node may send.
@@ -56,7 +63,7 @@ impl Grants {
 
     /// Waits until `node` may have the first or the last pass. Returns `None` if the move ends meanwhile.
     pub(crate) async fn await_pass(&self, node: &NodeId, key: &Key, is_last: bool) -> Option<()> {
-        let (mut pass, _turn) = admit(self.granted.subscribe(), node, key).await?;
+        let (mut pass, _) = admit(self.granted.subscribe(), node, key).await?;
         pass.wait_for(|it| !is_last || *it == Pass::Last)
             .await
             .ok()
@@ -85,7 +92,7 @@ impl Grants {
             let grant = all.entry(key.clone()).or_insert_with(|| Grant {
                 target,
                 pass: watch::Sender::new(pass),
-                turn: Arc::new(Semaphore::new(1)),
+                turn: Arc::default(),
             });
             grant.pass.send_replace(pass);
         });
@@ -93,20 +100,25 @@ impl Grants {
     }
 }
 
-/// Waits until `node` has a grant for `key`, and no other connection uses it.
+/// Waits until `node` has a grant for `key`.
 async fn admit(
     mut granted: watch::Receiver<BTreeMap<Key, Grant>>,
     node: &NodeId,
     key: &Key,
-) -> Option<(watch::Receiver<Pass>, OwnedSemaphorePermit)> {
-    let (pass, turn) = {
-        let is_granted =
-            |all: &BTreeMap<Key, Grant>| all.get(key).is_some_and(|it| it.target == *node);
-        let all = granted.wait_for(is_granted).await.ok()?;
-        let grant = all.get(key)?;
-        (grant.pass.subscribe(), Arc::clone(&grant.turn))
-    };
-    Some((pass, turn.acquire_owned().await.ok()?))
+) -> Option<(watch::Receiver<Pass>, Arc<Turn>)> {
+    let is_granted = |all: &BTreeMap<Key, Grant>| all.get(key).is_some_and(|it| it.target == *node);
+    let all = granted.wait_for(is_granted).await.ok()?;
+    let grant = all.get(key)?;
+    Some((grant.pass.subscribe(), Arc::clone(&grant.turn)))
+}
+
+impl Turn {
+    /// Ends the present connection, and waits for its thread. The receiver changes when a later one does the same.
+    async fn take(&self) -> (OwnedMutexGuard<MoveSource>, watch::Receiver<()>) {
+        self.superseded.send_replace(());
+        let source = Arc::clone(&self.source).lock_owned().await;
+        (source, self.superseded.subscribe())
+    }
 }
 
 #[async_impl]
@@ -116,23 +128,33 @@ impl VolumeSource for Grants {
         node: &NodeId,
         id: &str,
         volume: &str,
+        stream: MoveStream,
     ) -> Result<tokio::net::UnixStream, String> {
         let key: Key = (id.to_owned().into(), volume.to_owned());
-        let admitted = timeout(ORDER_WAIT, admit(self.granted.subscribe(), node, &key)).await;
-        let (mut pass, turn) = (admitted.ok().flatten())
+        let admitted = timeout(ORDER_WAIT, async {
+            let (pass, turn) = admit(self.granted.subscribe(), node, &key).await?;
+            Some((pass, turn.take().await))
+        });
+        let (mut pass, (mut source, mut superseded)) = (admitted.await.ok().flatten())
             .ok_or("it has no order to send the volume to this node, or is sending it already")?;
         let (socket, relayed) = socket_pair().map_err(|error| error.to_string())?;
         let (engine, socket, node) = (self.engine.clone(), Arc::new(socket), node.clone());
         let (used, allowed, runtime) = (Arc::clone(&socket), pass.clone(), Handle::current());
         let sending = isolation::plain::spawn_blocking(move || {
-            let _turn = turn;
             let await_last = || {
                 let mut allowed = allowed.clone();
                 let last = runtime.block_on(allowed.wait_for(|it| *it == Pass::Last));
-                last.map(drop)
-                    .map_err(|_| io::Error::other("the move has ended"))
+                last.map(drop).map_err(|_| {
+                    // A reason would fail the move, although this daemon may only be restarting.
+                    let _ = used.shutdown(Shutdown::Both);
+                    io::Error::other("the move has ended")
+                })
             };
-            if let Err(error) = engine.send_volume(&key.1, &used, await_last) {
+            let sent = match stream {
+                MoveStream::Rounds => engine.serve_move(&key.1, &mut source, &used, await_last),
+                MoveStream::Older => engine.send_volume(&key.1, &used, await_last),
+            };
+            if let Err(error) = sent {
                 tracing::warn!(volume = key.1, %node, %error, "stopped sending a volume");
             }
         });
@@ -141,6 +163,7 @@ impl VolumeSource for Grants {
             tokio::select! {
                 _ = sending => {}
                 () = revoked => {}
+                _ = superseded.changed() => {}
             }
             let _ = socket.shutdown(Shutdown::Both);
         });
@@ -159,7 +182,7 @@ mod tests {
         let grant = Grant {
             target: "target".into(),
             pass: watch::Sender::new(Pass::First),
-            turn: Arc::new(Semaphore::new(1)),
+            turn: Arc::default(),
         };
         let granted = watch::Sender::new(BTreeMap::from([(key("move1", "data"), grant)]));
         let ask = |node: &str, id, volume| {
@@ -172,8 +195,15 @@ mod tests {
         assert!(ask("target", "move2", "data").is_none());
         assert!(ask("target", "move1", "logs").is_none());
         let (pass, turn) = ask("target", "move1", "data").unwrap();
-        assert!(ask("target", "move1", "data").is_none(), "one at a time");
-        drop(turn);
+        let (first, superseded) = turn.take().now_or_never().unwrap();
+        assert!(!superseded.has_changed().unwrap());
+        assert!(turn.take().now_or_never().is_none(), "one at a time");
+        assert!(
+            superseded.has_changed().unwrap(),
+            "the first is told to end"
+        );
+        drop(first);
+        assert!(turn.take().now_or_never().is_some());
         granted.send_modify(BTreeMap::clear);
         assert!(pass.has_changed().is_err(), "the transfer sees the end");
         assert!(ask("target", "move1", "data").is_none());

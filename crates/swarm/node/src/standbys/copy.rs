@@ -1,7 +1,7 @@
 //! Keeps one standby copy: fetches its rounds, reads it back, and reserves it for a move or a failover.
 
 use super::{StandbyState, plain};
-use crate::moves::{Moves, blocking, copied, socket_pair};
+use crate::moves::{CONNECT_LIMIT, Moves, Resumption, blocking, copied, relay, unreachable};
 use engine::{Engine, ReadBack, StandbyCopy, Transfer, boot_time};
 use futures_util::future::join_all;
 use model::MoveId;
@@ -230,7 +230,8 @@ impl Keeper {
                 () = self.damaged.notified() => {}
             }
             let began = boot_time();
-            self.round(order, &Arc::default()).await?;
+            let canceling = Canceling(Arc::default());
+            self.round(order, &canceling.0).await?;
             last_rounds.note_fetched(copy, began);
             Ok(())
         };
@@ -291,7 +292,18 @@ impl Keeper {
                     .map_err(io::Error::other)?;
                 self.check(order, id).await?;
             }
-            self.round(order, transfer).await
+            let _canceling = Canceling(Arc::clone(transfer));
+            // A first round that is refused has an alternative.
+            let limit = if pass == Pass::First {
+                Duration::ZERO
+            } else {
+                CONNECT_LIMIT
+            };
+            let mut resumption = Resumption::new(limit);
+            while let Err(error) = self.round(order, transfer).await {
+                resumption.pause_after(error, transfer).await?;
+            }
+            io::Result::Ok(())
         };
         if self
             .while_ordered(order, round)
@@ -321,9 +333,8 @@ impl Keeper {
             .await
     }
 
-    /// Dropping the future ends the engine's thread.
+    /// The engine's thread ends when `transfer` is canceled.
     async fn round(&self, order: &Standby, transfer: &Arc<Transfer>) -> io::Result<()> {
-        let _canceling = Canceling(Arc::clone(transfer));
         let moving = match &order.job {
             Job::Move { id, pass } => Some((id, *pass)),
             Job::Follow | Job::Reserve(_) => None,
@@ -339,11 +350,9 @@ impl Keeper {
             Arc::clone(transfer),
         );
         let opened = self.moves.peers.open_round(&order.primary, request).await;
-        let connection = opened.map_err(|why| {
-            io::Error::other(format!("cannot get a snapshot from the primary: {why}"))
-        })?;
-        let (socket, relayed) = socket_pair()?;
-        let mut relay = AbortOnDropHandle::new(isolation::plain::spawn(connection.relay(relayed)));
+        let connection = opened
+            .map_err(|why| unreachable(format!("cannot get a snapshot from the primary: {why}")))?;
+        let (socket, mut relay) = relay(connection)?;
         let receive = move |engine: &Engine| engine.receive_round(&id, &volumes, socket, shared);
         match moving.zip(order.volumes.first()) {
             Some(((id, pass), first)) => {

@@ -1,5 +1,5 @@
-//! A move to a standby whose rounds fail. The plain copy needs no snapshot, so neither room for one nor a freeze. The
-//! source serves it under the same order, and the standby's copy stays as it is.
+//! A move to a standby whose rounds fail. Live rounds need no snapshot, so neither room for one nor a freeze. The
+//! source serves them under the same order, and the standby's copy stays as it is.
 
 use crate::moves::{Moves, blocking};
 use model::MoveId;

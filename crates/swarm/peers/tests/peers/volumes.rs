@@ -1,26 +1,36 @@
 //! The stream of a volume between two nodes.
 
-use crate::support::Swarm;
+use crate::support::{LIMITS, Swarm};
 use async_trait::async_trait;
 use model::NodeId;
-use peers::VolumeSource;
-use std::sync::Arc;
+use peers::channel::Connection;
+use peers::{MoveStream, VolumeSource};
+use std::sync::{Arc, Mutex};
 use test_support::in_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
+use wire::pb::peers::{Reply, Request, Signal, VolumeRequest, reply, request};
 
 /// More than all buffers on the way hold.
 const SIZE: usize = 5 << 20;
 
-/// Answers the target's first byte with many of them, and closes.
-struct Source;
+/// Answers the target's first byte with many of them, and closes. It notes the streams that it serves.
+#[derive(Default)]
+struct Source(Mutex<Vec<MoveStream>>);
 
 #[async_trait]
 impl VolumeSource for Source {
-    async fn open(&self, node: &NodeId, id: &str, volume: &str) -> Result<UnixStream, String> {
+    async fn open(
+        &self,
+        node: &NodeId,
+        id: &str,
+        volume: &str,
+        stream: MoveStream,
+    ) -> Result<UnixStream, String> {
         if (node.as_str(), id, volume) != ("target", "move1", "data") {
             return Err(format!("not for {node}"));
         }
+        self.0.lock().unwrap().push(stream);
         let (mut own, relayed) = UnixStream::pair().unwrap();
         tokio::spawn(async move {
             let byte = own.read_u8().await.unwrap();
@@ -35,7 +45,10 @@ async fn a_volume_reaches_the_node_of_the_certificate_completely() {
     let swarm = Swarm::new();
     let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let source = swarm.node("source").peers.with_volumes(Arc::new(Source));
+    let source = swarm
+        .node("source")
+        .peers
+        .with_volumes(Arc::new(Source::default()));
     tokio::spawn(source.serve(listener));
     let (from, other, target) = ("source".into(), swarm.node("other"), swarm.node("target"));
 
@@ -53,4 +66,59 @@ async fn a_volume_reaches_the_node_of_the_certificate_completely() {
     let read = in_time("the end", own.read_to_end(&mut received)).await;
     assert_eq!(read.unwrap(), SIZE);
     assert!(received == vec![7; SIZE]);
+}
+
+#[tokio::test]
+async fn a_source_serves_rounds_unless_the_target_is_older() {
+    let swarm = Swarm::new();
+    let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    let (served, target) = (Arc::new(Source::default()), swarm.node("target"));
+    let source = swarm.node("source").peers.with_volumes(served.clone());
+    tokio::spawn(source.serve(listener));
+
+    let from = "source".into();
+    let opened = target
+        .peers
+        .open_volume(&from, &addr, "move1", "data")
+        .await;
+    assert_eq!(opened.unwrap().stream(), MoveStream::Rounds);
+
+    let older = Connection::open(&target.credentials, "source", &addr, LIMITS.stall).await;
+    let mut older = older.unwrap();
+    let kind = Some(request::Kind::Volume(VolumeRequest {
+        move_id: "move1".into(),
+        name: "data".into(),
+        ..VolumeRequest::default()
+    }));
+    older.send(&Request { kind }).await.unwrap();
+    let answer = older.receive::<Reply>().await.unwrap().kind;
+    assert_eq!(answer, Some(reply::Kind::Volume(Signal {})));
+    assert_eq!(
+        *served.0.lock().unwrap(),
+        [MoveStream::Rounds, MoveStream::Older]
+    );
+}
+
+#[tokio::test]
+async fn a_target_recognizes_an_older_source_by_its_answer() {
+    let swarm = Swarm::new();
+    let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
+    let addr = listener.local_addr().unwrap().to_string();
+    let (source, target, from) = (swarm.node("source"), swarm.node("target"), "source".into());
+    let older = async {
+        let (tcp, _) = listener.accept().await.unwrap();
+        let mut connection = Connection::accept(&source.credentials, tcp, LIMITS.stall)
+            .await
+            .unwrap();
+        connection.receive::<Request>().await.unwrap();
+        let kind = Some(reply::Kind::Volume(Signal {}));
+        connection.send(&Reply { kind }).await.unwrap();
+        connection
+    };
+    let (opened, _connection) = tokio::join!(
+        target.peers.open_volume(&from, &addr, "move1", "data"),
+        older
+    );
+    assert_eq!(opened.unwrap().stream(), MoveStream::Older);
 }

@@ -39,12 +39,14 @@ pub(crate) enum Frame {
     },
     /// A block that has become a hole, or lies beyond the end.
     Hole(u64),
-    /// The digest of the whole file.
+    /// The digest of the whole file. In a live round, that of a chunk which has changed since the listing.
     End(Hash),
     /// The sender is reading blocks that have not changed.
     Working,
     /// The sender gives up.
     Failed(String),
+    /// The bytes that a moving volume occupies. It precedes the first live round, whose listing takes long.
+    Estimate(u64),
 }
 
 pub(crate) fn invalid() -> io::Error {
@@ -169,6 +171,7 @@ impl Frame {
             Frame::End(digest) => put(out, &[8], &[digest]),
             Frame::Working => put(out, &[9], &[]),
             Frame::Failed(text) => put(out, &[10], &[text.as_bytes()]),
+            Frame::Estimate(bytes) => put(out, &[11, *bytes], &[]),
         }
     }
 
@@ -206,6 +209,7 @@ impl Frame {
                 let text = format!("the source host cannot send the volume: {text}");
                 return Err(io::Error::other(text));
             }
+            11 => Frame::Estimate(fields.number()?),
             _ => return Err(invalid()),
         })
     }

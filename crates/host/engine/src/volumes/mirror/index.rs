@@ -5,7 +5,7 @@ use super::frame::put;
 use super::metadata::Metadata;
 use super::receive::open;
 use super::send::{Found, LARGE, seek, walk};
-use super::{Frame, Hash, Step, extents, hash, listing, stack};
+use super::{Frame, Hash, Step, extents, hash, identity, listing, stack};
 use rustix::fs::{Advice, OFlags, SeekFrom};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -32,7 +32,7 @@ struct Dirty {
 pub(crate) struct Written(Option<BTreeMap<u64, Dirty>>);
 
 /// The digests and the trimmed hashes of the chunks that are not holes.
-type Chunks = Arc<[(u64, Hash, Arc<[Hash]>)]>;
+pub(super) type Chunks = Arc<[(u64, Hash, Arc<[Hash]>)]>;
 
 struct Indexed {
     /// Its position in [`Index::names`].
@@ -108,9 +108,40 @@ impl Index {
         if let Basis::Earlier(index, _) = basis {
             earlier.extend(index.files.values().map(|it| (it.inode, it)));
         }
+        let key_of = |found: &Found<'_>| hash(&[&found.path, volume.as_bytes()]);
+        let chunks_of = |found: &Found<'_>, key: &Hash| {
+            let (inode, size) = (found.stat.ino(), found.stat.len());
+            let mut dirty = Dirty::default();
+            let old = match basis {
+                Basis::Earlier(_, Written(Some(written))) => {
+                    dirty = written.get(&inode).cloned().unwrap_or_default();
+                    earlier.get(&inode).copied()
+                }
+                Basis::Clone(other) if size >= LARGE && other.files.contains_key(key) => {
+                    let ours = stack::reopen(found.file, OFlags::RDONLY)?;
+                    let ranges = extents::differences(&ours, &other.open(key)?, size)?;
+                    ranges.into_iter().for_each(|range| dirty.add(range));
+                    other.files.get(key)
+                }
+                _ => None,
+            };
+            refresh(found, old, dirty, step)
+        };
+        Index::list(root, true, listing::Limit::Standby, step, key_of, chunks_of)
+    }
+
+    /// Lists a tree. If it should be still, a change is an error. `chunks_of` gets each regular file with its key.
+    pub(super) fn list(
+        root: &File,
+        is_still: bool,
+        limit: listing::Limit,
+        step: Step<'_>,
+        key_of: impl Fn(&Found<'_>) -> Hash,
+        mut chunks_of: impl FnMut(&Found<'_>, &Hash) -> io::Result<Chunks>,
+    ) -> io::Result<Index> {
         let (mut names, mut files, mut out) = (Vec::new(), BTreeMap::new(), Vec::new());
         let (mut parents, mut keys, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
-        walk(root, &|| true, |found| {
+        walk(root, &|| is_still, |found| {
             step()?;
             let Some(found) = found else {
                 parents.pop();
@@ -126,11 +157,11 @@ impl Index {
                 parents.push(place);
                 return Frame::Enter { name, metadata }.write(&mut out);
             }
-            if let Some(&key) = keys.get(&inode) {
+            if let Some(&key) = keys.get(&identity(stat)) {
                 return Frame::Link { name, key }.write(&mut out);
             }
-            let key = hash(&[&found.path, volume.as_bytes()]);
-            keys.insert(inode, key);
+            let key = key_of(&found);
+            keys.insert(identity(stat), key);
             Frame::File {
                 name,
                 key,
@@ -141,21 +172,7 @@ impl Index {
             if !stat.is_file() {
                 return Ok(());
             }
-            let mut dirty = Dirty::default();
-            let old = match basis {
-                Basis::Earlier(_, Written(Some(written))) => {
-                    dirty = written.get(&inode).cloned().unwrap_or_default();
-                    earlier.get(&inode).copied()
-                }
-                Basis::Clone(other) if size >= LARGE && other.files.contains_key(&key) => {
-                    let ours = stack::reopen(found.file, OFlags::RDONLY)?;
-                    let ranges = extents::differences(&ours, &other.open(&key)?, size)?;
-                    ranges.into_iter().for_each(|range| dirty.add(range));
-                    other.files.get(&key)
-                }
-                _ => None,
-            };
-            let chunks = refresh(&found, old, dirty, step)?;
+            let chunks = chunks_of(&found, &key)?;
             put(&mut out, &[chunks.len() as u64], &[])?;
             let mut pages = 0;
             for (number, digest, hashes) in &*chunks {
@@ -172,7 +189,7 @@ impl Index {
                     chunks,
                 },
             );
-            listing::check_length(out.len() as u64)
+            limit.check(out.len() as u64)
         })?;
         Ok(Index {
             root: root.try_clone()?,
@@ -190,7 +207,7 @@ impl Index {
         Some((file.size, chunk::pad(&file.chunks[position].2)))
     }
 
-    /// Opens a regular file. If the mirror has changed since, it may be another one.
+    /// Opens a regular file. If the tree has changed since, it may be another one.
     pub(crate) fn open(&self, key: &Hash) -> io::Result<File> {
         let (mut place, mut path) = (self.files.get(key).map_or(0, |it| it.name), Vec::new());
         while place != 0 {
@@ -205,6 +222,11 @@ impl Index {
             false => Err(io::ErrorKind::NotFound.into()),
         }
     }
+}
+
+/// The chunks of a file, all of which is read.
+pub(super) fn read_chunks(found: &Found<'_>, step: Step<'_>) -> io::Result<Chunks> {
+    refresh(found, None, Dirty::default(), step)
 }
 
 /// The chunks of a file that equals `old` except where it is dirty.
@@ -230,7 +252,10 @@ fn refresh(
         .flat_map(|it| &*it.chunks)
         .filter(|it| it.0 < next);
     let mut chunks = BTreeMap::from_iter(kept.map(|it| (it.0, it.clone())));
-    while let Some(data) = seek(&file, SeekFrom::Data(size.min(next * CHUNK)))? {
+    // A live file may have grown beyond `size`.
+    while let Some(data) =
+        seek(&file, SeekFrom::Data(size.min(next * CHUNK)))?.filter(|it| *it < size)
+    {
         dirty.pages.insert(data / CHUNK, u64::MAX);
         next = data / CHUNK + 1;
     }

@@ -1,5 +1,5 @@
 //! A listing describes trees without their content. It has the frames of one pass for each tree, but a regular file
-//! continues with the number of its chunks, and the number and digest of each. A key is the hash of a file's first path.
+//! continues with the number of its chunks, and the number and digest of each. A key names a file with all its hard links.
 
 use super::chunk::CHUNK;
 use super::frame::{Fields, invalid};
@@ -14,6 +14,10 @@ use std::io;
 
 /// The most bytes of a listing: about 3 million files, or 16 TiB. It bounds the memory of both sides.
 const MAX_BYTES: u64 = 512 << 20;
+/// The same for a move, which needs that memory only once: over 20 million files.
+const MAX_MOVE_BYTES: u64 = 4 << 30;
+/// The bytes of a chunk in a listing: its number, and its digest after that one's length.
+const CHUNK_ENTRY: usize = 2 * size_of::<u64>() + size_of::<Hash>();
 /// The most names of one file. ext4 allows 65,000, and a standby needs one for itself.
 const MAX_NAMES: u32 = 64_999;
 /// Times that differ only in these bits of their seconds, half a year, are tried as one.
@@ -40,12 +44,24 @@ impl Listed {
     }
 }
 
-pub(crate) fn check_length(bytes: u64) -> io::Result<()> {
-    match bytes <= MAX_BYTES {
-        true => Ok(()),
-        false => Err(io::Error::other(
-            "the volumes have too many files for a standby copy: use backups instead",
-        )),
+/// Whose limit a listing has.
+#[derive(Clone, Copy)]
+pub(crate) enum Limit {
+    Standby,
+    Move,
+}
+
+impl Limit {
+    pub(crate) fn check(self, bytes: u64) -> io::Result<()> {
+        match self {
+            Limit::Standby if bytes > MAX_BYTES => Err(io::Error::other(
+                "the volumes have too many files for a standby copy: use backups instead",
+            )),
+            Limit::Move if bytes > MAX_MOVE_BYTES => Err(io::Error::other(
+                "the volume has too many files for a move: export it, and import it on the other node",
+            )),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -88,6 +104,24 @@ pub(crate) fn files(mut listing: &[u8]) -> io::Result<Vec<Listed>> {
     Ok(files)
 }
 
+/// Replaces the digests of these chunks, which are given by key and number.
+pub(crate) fn amend(listing: &mut [u8], digests: &BTreeMap<(Hash, u64), Hash>) -> io::Result<()> {
+    let mut end = 0;
+    while end < listing.len() {
+        let mut rest = &listing[end..];
+        let file = next(&mut rest)?.1;
+        end = listing.len() - rest.len();
+        let Some(file) = file else { continue };
+        let entries = listing[..end].rchunks_exact_mut(CHUNK_ENTRY);
+        for ((number, _), entry) in file.chunks.iter().rev().zip(entries) {
+            if let Some(digest) = digests.get(&(file.key, *number)) {
+                entry[CHUNK_ENTRY - size_of::<Hash>()..].copy_from_slice(digest);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The end of a file's first path in its tree, for a message.
 pub(crate) fn path_of(mut listing: &[u8], wanted: &Hash) -> io::Result<String> {
     let mut names = Vec::new();
@@ -108,10 +142,12 @@ pub(crate) fn path_of(mut listing: &[u8], wanted: &Hash) -> io::Result<String> {
     }
 }
 
-/// Fails unless [`build`] can make this many trees of it on the file system of `scratch`.
+/// Fails unless [`build`] can make this many trees of it on the file system of `scratch`. Unless the trees
+/// were still, metadata may have been read in the middle of a change, and need not be kept exactly.
 pub(crate) fn check(
     mut listing: &[u8],
     trees: usize,
+    is_still: bool,
     scratch: &File,
     step: Step<'_>,
 ) -> io::Result<()> {
@@ -121,7 +157,7 @@ pub(crate) fn check(
         let Frame::Enter { metadata, .. } = next(&mut listing)?.0 else {
             return Err(invalid());
         };
-        try_metadata(metadata, true, scratch, &mut tried)?;
+        try_metadata(metadata, true, is_still, scratch, &mut tried)?;
         // The latest name in each open directory.
         let mut levels = vec![Vec::new()];
         while let Some(previous) = levels.pop() {
@@ -152,7 +188,7 @@ pub(crate) fn check(
                 return Err(invalid());
             }
             if let Some(metadata) = metadata {
-                let kept = try_metadata(metadata, is_directory, scratch, &mut tried);
+                let kept = try_metadata(metadata, is_directory, is_still, scratch, &mut tried);
                 kept.map_err(|error| explain(&name, error))?;
             }
             levels.push(name);
@@ -164,7 +200,7 @@ pub(crate) fn check(
 
 fn explain(name: &[u8], error: io::Error) -> io::Error {
     io::Error::other(format!(
-        "the standby cannot store the file {}: {error}",
+        "the copy's host cannot store the file {}: {error}",
         name.escape_ascii()
     ))
 }
@@ -173,6 +209,7 @@ fn explain(name: &[u8], error: io::Error) -> io::Error {
 fn try_metadata(
     mut metadata: Metadata,
     is_directory: bool,
+    verifies: bool,
     scratch: &File,
     tried: &mut BTreeSet<Hash>,
 ) -> io::Result<()> {
@@ -198,7 +235,7 @@ fn try_metadata(
         true => enter(scratch, NAME)?,
         false => create(scratch, NAME, &metadata).and_then(|()| open(scratch, NAME))?,
     };
-    let kept = metadata.apply(&file, true);
+    let kept = metadata.apply(&file, verifies);
     kept.and(super::receive::remove(scratch, NAME))
 }
 

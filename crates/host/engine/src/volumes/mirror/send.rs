@@ -51,7 +51,7 @@ pub(super) struct Found<'a> {
     pub(super) stat: &'a std::fs::Metadata,
 }
 
-fn changed() -> io::Error {
+pub(crate) fn changed() -> io::Error {
     io::Error::other(
         "it changed during the last copy: stop the process on the host that writes to it",
     )
@@ -247,7 +247,7 @@ pub(super) fn seek(file: &File, to: SeekFrom) -> io::Result<Option<u64>> {
 }
 
 /// Reads `length` bytes. What a truncation has just removed is read as zeros.
-pub(super) fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+pub(crate) fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
     let (mut data, mut filled) = (vec![0; length as usize], 0);
     while filled < data.len() {
         match file.read_at(&mut data[filled..], offset + filled as u64)? {

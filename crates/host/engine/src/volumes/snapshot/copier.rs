@@ -2,8 +2,9 @@
 
 use super::area::{Area, Space, size};
 use crate::contents::FilesError;
-use crate::volumes::mirror::{self, BlockHash, Cloner, Receiver, Sender, Transfer, Written};
-use crate::volumes::transfer::{BUFFER, INODES};
+use crate::volumes::mirror::{
+    self, BUFFER, BlockHash, Cloner, INODES, Receiver, Sender, Transfer, Written,
+};
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read};
 use std::os::unix::net::UnixStream;

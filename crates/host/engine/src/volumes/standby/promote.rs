@@ -1,7 +1,7 @@
 //! Turns a standby copy into volumes. A reservation makes their trees, and one rename installs each.
 
 use super::check::{self, Depth};
-use super::record::{FILES, Record, TREES};
+use super::record::{Contents, FILES, Record, TREES};
 use super::{Standbys, remove};
 use crate::engine::Engine;
 use crate::volumes::Volume;
@@ -22,12 +22,26 @@ const FAILOVER_READING: Duration = Duration::from_secs(5);
 /// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
 const SCRATCH: &str = ".scratch";
 
-fn tree(directory: &Path, name: &str) -> PathBuf {
+pub(super) fn incomplete() -> io::Error {
+    io::Error::other(
+        "the standby has no complete copy: wait for its first round, or choose another node",
+    )
+}
+
+pub(super) fn tree(directory: &Path, name: &str) -> PathBuf {
     directory.join(TREES).join(name)
 }
 
-/// Checks a copy that is not reserved, and makes its trees, durably. With `salvages`, they get what is left of a damaged one.
-pub(super) fn build(directory: &Path, record: &Record, salvages: bool) -> io::Result<()> {
+/// Checks a copy that is not reserved, and makes its trees, durably. With `salvages`, they get what is left of a damaged
+/// one, and no seals. Returns its contents, and whether the seals cover their bytes.
+pub(super) fn build(
+    directory: &Path,
+    record: &Record,
+    salvages: bool,
+) -> io::Result<(Contents, bool)> {
+    if record.snapshot.is_none() {
+        return Err(incomplete());
+    }
     let (contents, damage) = check::copy(directory, record, Depth::Unknown, &|| Ok(()))?;
     if let Some(damage) = damage.filter(|_| !salvages || contents.listing.is_empty()) {
         return Err(io::Error::other(format!(
@@ -35,7 +49,13 @@ pub(super) fn build(directory: &Path, record: &Record, salvages: bool) -> io::Re
         )));
     }
     disk::create_private_dir(&directory.join(FILES))?;
-    let stored = BTreeMap::from_iter(contents.files.iter().map(|it| it.key).zip(contents.names));
+    let stored = BTreeMap::from_iter(
+        contents
+            .files
+            .iter()
+            .map(|it| it.key)
+            .zip(contents.names.iter().copied()),
+    );
     let make = |path: PathBuf| disk::create_private_dir(&path).and_then(|()| File::open(path));
     let (store, scratch) = (
         File::open(directory.join(FILES))?,
@@ -48,11 +68,14 @@ pub(super) fn build(directory: &Path, record: &Record, salvages: bool) -> io::Re
     }
     remove(&tree(directory, SCRATCH))?;
     rustix::fs::syncfs(store)?;
+    let mut is_small = !salvages;
     for name in record.volumes.keys().filter(|_| !salvages) {
         let tree = tree(directory, name);
-        Outline::of(&tree)?.write_seal(&tree)?;
+        let outline = Outline::of(&tree)?;
+        outline.write_seal(&tree)?;
+        is_small &= outline.is_small();
     }
-    Ok(())
+    Ok((contents, is_small))
 }
 
 /// Reads as much of a copy that is not reserved as the time allows, and notes any damage.
@@ -136,7 +159,7 @@ impl Standbys {
 }
 
 /// The record of a volume that is still in the copy.
-fn volume(directory: &Path, record: &Record, name: &str) -> Option<Volume> {
+pub(super) fn volume(directory: &Path, record: &Record, name: &str) -> Option<Volume> {
     record.volumes.get(name).map(|it| Volume {
         name: name.into(),
         labels: it.labels.clone(),
@@ -167,8 +190,9 @@ impl Engine {
 
     fn reserve(&self, id: &str, mark: &str, reading: Option<Duration>) -> io::Result<()> {
         self.0.volumes.standbys.change(id, |directory, _| {
-            let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some()) else {
-                return Err(io::Error::other("the standby has no complete copy: wait for its first round, or choose another node"));
+            let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some())
+            else {
+                return Err(incomplete());
             };
             let is_repeated = record.reserved_for.as_deref() == Some(mark);
             if !is_repeated {
@@ -184,7 +208,11 @@ impl Engine {
                 self.make_vacant(name)?;
             }
             record.reserved_for = Some(mark.into());
-            if is_repeated { Record::sync(directory) } else { record.write(directory) }
+            if is_repeated {
+                Record::sync(directory)
+            } else {
+                record.write(directory)
+            }
         })
     }
 

@@ -6,6 +6,7 @@ use crate::engine::Engine;
 use crate::volumes::mirror::Hash;
 use crate::volumes::mirror::chunk::CHUNK;
 use isolation::lock;
+use rustix::fs::{Mode, OFlags};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io;
@@ -54,8 +55,15 @@ pub struct ReadBackStep {
 }
 
 /// Reads from the chunk `next` on, until `bytes` reaches the limit of a step. Returns the chunk at which it has stopped.
-fn read_file(stored: &Stored<'_>, mut next: u64, bytes: &mut u64) -> io::Result<Option<u64>> {
-    let (file, size) = (File::open(&stored.path)?, stored.listed.size);
+pub(super) fn read_file(
+    stored: &Stored<'_>,
+    mut next: u64,
+    bytes: &mut u64,
+) -> io::Result<Option<u64>> {
+    // A file of a tree has the volume's access time.
+    let flags = OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC;
+    let file = File::from(rustix::fs::open(&stored.path, flags, Mode::empty())?);
+    let size = stored.listed.size;
     let differs = || Err(io::ErrorKind::InvalidData.into());
     *bytes += FILE_BYTES;
     if file.metadata()?.len() != size {

@@ -3,11 +3,12 @@
 use super::check::{self, Depth};
 use super::record::{self, Committed, Contents, FILES, Moment, Record};
 use super::staging::{self, Progress, Staging};
-use super::wire::{self, Header};
+use super::wire::{self, Header, Kind};
 use super::{journal, remove};
 use crate::volumes::mirror::listing::{self, Listed};
-use crate::volumes::mirror::{Frame, Hash, Step, Transfer, digest, hash, invalid, measure, put};
-use crate::volumes::transfer::BUFFER;
+use crate::volumes::mirror::{
+    BUFFER, Frame, Hash, Step, Transfer, digest, hash, invalid, measure, put,
+};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, ErrorKind, Read, Write as _};
@@ -16,6 +17,7 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) struct Round<'a> {
+    pub(super) kind: Kind,
     pub(super) directory: &'a Path,
     /// Sorted.
     pub(super) volumes: &'a [String],
@@ -91,8 +93,13 @@ impl Round<'_> {
         next.write(directory)?;
         journal::finish(directory, next.round, step)?;
         if let Some(damage) = check::files(directory, &mut contents, Depth::Unstamped, step)? {
+            let host = if self.kind == Kind::Snapshot {
+                "standby"
+            } else {
+                "target"
+            };
             return Err(io::Error::other(format!(
-                "the standby's disk did not keep what it received ({damage}): check that disk"
+                "the {host}'s disk did not keep what it received ({damage}): check that disk"
             )));
         }
         self.send(&wire::COMMITTED.to_be_bytes());
@@ -127,11 +134,32 @@ impl Round<'_> {
         }
     }
 
-    /// Asks for a snapshot, and returns the record and the listing that describe it.
-    fn begin(&self, round: u64, input: &mut impl Read) -> io::Result<(Record, Vec<u8>)> {
+    /// Refuses a round whose trees have too many bytes, before they travel. `record` describes the present files.
+    fn expect_bytes(&self, record: &Record, bytes: u64) -> io::Result<()> {
+        let staged = record::staged(self.directory, record.round + 1);
+        disk::create_private_dir(&staged)?;
+        // It has only the changes, and measuring would prolong the pause.
+        if self.kind == Kind::Last {
+            return Ok(());
+        }
+        self.transfer.total.store(bytes, Relaxed);
+        let held = match &record.snapshot {
+            Some(snapshot) => snapshot.bytes,
+            None => measure(&File::open(self.directory.join(FILES))?)?,
+        };
+        staging::check_growth(self.kind, &File::open(staged)?, bytes.saturating_sub(held))
+    }
+
+    /// Asks for the round after `record`, and returns the record and the listing that describe it.
+    fn begin(&self, record: &Record, input: &mut impl Read) -> io::Result<(Record, Vec<u8>)> {
         let asked_at = Moment::now()?;
-        self.send(&wire::VERSION.to_be_bytes());
-        let Frame::Header(header) = self.read(input)? else {
+        self.send(&(self.kind as u64).to_be_bytes());
+        let mut first = self.read(input)?;
+        if let (Frame::Estimate(bytes), Kind::Live) = (&first, self.kind) {
+            self.expect_bytes(record, *bytes)?;
+            first = self.read(input)?;
+        }
+        let Frame::Header(header) = first else {
             return Err(invalid());
         };
         let header: Header = serde_json::from_slice(&header).map_err(|_| invalid())?;
@@ -151,13 +179,13 @@ impl Round<'_> {
         // The time that the request was under way counts as age.
         let now = Moment::now()?;
         let age = (now.since_boot - asked_at.since_boot).saturating_sub(header.taken_after);
-        let snapshot = Some(Committed {
+        let snapshot = (self.kind != Kind::Live).then(|| Committed {
             term,
             bytes,
             taken_at: now.minus(age.max(0)),
         });
-        self.transfer.total.store(bytes, Relaxed);
-        listing::check_length(header.listing_bytes)?;
+        self.expect_bytes(record, bytes)?;
+        self.kind.limit().check(header.listing_bytes)?;
         let (mut listing, length) = (Vec::new(), header.listing_bytes as usize);
         for start in (0..length).step_by(BUFFER) {
             (self.step)()?;
@@ -167,7 +195,7 @@ impl Round<'_> {
         Ok((
             Record {
                 volumes,
-                round,
+                round: record.round + 1,
                 snapshot,
                 reserved_for: None,
             },
@@ -185,17 +213,12 @@ impl Round<'_> {
     ) -> io::Result<(Record, Contents)> {
         let (directory, round) = (self.directory, record.round + 1);
         disk::create_private_dir(&directory.join(FILES))?;
-        let (next, listing) = self.begin(round, input)?;
+        let (next, mut listing) = self.begin(record, input)?;
         let staged = record::staged(directory, round);
-        disk::create_private_dir(&staged)?;
-        let scratch = File::open(&staged)?;
-        let bytes = |it: &Record| it.snapshot.as_ref().map(|it| it.bytes);
-        let held =
-            bytes(record).map_or_else(|| measure(&File::open(directory.join(FILES))?), Ok)?;
-        staging::check_growth(&scratch, bytes(&next).unwrap_or(0).saturating_sub(held))?;
-        listing::check(&listing, self.volumes.len(), &scratch, self.step)?;
+        let (scratch, is_still) = (File::open(&staged)?, self.kind != Kind::Live);
+        listing::check(&listing, self.volumes.len(), is_still, &scratch, self.step)?;
 
-        let files = listing::files(&listing)?;
+        let mut files = listing::files(&listing)?;
         let (mut names, mut changed) = (Vec::new(), Vec::new());
         for (new, pair) in files.iter().zip(pair(&old.files, &files)) {
             // A new file has the same name in each attempt, and not that of any old one.
@@ -224,7 +247,12 @@ impl Round<'_> {
                 staging.receive(wanted, offer, input)?;
             }
         }
+        let amended = std::mem::take(&mut staging.amended);
         staging.write_journal(&changed, listing.len() as u64)?;
+        if !amended.is_empty() {
+            listing::amend(&mut listing, &amended)?;
+            files = listing::files(&listing)?;
+        }
         (self.step)()?;
         let contents = Contents {
             listing,

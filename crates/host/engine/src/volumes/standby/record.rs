@@ -31,6 +31,7 @@ pub(super) struct Record {
     pub(super) volumes: BTreeMap<String, Description>,
     /// The number of committed rounds.
     pub(super) round: u64,
+    /// Absent after a live round, whose files have no point in time.
     pub(super) snapshot: Option<Committed>,
     /// While this is set, each volume is either complete in [`TREES`] or installed.
     pub(super) reserved_for: Option<String>,

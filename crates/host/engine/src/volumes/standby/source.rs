@@ -4,19 +4,17 @@
 //! If there is no room for that, the slow standby's round fails, and its next round continues the transfer.
 
 use super::record::Description;
-use super::wire::{self, Header};
+use super::wire::{self, Header, Kind};
 use crate::contents::FilesError;
 use crate::engine::Engine;
-use crate::volumes::mirror::{Frame, listing};
+use crate::volumes::mirror::{BUFFER, Frame};
 use crate::volumes::snapshot::{KeptSnapshot, Version};
-use crate::volumes::transfer::BUFFER;
+use crate::volumes::store::Leaving;
 use futures_util::future::BoxFuture;
 use model::volume_backup::SnapshotOptions;
 use sandbox::boot_time;
-use std::fs::File;
-use std::io::{self, BufReader, BufWriter, ErrorKind, Write};
+use std::io::{self, BufReader, BufWriter, Write};
 use std::net::Shutdown;
-use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -31,7 +29,7 @@ const READER_PATIENCE: Duration = Duration::from_secs(2);
 /// The age at which a further snapshot that nobody reads is deleted. Until then, a standby that is often slow reuses it.
 const SPARE_LIFETIME: Duration = Duration::from_secs(600);
 /// The interval between signs of progress, and between looks at a snapshot's readers.
-const PERIOD: Duration = Duration::from_millis(100);
+pub(super) const PERIOD: Duration = Duration::from_millis(100);
 
 /// How a round is served.
 #[derive(Clone, Debug)]
@@ -112,20 +110,7 @@ impl StandbySource {
                 let mut out = BufWriter::with_capacity(BUFFER, &*socket);
                 shared
                     .round(&socket, &mut out, options, oldest)
-                    .map_err(|error| {
-                        // This fails if the socket was the cause.
-                        let told = Frame::Failed(error.to_string()).write(&mut out);
-                        let _ = told.and_then(|()| out.flush());
-                        match error.kind() {
-                            ErrorKind::UnexpectedEof
-                            | ErrorKind::BrokenPipe
-                            | ErrorKind::ConnectionReset => io::Error::new(
-                                error.kind(),
-                                "the standby gave up, or the connection to it was lost",
-                            ),
-                            _ => error,
-                        }
-                    })
+                    .map_err(|error| wire::give_up(error, &mut out))
             });
             tokio::select! {
                 served = served => served.map_err(io::Error::other)?,
@@ -145,25 +130,16 @@ impl Shared {
         mut oldest: Duration,
     ) -> io::Result<()> {
         let mut input = BufReader::with_capacity(BUFFER, &**socket);
-        wire::expect(&mut input, wire::VERSION)?;
+        wire::expect(&mut input, Kind::Snapshot as u64)?;
         let (asked_at, term) = (boot_time(), options.term.clone());
         if term.len() > wire::MAX_TERM || self.volumes.is_empty() {
             return Err(io::Error::other(
                 "the round has no volumes, or its term is too long",
             ));
         }
-        let in_use = |name| {
-            io::Error::other(format!(
-                "the volume {name} was open to containers during the last copy"
-            ))
-        };
-        // An open marker shows whether it was removed, even if there is a new one.
-        let mut markers = Vec::new();
+        let mut leaving = Vec::new();
         for name in self.volumes.iter().filter(|_| options.is_last) {
-            match File::open(self.engine.0.volumes.leaving_marker(name)?) {
-                Err(error) if error.kind() == ErrorKind::NotFound => return Err(in_use(name)),
-                marker => markers.push((name, marker?)),
-            }
+            leaving.push(Leaving::watch(&self.engine, name)?);
             oldest = boot_time();
         }
         let version = self.await_version(options, oldest, Arc::downgrade(socket), out)?;
@@ -186,16 +162,14 @@ impl Shared {
             bytes: indexes.iter().map(|it| it.bytes).sum(),
             listing_bytes: indexes.iter().map(|it| it.listing.len() as u64).sum(),
         };
-        listing::check_length(header.listing_bytes)?;
+        Kind::Snapshot.limit().check(header.listing_bytes)?;
         let confirm = || {
-            for (name, marker) in &markers {
-                if marker.metadata()?.nlink() == 0 {
-                    return Err(in_use(name));
-                }
-            }
-            version.check_volumes()
+            version.check_volumes()?;
+            let mut all = leaving.iter().zip(&version.volumes);
+            all.try_for_each(|(leaving, (_, root))| leaving.check(root))
         };
         wire::send(
+            Kind::Snapshot,
             &header,
             indexes,
             &mut input,

@@ -7,10 +7,10 @@ use super::check::stamp_of;
 use super::journal::{self, Entry, Patch, Writeback};
 use super::receive::Round;
 use super::record::{FILES, SUMS, file_name, parse_name};
-use super::wire::Request;
+use super::wire::{Kind, Request};
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, PAGE, PAGES};
 use crate::volumes::mirror::listing::Listed;
-use crate::volumes::mirror::{Frame, Hash, fast_hash, invalid, measure, set_nocow};
+use crate::volumes::mirror::{Frame, Hash, check_fits, fast_hash, invalid, measure, set_nocow};
 use crate::volumes::snapshot::Space;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -48,6 +48,8 @@ pub(super) struct Staging<'a> {
     directory: &'a Path,
     progress: &'a mut Progress,
     writeback: Writeback,
+    /// By key and chunk: the digests that have arrived in place of the listed ones.
+    pub(super) amended: BTreeMap<(Hash, u64), Hash>,
 }
 
 impl Progress {
@@ -59,28 +61,32 @@ impl Progress {
     }
 }
 
-/// The bytes that must be freed before this many can be written.
-fn shortage(disk: &File, bytes: u64) -> io::Result<u64> {
+/// The bytes that must be freed before this many can be written. A move may take all that is free.
+fn shortage(kind: Kind, disk: &File, bytes: u64) -> io::Result<u64> {
     let space = Space::of(disk)?;
-    if space.lacks_inodes {
-        return Err(ErrorKind::StorageFull.into());
-    }
-    Ok(bytes
-        .saturating_add(RESERVES * space.reserve)
-        .saturating_sub(space.free))
+    let reserve = match kind {
+        Kind::Snapshot if space.lacks_inodes => return Err(ErrorKind::StorageFull.into()),
+        Kind::Snapshot => RESERVES * space.reserve,
+        Kind::Live | Kind::Last => 0,
+    };
+    Ok(bytes.saturating_add(reserve).saturating_sub(space.free))
 }
 
-fn check_room(disk: &File, bytes: u64) -> io::Result<()> {
-    match shortage(disk, bytes)? {
+fn check_room(kind: Kind, disk: &File, bytes: u64) -> io::Result<()> {
+    match shortage(kind, disk, bytes)? {
         0 => Ok(()),
         _ => Err(ErrorKind::StorageFull.into()),
     }
 }
 
 /// Refuses a round that cannot fit, before its data travels.
-pub(super) fn check_growth(staged: &File, bytes: u64) -> io::Result<()> {
-    check_room(staged, 0)?;
-    match shortage(staged, bytes.saturating_sub(measure(staged)?))? {
+pub(super) fn check_growth(kind: Kind, staged: &File, bytes: u64) -> io::Result<()> {
+    let bytes = bytes.saturating_sub(measure(staged)?);
+    if kind != Kind::Snapshot {
+        return check_fits(bytes, Space::of(staged)?.free);
+    }
+    check_room(kind, staged, 0)?;
+    match shortage(kind, staged, bytes)? {
         0 => Ok(()),
         bytes => Err(io::Error::other(format!(
             "the standby's disk has too little space: free another {} MB there, or choose another node",
@@ -100,6 +106,7 @@ impl<'a> Staging<'a> {
             directory,
             progress,
             writeback: Writeback::default(),
+            amended: BTreeMap::new(),
         }
     }
 
@@ -116,7 +123,7 @@ impl<'a> Staging<'a> {
         let mut wanted = Vec::new();
         for file in changed {
             (self.round.step)()?;
-            check_room(&self.progress.disk, 0)?;
+            check_room(self.round.kind, &self.progress.disk, 0)?;
             let staged = journal::create(&self.directory.join(file_name(&file.name)))?;
             let (is_resumed, size) = (staged.metadata()?.len() > 0, file.new.size);
             if !is_resumed {
@@ -194,14 +201,15 @@ impl<'a> Staging<'a> {
     ) -> io::Result<()> {
         let (Request { mut hashes, .. }, mut patch) = offer;
         let (name, size) = (wanted.file.name, wanted.file.new.size);
-        check_room(&self.progress.disk, size.min(CHUNK))?;
+        check_room(self.round.kind, &self.progress.disk, size.min(CHUNK))?;
         let path = self.directory.join(file_name(&name));
         let (file, mut lowest) = (File::options().write(true).open(&path)?, 0);
-        loop {
+        let digest = loop {
             let (page, data) = match self.round.read(input)? {
                 Frame::Block { number, data, .. } => (number, Some(data)),
                 Frame::Hole(number) => (number, None),
-                Frame::Leave => break,
+                Frame::Leave => break wanted.digest,
+                Frame::End(digest) if self.round.kind == Kind::Live => break digest,
                 _ => return Err(invalid()),
             };
             if !(lowest..PAGES as u64).contains(&page) {
@@ -223,9 +231,12 @@ impl<'a> Staging<'a> {
                     HOLE
                 }
             };
-        }
-        if chunk::digest(&hashes) != wanted.digest {
+        };
+        if chunk::digest(&hashes) != digest {
             return Err(io::Error::other("the copy differs from the source"));
+        } else if digest != wanted.digest {
+            self.amended
+                .insert((wanted.file.new.key, wanted.number), digest);
         }
         // Without the hashes, a check cannot tell a hole from zeros.
         let is_blank = |page: usize| {
@@ -241,7 +252,7 @@ impl<'a> Staging<'a> {
         }
         self.progress
             .verified
-            .insert((name, wanted.number), (wanted.digest, patch));
+            .insert((name, wanted.number), (digest, patch));
         Ok(())
     }
 
@@ -276,7 +287,7 @@ impl<'a> Staging<'a> {
                 old_stamp: old.map(stamp_of),
             });
         }
-        check_room(&self.progress.disk, bytes)?;
+        check_room(self.round.kind, &self.progress.disk, bytes)?;
         journal::write(self.directory, &entries)
     }
 }

@@ -2,19 +2,22 @@
 
 mod damage;
 mod faults;
+mod fuzz;
 mod in_flight;
+mod live;
 mod rig;
 
 use super::record::{self, Moment};
 use super::*;
 use crate::volumes::mirror::chunk::{CHUNK, PAGE};
 use crate::volumes::mirror::tests::{describe, past_tick, random::Random};
-use crate::volumes::mirror::{Basis, Index};
+use crate::volumes::mirror::{Basis, Index, LiveTree};
 use rig::{Disk, Primary, Standby};
 use std::fs::{self, File};
 use std::io::{BufRead as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::process::{Command, Stdio};
+use wire::Kind;
 
 /// The bytes that this thread reads during `work`.
 fn bytes_read(work: impl FnOnce()) -> u64 {

@@ -2,31 +2,54 @@
 //!
 //! | The standby sends | The primary answers, unless with `Failed` |
 //! |---|---|
-//! | [`VERSION`] | `Working` during the snapshot, then a [`Header`] and the listing |
+//! | The [`Kind`] | `Working` until the tree is listed, then a [`Header`] and the listing |
 //! | A count, and as many [`Request`]s; repeatedly | For each, a `Block` or `Hole` for each page that differs, and `Leave` |
 //! | The count 0, when all is synced | `Leave`, if the snapshot may be committed |
 //! | [`COMMITTED`] | |
+//!
+//! In a [`Kind::Live`] round, `Estimate` may precede the header. A chunk that has changed since the listing has the pages
+//! as they are now, and ends with `End` and their digest instead of `Leave`.
 
 use super::record::Description;
 use crate::volumes::mirror::chunk::{self, HOLE, Hashes};
-use crate::volumes::mirror::{Fields, Frame, Hash, Index, Step, fast_hash, put};
+use crate::volumes::mirror::listing::Limit;
+use crate::volumes::mirror::{self, Fields, Frame, Hash, Index, Step, fast_hash, put};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::io::{self, Read, Write};
-use std::os::unix::fs::FileExt as _;
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
 
-pub(super) const VERSION: u64 = 1;
 pub(super) const COMMITTED: u64 = 1;
 /// The most requests for one round trip. They take 1 MB of memory.
 pub(super) const MAX_REQUESTS: usize = 1024;
 /// The most bytes of a term, which is reported with each copy.
 pub(super) const MAX_TERM: usize = 64;
 
+/// What a round copies. The number is also the version of its stream; 0.4.0 knows only the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A snapshot, for a standby.
+    Snapshot = 1,
+    /// A moving volume while it is written. The result has no point in time, and only shortens the last round.
+    Live = 2,
+    /// A moving volume while it is leaving.
+    Last = 3,
+}
+
+impl Kind {
+    pub(super) fn limit(self) -> Limit {
+        match self {
+            Kind::Snapshot => Limit::Standby,
+            Kind::Live | Kind::Last => Limit::Move,
+        }
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) volumes: BTreeMap<String, Description>,
     pub(super) term: String,
-    /// The nanoseconds from the arrival of [`VERSION`] until the snapshot. Negative for one that existed.
+    /// The nanoseconds from the arrival of the [`Kind`] until the snapshot. Negative for one that existed.
     pub(super) taken_after: i64,
     pub(super) bytes: u64,
     pub(super) listing_bytes: u64,
@@ -39,7 +62,7 @@ pub(super) struct Request {
     pub(super) hashes: Hashes,
 }
 
-fn invalid() -> io::Error {
+pub(super) fn invalid() -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         "the standby sent an invalid request: run the same version on both hosts",
@@ -55,6 +78,22 @@ fn damaged(error: io::Error) -> io::Error {
     match super::check::is_damage(&error) {
         true => io::Error::other(Damaged(error)),
         false => error,
+    }
+}
+
+/// Tells the standby why a round has failed, and returns the error for this host's log.
+pub(super) fn give_up(error: io::Error, out: &mut impl Write) -> io::Error {
+    // This fails if the socket was the cause.
+    let told = Frame::Failed(error.to_string()).write(out);
+    let _ = told.and_then(|()| out.flush());
+    match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::BrokenPipe | ErrorKind::ConnectionReset => {
+            io::Error::new(
+                error.kind(),
+                "the standby gave up, or the connection to it was lost",
+            )
+        }
+        _ => error,
     }
 }
 
@@ -92,9 +131,10 @@ impl Request {
     }
 }
 
-/// Serves a snapshot, from the header until the standby has committed it. `check` is called after each read of the
+/// Serves a round, from the header until the standby has committed it. `check` is called after each read of the
 /// snapshot's files, and `confirm` before the commit.
 pub(super) fn send(
+    kind: Kind,
     header: &Header,
     indexes: &[Index],
     input: &mut impl Read,
@@ -116,13 +156,15 @@ pub(super) fn send(
             let Request { key, chunk, .. } = &requests[0];
             let index = indexes.iter().find(|it| it.chunk(key, *chunk).is_some());
             let index = index.ok_or_else(invalid)?;
-            let file = index
-                .open(key)
-                .or_else(|error| check().and(Err(damaged(error))))?;
+            let file = match index.open(key) {
+                Ok(file) => Some(file),
+                Err(error) if kind != Kind::Snapshot && is_gone(&error) => None,
+                Err(error) if kind != Kind::Snapshot => return Err(error),
+                Err(error) => return check().and(Err(damaged(error))),
+            };
             for request in requests {
-                let sent = send_pages(index, &file, request, out);
-                check().and(sent)?;
-                Frame::Leave.write(out)?;
+                let sent = send_pages(kind, index, file.as_ref(), request, out);
+                check().and(sent)?.write(out)?;
             }
         }
     }
@@ -132,28 +174,42 @@ pub(super) fn send(
     expect(input, COMMITTED)
 }
 
+/// Whether a path of a live tree no longer leads to a regular file.
+fn is_gone(error: &io::Error) -> bool {
+    super::check::is_wrong(error) || error.kind() == ErrorKind::NotADirectory
+}
+
+/// Returns the frame that ends the chunk. A file that is gone is read as zeros, like the end of one that has shrunk.
 fn send_pages(
+    kind: Kind,
     index: &Index,
-    file: &std::fs::File,
+    file: Option<&File>,
     request: &Request,
     out: &mut impl Write,
-) -> io::Result<()> {
-    let (size, hashes) = index
+) -> io::Result<Frame> {
+    let (size, listed) = index
         .chunk(&request.key, request.chunk)
         .ok_or_else(invalid)?;
-    for page in (0..chunk::PAGES).filter(|page| hashes[*page] != request.hashes[*page]) {
+    let mut sent = listed;
+    for page in (0..chunk::PAGES).filter(|page| listed[*page] != request.hashes[*page]) {
         let (number, (offset, length)) = (page as u64, chunk::locate(request.chunk, page, size));
-        if hashes[page] == HOLE {
+        if listed[page] == HOLE {
             Frame::Hole(number).write(out)?;
             continue;
         }
-        let mut data = vec![0; length as usize];
-        file.read_exact_at(&mut data, offset).map_err(damaged)?;
-        if fast_hash(&data) != hashes[page] {
-            return Err(damaged(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "a file has changed",
-            )));
+        let data = match file.map(|file| mirror::read(file, offset, length)) {
+            Some(read) if kind == Kind::Snapshot => read.map_err(damaged)?,
+            Some(read) => read?,
+            None => vec![0; length as usize],
+        };
+        sent[page] = fast_hash(&data);
+        match kind {
+            Kind::Snapshot if sent[page] != listed[page] => {
+                let error = io::Error::new(ErrorKind::InvalidData, "a file has changed");
+                return Err(damaged(error));
+            }
+            Kind::Last if sent[page] != listed[page] => return Err(mirror::changed()),
+            _ => {}
         }
         Frame::Block {
             number,
@@ -162,5 +218,8 @@ fn send_pages(
         }
         .write(out)?;
     }
-    Ok(())
+    Ok(match sent == listed {
+        true => Frame::Leave,
+        false => Frame::End(chunk::digest(&sent)),
+    })
 }

@@ -1,7 +1,8 @@
 //! The states on disk of a volume that moves between hosts. Each step is one rename or one file, and can be repeated.
 //!
 //! ```text
-//! <data root>/incoming/.partial-<random>   a copy that is being received; the next daemon deletes it
+//! <data root>/incoming/.rounds-<hash>      a temporary standby copy, which the next daemon continues
+//! <data root>/incoming/.partial-<random>   the same from an older host; the next daemon deletes it
 //! <data root>/incoming/<name>/<move>       a sealed copy: a complete, marked volume that is not installed yet
 //! <data root>/volumes/<name>/leaving       the last copy has begun, so no container may start with the volume
 //! ```
@@ -14,7 +15,7 @@ use crate::files;
 use crate::record::Phase;
 use crate::volumes::copies::{RETIRED_LABEL, as_retired, write_chain};
 use crate::volumes::mark::MARK;
-use crate::volumes::mirror::seal;
+use crate::volumes::mirror::{identity, seal};
 use crate::volumes::{ANONYMOUS_LABEL, Transfer, Volume, VolumeMark, event};
 use rustix::fs::{CWD, RenameFlags};
 use std::fs::{self, File};
@@ -51,6 +52,47 @@ pub(super) fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> i
         }
         _ => Err(error),
     })
+}
+
+/// Shows whether a volume has been closed to containers without interruption.
+pub(crate) struct Leaving {
+    name: String,
+    directory: PathBuf,
+    /// An open marker shows whether it was removed, even if there is a new one.
+    marker: File,
+}
+
+fn disturbed(name: &str) -> io::Error {
+    io::Error::other(format!(
+        "the volume {name} was open to containers during the last copy, or was removed or replaced"
+    ))
+}
+
+impl Leaving {
+    /// Fails unless the volume is leaving.
+    pub(crate) fn watch(engine: &Engine, name: &str) -> io::Result<Leaving> {
+        let directory = engine.0.volumes.directory(name)?;
+        match File::open(directory.join(LEAVING)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Err(disturbed(name)),
+            marker => Ok(Leaving {
+                name: name.into(),
+                directory,
+                marker: marker?,
+            }),
+        }
+    }
+
+    /// Fails unless it has been leaving since, and `root` is its content. A volume that is being deleted looks like a
+    /// smaller one, and so does a new volume of its name.
+    pub(crate) fn check(&self, root: &File) -> io::Result<()> {
+        for (name, open) in [(LEAVING, &self.marker), ("_data", root)] {
+            let path = self.directory.join(name);
+            if !path.try_exists()? || identity(&path.metadata()?) != identity(&open.metadata()?) {
+                return Err(disturbed(&self.name));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Store {
@@ -135,7 +177,7 @@ impl Store {
     }
 
     /// The file that exists while a volume is leaving.
-    pub(crate) fn leaving_marker(&self, name: &str) -> io::Result<PathBuf> {
+    fn leaving_marker(&self, name: &str) -> io::Result<PathBuf> {
         Ok(self.directory(name)?.join(LEAVING))
     }
 
@@ -378,13 +420,14 @@ impl Engine {
         installed
     }
 
-    /// Deletes the sealed copy of a move that has failed, if there is one.
+    /// Ends the transfer of a move that has failed, and deletes its temporary or sealed copy.
     ///
     /// # Errors
     /// On an I/O error.
     pub fn discard_copy(&self, id: &str, name: &str) -> io::Result<()> {
         let store = &self.0.volumes;
         let sealed = store.sealed_copy(id, name)?;
+        self.cancel_incoming(id, name)?;
         let _index = lock(&store.index);
         if sealed.try_exists()? {
             store.paths.discard_copy(&sealed)?;

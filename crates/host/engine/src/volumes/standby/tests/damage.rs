@@ -80,7 +80,9 @@ impl Standby {
 
     #[track_caller]
     fn assert_refused(&self, part: &str) {
-        let error = promote::build(&self.directory, &self.record(), false).unwrap_err();
+        let error = promote::build(&self.directory, &self.record(), false)
+            .err()
+            .unwrap();
         assert!(error.to_string().contains(part), "{error}");
         assert!(self.damage().unwrap().contains(part));
     }

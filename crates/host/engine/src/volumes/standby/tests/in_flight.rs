@@ -79,7 +79,7 @@ impl Drop for Slow {
 #[test]
 fn a_write_that_outlasts_a_pass_reaches_the_copy() {
     let mut wrong = Vec::new();
-    // Moves copy blocks on every file system.
+    // Moves from older hosts copy blocks on every file system.
     for (kind, copies_blocks) in [("ext4", true), ("xfs", true), ("xfs", false)] {
         let Some(disk) = Disk::new(kind) else { return };
         let Some(slow) = Slow::new(&disk) else { return };
@@ -106,4 +106,21 @@ fn a_write_that_outlasts_a_pass_reaches_the_copy() {
         }
     }
     assert_eq!(wrong, []);
+}
+
+#[test]
+fn a_write_that_outlasts_a_live_round_reaches_the_copy() {
+    let Some(disk) = Disk::new("ext4") else {
+        return;
+    };
+    let Some(slow) = Slow::new(&disk) else { return };
+    let (mut primary, mut target) = (Primary::new(&disk), Standby::new(&disk));
+    primary.write("table", 0, CHUNK, 1);
+    for how in ["sync", "async"] {
+        let mut writer = slow.write(&primary.live().join("table"), how);
+        live::round(&mut primary, &mut target, Kind::Live);
+        assert!(writer.wait().unwrap().success());
+        live::round(&mut primary, &mut target, Kind::Last);
+        assert_eq!(target.describe(), Some(describe(&primary.live())), "{how}");
+    }
 }

@@ -79,7 +79,9 @@ pub(super) struct Primary {
     pub(super) index: Option<Index>,
     /// That of another mirror.
     pub(super) other: Option<Index>,
-    /// Whether it uses no reflinks, like a move.
+    /// For rounds without a snapshot.
+    tree: LiveTree,
+    /// Whether it uses no reflinks, like a move from an older host.
     pub(super) copies_blocks: bool,
 }
 
@@ -90,6 +92,7 @@ impl Primary {
             mirror: None,
             index: None,
             other: None,
+            tree: LiveTree::default(),
             copies_blocks: false,
         };
         fs::create_dir(primary.live()).unwrap();
@@ -134,7 +137,22 @@ impl Primary {
     }
 
     pub(super) fn restart(&mut self) {
-        (self.mirror, self.index) = (None, None);
+        (self.mirror, self.index, self.tree) = (None, None, LiveTree::default());
+    }
+
+    /// Lists the live tree for a round of a move. It calls `change` at each step.
+    pub(super) fn list(&mut self, kind: Kind, change: impl FnMut(&Primary)) -> io::Result<()> {
+        let (live, is_last) = (File::open(self.live())?, kind == Kind::Last);
+        let settled = (!is_last)
+            .then(past_tick)
+            .filter(|_| mirror::settle(&live).unwrap().is_some());
+        let (mut tree, change) = (std::mem::take(&mut self.tree), RefCell::new(change));
+        let index = tree.index(&live, settled, is_last, &|| {
+            change.borrow_mut()(self);
+            Ok(())
+        });
+        (self.tree, self.index) = (tree, Some(index?));
+        Ok(())
     }
 
     pub(super) fn snapshot(&mut self) {
@@ -196,6 +214,16 @@ impl Primary {
     }
 }
 
+pub(super) fn header(index: &Index) -> wire::Header {
+    wire::Header {
+        volumes: [("data".into(), Default::default())].into(),
+        term: String::new(),
+        taken_after: 0,
+        bytes: index.bytes,
+        listing_bytes: index.listing.len() as u64,
+    }
+}
+
 /// Passes on a number of bytes, and then fails or changes the next one.
 struct Faulty<'a> {
     socket: &'a UnixStream,
@@ -220,6 +248,7 @@ impl io::Write for Faulty<'_> {
 }
 
 pub(super) struct Standby {
+    pub(super) kind: Kind,
     pub(super) directory: PathBuf,
     pub(super) progress: Option<Progress>,
     pub(super) transfer: Transfer,
@@ -231,6 +260,7 @@ impl Standby {
     pub(super) fn new(disk: &Disk) -> Standby {
         Standby {
             directory: disk.directory(),
+            kind: Kind::Snapshot,
             progress: None,
             transfer: Transfer::default(),
             flip: 0,
@@ -239,14 +269,8 @@ impl Standby {
 
     /// A round whose stream ends after `cut` bytes.
     pub(super) fn pull(&mut self, primary: &Primary, cut: usize, step: Step<'_>) -> io::Result<()> {
-        let (index, flip) = (primary.index.as_ref().unwrap(), self.flip);
-        let header = wire::Header {
-            volumes: [("data".into(), Default::default())].into(),
-            term: String::new(),
-            taken_after: 0,
-            bytes: index.bytes,
-            listing_bytes: index.listing.len() as u64,
-        };
+        let (index, flip, kind) = (primary.index.as_ref().unwrap(), self.flip, self.kind);
+        let header = header(index);
         std::thread::scope(|scope| {
             let (ours, theirs) = UnixStream::pair()?;
             scope.spawn(move || {
@@ -255,8 +279,9 @@ impl Standby {
                     left: cut,
                     flip,
                 };
-                wire::expect(&mut &theirs, wire::VERSION)?;
+                wire::expect(&mut &theirs, kind as u64)?;
                 wire::send(
+                    kind,
                     &header,
                     std::slice::from_ref(index),
                     &mut &theirs,
@@ -267,6 +292,7 @@ impl Standby {
                 .or_else(|error| mirror::Frame::Failed(error.to_string()).write(&mut out))
             });
             let round = receive::Round {
+                kind,
                 directory: &self.directory,
                 volumes: &["data".into()],
                 socket: &ours,

@@ -1,31 +1,29 @@
-//! Sends a volume to another host, and receives one, over a socket that the caller connects. Everything here blocks.
+//! Moves to and from hosts of 0.3.0 and 0.4.0, which know no [live rounds](super::standby). Such a move cannot resume.
+//! Everything here blocks.
 //!
 //! The sender describes the volume. The receiver then asks for each pass of the [`mirror`] with one byte. After the last
 //! pass, one more `Leave` confirms that the tree was the volume from start to end.
 
 use super::mirror::seal::Outline;
-use super::mirror::{self, Frame, Receiver, Sender, Transfer};
+use super::mirror::{
+    self, BUFFER, Frame, INODES, Receiver, SHORT_READING, Sender, Transfer, explain,
+};
+use super::store::Leaving;
 use super::{Volume, VolumeView};
 use crate::engine::Engine;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The requests for a pass while the volume is in use, and for the last one.
 const PASS: u8 = 1;
 const LAST_PASS: u8 = 2;
-/// The bytes that are buffered on each side, so that small files share a system call.
-pub(super) const BUFFER: usize = 64 << 10;
-/// The directory beside a partial copy for [`Receiver::new`].
-pub(super) const INODES: &str = "inodes";
-/// After a longer reading of the copy, further passes fetch what was written meanwhile, to keep the last one short.
-const SHORT_READING: Duration = Duration::from_secs(1);
 
 #[derive(Serialize, Deserialize)]
 struct Header {
@@ -34,7 +32,7 @@ struct Header {
     bytes: u64,
 }
 
-/// A partial copy of another host's volume. It is deleted when dropped.
+/// A partial copy of an older host's volume. It is deleted when dropped.
 pub struct IncomingVolume {
     engine: Engine,
     id: String,
@@ -47,21 +45,8 @@ pub struct IncomingVolume {
     transfer: Arc<Transfer>,
 }
 
-pub(super) fn explain(error: io::Error) -> io::Error {
-    let text = match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            "the target's disk is full: free some space there, or choose another node"
-        }
-        ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
-            "the connection to the source host was lost"
-        }
-        _ => return error,
-    };
-    io::Error::new(error.kind(), text)
-}
-
 impl Engine {
-    /// Serves a volume until the receiver closes the socket. `await_last` returns when the last pass may begin.
+    /// As [`Engine::serve_move`], for a target of 0.3.0 or 0.4.0.
     ///
     /// # Errors
     /// When the volume cannot be read, which the receiver is told too, or when the socket fails.
@@ -97,7 +82,7 @@ impl Engine {
                 };
                 sender.pass(&root, settled, is_last, &mut out)?;
                 if is_last {
-                    self.check_undisturbed(name, &volume.mountpoint, &root)?;
+                    Leaving::watch(self, name)?.check(&root)?;
                     Frame::Leave.write(&mut out)?;
                     out.flush()?;
                 }
@@ -111,19 +96,7 @@ impl Engine {
         })
     }
 
-    /// A volume that is being deleted looks like a smaller one, and so does a new volume of its name.
-    fn check_undisturbed(&self, name: &str, path: &Path, root: &File) -> io::Result<()> {
-        if self.is_leaving(name)?
-            && mirror::identity(&path.metadata()?) == mirror::identity(&root.metadata()?)
-        {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "the volume {name} was removed, replaced or opened to containers during the last copy"
-        )))
-    }
-
-    /// Begins to receive the volume `name` for the move `id`.
+    /// Begins to receive the volume `name` for the move `id`, from a source of 0.3.0 or 0.4.0.
     ///
     /// # Errors
     /// When this host has such a volume or too little space, or when the sender fails.
@@ -141,14 +114,7 @@ impl Engine {
         };
         let header: Header = serde_json::from_slice(&header)?;
         let disk = rustix::fs::statvfs(self.0.paths.volumes())?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        if header.bytes > free {
-            let (needed, free) = (header.bytes.div_ceil(1_000_000), free / 1_000_000);
-            let text = format!(
-                "the target's disk is full: the volume needs {needed} MB, and {free} MB are free"
-            );
-            return Err(io::Error::new(ErrorKind::StorageFull, text));
-        }
+        mirror::check_fits(header.bytes, disk.f_bavail.saturating_mul(disk.f_frsize))?;
         transfer.total.store(header.bytes, Relaxed);
         let directory = self.0.volumes.partial_copy()?;
         let make = |name| {

@@ -1,0 +1,245 @@
+//! The target of a move: a temporary standby copy of one volume, whose promotion makes the move's sealed copy.
+//!
+//! It lies in `incoming/`, where nothing lists, reserves or retires it. It never has the only copy of a write, since the
+//! claim moves only after the seal. So it may be deleted at any time.
+
+use super::check::{self, Depth, Stored};
+use super::read_back::read_file;
+use super::receive::Round;
+use super::record::{Contents, FILES, Record, file_name};
+use super::staging::Progress;
+use super::wire::Kind;
+use super::{promote, remove, step};
+use crate::engine::Engine;
+use crate::volumes::mirror::{self, SHORT_READING, Transfer, explain, hash};
+use isolation::lock;
+use std::io::{self, ErrorKind};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+/// Begins the name of a temporary copy's directory, and no volume's.
+const PREFIX: &str = ".rounds-";
+/// This file exists once a first copy is complete, and was read back.
+const READ_BACK: &str = "was-read-back";
+
+/// The temporary copy of a moving volume. Its files outlast this value and the daemon, so that the move can resume.
+pub struct IncomingCopy {
+    engine: Engine,
+    id: String,
+    volume: String,
+    transfer: Arc<Transfer>,
+}
+
+/// A volume's name alone can fill a directory entry.
+fn entry_name(id: &str, volume: &str) -> String {
+    let sum = hash(&[id.as_bytes(), b"/", volume.as_bytes()]);
+    format!("{PREFIX}{}", file_name(&sum))
+}
+
+fn disk_fault() -> io::Error {
+    io::Error::other(
+        "the target's disk has changed its copy: check that disk, or choose another node",
+    )
+}
+
+/// Reads the files of a copy from the disk, without changing their times.
+fn verify(directory: &Path, contents: &Contents) -> io::Result<()> {
+    for position in 0..contents.files.len() {
+        let (stored, mut next) = (Stored::new(directory, contents, position), Some(0));
+        while let Some(chunk) = next {
+            next = match read_file(&stored, chunk, &mut 0) {
+                Err(error) if check::is_damage(&error) => return Err(disk_fault()),
+                read => read?,
+            };
+        }
+    }
+    Ok(())
+}
+
+/// All of these block. After an error of the kind `UnexpectedEof` or `ConnectionReset`, call again with a new socket.
+impl IncomingCopy {
+    /// Fetches live rounds from [`Engine::serve_move`] while that makes the remaining difference smaller, and reads all of
+    /// the copy back from the disk. It returns early once `is_overtaken`: the last round is due, because an earlier
+    /// call has done all this.
+    ///
+    /// # Errors
+    /// When either side fails, this host has such a volume or too little space, or the copy is damaged.
+    pub fn copy(&self, socket: &UnixStream, is_overtaken: impl Fn() -> bool) -> io::Result<()> {
+        self.change(|directory, progress| {
+            let mut converge = || {
+                mirror::converge(|| {
+                    let before = self.transfer.bytes.load(Relaxed);
+                    if !is_overtaken() {
+                        self.round(Kind::Live, socket, directory, progress)?;
+                    }
+                    Ok(self.transfer.bytes.load(Relaxed) - before)
+                })
+            };
+            converge()?;
+            if is_overtaken() || directory.join(READ_BACK).try_exists()? {
+                return Ok(());
+            }
+            let (record, begun) = (Record::read(directory)?.unwrap_or_default(), Instant::now());
+            if let (_, Some(_)) =
+                check::copy(directory, &record, Depth::All, &|| step(&self.transfer))?
+            {
+                return Err(disk_fault());
+            }
+            disk::replace(&directory.join(READ_BACK), disk::PRIVATE).write("")?;
+            match begun.elapsed() > SHORT_READING {
+                true => converge(),
+                false => Ok(()),
+            }
+        })
+    }
+
+    /// Fetches the last round, and turns the copy into a sealed one. That survives a power loss, and stays until
+    /// [`Engine::install_copy`] or [`Engine::discard_copy`].
+    ///
+    /// # Errors
+    /// As [`IncomingCopy::copy`], or when that has not made a copy.
+    pub fn finish(&self, socket: &UnixStream) -> io::Result<()> {
+        let store = &self.engine.0.volumes;
+        self.change(|directory, progress| {
+            // The tasks must not stay stopped while the whole volume is copied.
+            if !directory.join(READ_BACK).try_exists()? {
+                return Err(io::Error::other(
+                    "the first copy was lost: start the move again",
+                ));
+            }
+            self.round(Kind::Last, socket, directory, progress)?;
+            let record = Record::read(directory)?.unwrap_or_default();
+            let (contents, is_small) = promote::build(directory, &record, false)?;
+            // After the seal, which would otherwise vouch for damage from between the two readings.
+            if is_small {
+                verify(directory, &contents)?;
+            }
+            let volume = promote::volume(directory, &record, &self.volume)
+                .ok_or_else(promote::incomplete)?;
+            store.seal(
+                &promote::tree(directory, &self.volume),
+                &volume,
+                &self.id,
+                &self.transfer,
+            )?;
+            // The trash is emptied later, and the volume's programs would count these hard links.
+            remove(&directory.join(FILES))
+        })?;
+        self.discard()
+    }
+
+    /// Deletes the temporary copy, if it exists. A sealed one stays.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn discard(&self) -> io::Result<()> {
+        self.engine
+            .discard_temporary(&entry_name(&self.id, &self.volume), || true)
+    }
+
+    fn change(
+        &self,
+        work: impl FnOnce(&Path, &mut Option<Progress>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (store, paths) = (&self.engine.0.volumes, &self.engine.0.paths);
+        let directory = paths.incoming().join(entry_name(&self.id, &self.volume));
+        let changed = store.standbys.change_at(&directory, |directory, progress| {
+            // The copy of a canceled transfer may have been deleted for good.
+            step(&self.transfer)?;
+            store.check_vacant(&self.volume)?;
+            disk::create_private_dir(&paths.incoming())?;
+            paths.check_beside_volumes(&paths.incoming())?;
+            work(directory, progress)
+        });
+        changed.map_err(explain)
+    }
+
+    fn round(
+        &self,
+        kind: Kind,
+        socket: &UnixStream,
+        directory: &Path,
+        progress: &mut Option<Progress>,
+    ) -> io::Result<()> {
+        let round = Round {
+            kind,
+            directory,
+            volumes: std::slice::from_ref(&self.volume),
+            socket,
+            transfer: &self.transfer,
+            step: &|| step(&self.transfer),
+        };
+        round.run(progress)
+    }
+}
+
+impl Engine {
+    /// Begins or continues the copy of `volume` for the move `id`. It is in use until `transfer` is canceled or dropped.
+    pub fn incoming_copy(&self, id: &str, volume: &str, transfer: Arc<Transfer>) -> IncomingCopy {
+        let mut all = lock(&self.0.volumes.standbys.incoming);
+        all.retain(|_, transfer| transfer.strong_count() > 0);
+        all.insert(entry_name(id, volume), Arc::downgrade(&transfer));
+        IncomingCopy {
+            engine: self.clone(),
+            id: id.into(),
+            volume: volume.into(),
+            transfer,
+        }
+    }
+
+    /// Deletes the temporary copies that are not in use. Call it once all ordered moves have theirs. This blocks.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn discard_unused_incoming(&self) -> io::Result<()> {
+        let entries = match std::fs::read_dir(self.0.paths.incoming()) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            entries => entries?,
+        };
+        for entry in entries {
+            let name = entry?.file_name().to_string_lossy().into_owned();
+            let is_unused = || {
+                self.transfer_of(&name)
+                    .is_none_or(|it| it.is_canceled.load(SeqCst))
+            };
+            if name.starts_with(PREFIX) && is_unused() {
+                self.discard_temporary(&name, is_unused)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Cancels the transfer of a move, and deletes its temporary copy.
+    pub(crate) fn cancel_incoming(&self, id: &str, volume: &str) -> io::Result<()> {
+        let name = entry_name(id, volume);
+        if let Some(transfer) = self.transfer_of(&name) {
+            transfer.is_canceled.store(true, SeqCst);
+        }
+        self.discard_temporary(&name, || true)
+    }
+
+    fn transfer_of(&self, name: &str) -> Option<Arc<Transfer>> {
+        lock(&self.0.volumes.standbys.incoming)
+            .get(name)
+            .and_then(Weak::upgrade)
+    }
+
+    /// Waits for the copy's round, and then asks `is_due`.
+    fn discard_temporary(&self, name: &str, is_due: impl Fn() -> bool) -> io::Result<()> {
+        let standbys = &self.0.volumes.standbys;
+        standbys.change_at(
+            &self.0.paths.incoming().join(name),
+            |directory, progress| {
+                if is_due() && directory.try_exists()? {
+                    *progress = None;
+                    standbys.discard(directory)?;
+                    self.0.trash.notify_one();
+                }
+                Ok(())
+            },
+        )
+    }
+}
