@@ -116,44 +116,58 @@ fn page_faults() -> u64 {
     fields.nth(7).unwrap().parse().unwrap()
 }
 
-fn mutate(random: &mut Random, valid: &[u8]) -> Vec<u8> {
-    let mut bytes = valid.to_vec();
-    for _ in 0..random.below(4) {
-        let find = |length, is_wanted: &dyn Fn(&[u8]) -> bool| {
+/// A valid stream. Most of its bytes are content, so the changes aim at its small numbers and its names.
+struct Stream {
+    bytes: Vec<u8>,
+    numbers: Vec<usize>,
+    names: Vec<usize>,
+}
+
+impl Stream {
+    fn new(bytes: Vec<u8>) -> Stream {
+        let find = |length, is_wanted: fn(&[u8]) -> bool| {
             let places = bytes.windows(length).enumerate();
             Vec::from_iter(places.filter(|it| is_wanted(it.1)).map(|it| it.0))
         };
-        // Most bytes are content, so the changes aim at small numbers and at names.
-        let numbers = find(8, &|it| it[..5] == [0; 5] && it[7] != 0);
-        let names = find(10, &|it| NAMES.iter().any(|name| it == *name));
-        if numbers.is_empty() {
-            break;
-        }
-        let mut pick = |from: &[usize]| from[random.below(from.len() as u64) as usize];
-        let (at, other) = (pick(&numbers), pick(&numbers));
-        let (name, range) = (
-            (!names.is_empty()).then(|| pick(&names)),
-            at.min(other)..at.max(other),
-        );
-        match (random.below(8), name) {
-            (0 | 1, Some(at)) => {
-                bytes[at..at + 10].copy_from_slice(NAMES[random.below(7) as usize])
-            }
-            (2, _) => drop(bytes.drain(range)),
-            (3, _) => drop(bytes.splice(at..at, bytes[range].to_vec())),
-            (4, _) => {
-                let near = (at + random.below(64) as usize).min(bytes.len() - 1);
-                bytes[near] ^= 1 << random.below(8);
-            }
-            _ => {
-                // The numbers that follow may be zero.
-                let at = (at + 8 * random.below(3) as usize).min(bytes.len() - 8);
-                bytes[at..at + 8]
-                    .copy_from_slice(&NUMBERS[random.below(20) as usize].to_be_bytes());
-            }
+        Stream {
+            numbers: find(8, |it| it[..5] == [0; 5] && it[7] != 0),
+            names: find(10, |it| NAMES.iter().any(|name| it == *name)),
+            bytes,
         }
     }
-    bytes
+
+    fn mutate(&self, random: &mut Random) -> Vec<u8> {
+        let mut bytes = self.bytes.clone();
+        let pick =
+            |random: &mut Random, from: &[usize]| from[random.below(from.len() as u64) as usize];
+        for _ in 0..random.below(3) {
+            let at = pick(random, &self.numbers);
+            match random.below(6) {
+                0 | 1 if !self.names.is_empty() => {
+                    let name = NAMES[random.below(NAMES.len() as u64) as usize];
+                    bytes[pick(random, &self.names)..][..name.len()].copy_from_slice(name);
+                }
+                2 => {
+                    let near = (at + random.below(64) as usize).min(bytes.len() - 1);
+                    bytes[near] ^= 1 << random.below(8);
+                }
+                _ => {
+                    // The numbers that follow may be zero.
+                    let at = (at + 8 * random.below(3) as usize).min(bytes.len() - 8);
+                    let number = NUMBERS[random.below(NUMBERS.len() as u64) as usize];
+                    bytes[at..at + 8].copy_from_slice(&number.to_be_bytes());
+                }
+            }
+        }
+        let ends = [(); 2].map(|()| pick(random, &self.numbers));
+        let range = ends[0].min(ends[1])..ends[0].max(ends[1]);
+        match random.below(8) {
+            0 => drop(bytes.drain(range)),
+            1 => drop(bytes.splice(ends[0]..ends[0], bytes[range].to_vec())),
+            _ => {}
+        }
+        bytes
+    }
 }
 
 /// What an empty standby sends after the kind of its round.
@@ -219,15 +233,16 @@ fn the_receiver_of_a_round() {
     fs::write(scene.path("source/b-folder__/c-table___"), "changed").unwrap();
     Frame::Estimate(index.bytes).write(&mut live).unwrap();
     serve(Kind::Live, &index, &requests(&index), &mut live).unwrap();
+    let (whole, live) = (Stream::new(whole), Stream::new(live));
     scene.fuzz(|random, copy| {
         if random.below(3) == 0 {
-            receive(Kind::Live, copy, &mutate(random, &live))?;
+            receive(Kind::Live, copy, &live.mutate(random))?;
             // It patches the files of the first, although it answers other requests.
-            let _ = receive(Kind::Last, copy, &mutate(random, &whole));
+            let _ = receive(Kind::Last, copy, &whole.mutate(random));
             return Ok(());
         }
         let kind = [Kind::Snapshot, Kind::Last][random.below(2) as usize];
-        receive(kind, copy, &mutate(random, &whole))?;
+        receive(kind, copy, &whole.mutate(random))?;
         promote::build(copy, &Record::read(copy)?.unwrap(), false).map(drop)
     });
 }
@@ -236,11 +251,11 @@ fn the_receiver_of_a_round() {
 fn the_primary_of_a_round() {
     let scene = Scene::new();
     let index = scene.index();
-    let valid = requests(&index);
+    let valid = Stream::new(requests(&index));
     scene.fuzz(|random, _| {
         let kind = [Kind::Snapshot, Kind::Live, Kind::Last][random.below(3) as usize];
         let mut sent = Vec::new();
-        let served = serve(kind, &index, &mutate(random, &valid), &mut sent);
+        let served = serve(kind, &index, &valid.mutate(random), &mut sent);
         assert!(
             !sent
                 .windows(15)
@@ -258,7 +273,7 @@ fn the_receiver_of_an_older_move() {
         let mut stream = Vec::new();
         sender.pass(&root, None, is_last, &mut stream).unwrap();
         fs::write(scene.path("source/d-link____"), "shorter").unwrap();
-        (stream, is_last)
+        (Stream::new(stream), is_last)
     });
     scene.fuzz(|random, copy| {
         let [root, inodes] = ["_data", mirror::INODES].map(|name| {
@@ -268,7 +283,7 @@ fn the_receiver_of_an_older_move() {
         let mut receiver = Receiver::new(root, inodes);
         for (valid, is_last) in &passes {
             receiver.pass(
-                &mut &mutate(random, valid)[..],
+                &mut &valid.mutate(random)[..],
                 *is_last,
                 &Transfer::default(),
             )?;
