@@ -1,7 +1,9 @@
-//! The calls that every node keeps open beside its session, for orders about images and about moves of volumes.
+//! The calls that every node keeps open beside its session, for orders about images and about volumes.
 
 use agent::AgentStatus;
+use futures_util::TryStreamExt;
 use manager::Connector;
+use model::volume_orders::{Orders, Report};
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Status;
@@ -9,8 +11,6 @@ use wire::pb::image_directory::Holdings;
 
 /// The daemon's first pause after a failed call.
 const CALL_AGAIN: Duration = Duration::from_millis(500);
-/// A simulated host serves neither images nor volumes.
-const NO_PORT: u16 = 0;
 
 /// Calls each leader with which the agent has a session.
 pub(crate) async fn follow(connector: Connector, mut agent: watch::Receiver<AgentStatus>) {
@@ -21,7 +21,7 @@ pub(crate) async fn follow(connector: Connector, mut agent: watch::Receiver<Agen
                 return std::future::pending::<()>().await;
             };
             loop {
-                let _ = tokio::try_join!(images(&connector, leader), moves(&connector, leader));
+                let _ = tokio::try_join!(images(&connector, leader), volumes(&connector, leader));
                 tokio::time::sleep(CALL_AGAIN).await;
             }
         };
@@ -40,8 +40,10 @@ async fn images(connector: &Connector, leader: &str) -> Result<(), Status> {
     Ok(())
 }
 
-async fn moves(connector: &Connector, leader: &str) -> Result<(), Status> {
-    let mut orders = connector.follow_moves(leader, NO_PORT).await?;
-    while orders.next().await?.is_some() {}
+/// A simulated host serves no volumes, and has none.
+async fn volumes(connector: &Connector, leader: &str) -> Result<(), Status> {
+    let (_report, reported) = watch::channel(Report::default());
+    let mut messages = (connector.report_volumes(leader, reported, Orders::default())).await?;
+    while messages.try_next().await?.is_some() {}
     Ok(())
 }

@@ -119,6 +119,10 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
                     3 => database.move_to(&cluster, cluster.host("w2"))?,
                     _ => database.has_its_data(&cluster)?,
                 }
+                // The site's hosts are old under a new leader in the third round. This is the opposite case.
+                if round == 1 && has_standbys {
+                    protected::gets_a_backup_and_a_standby(&cluster, "db", "data")?;
+                }
             }
             Ok(())
         })?;

@@ -50,16 +50,11 @@ impl<'a> Site<'a> {
         Ok(site)
     }
 
-    fn claim(&self) -> Result<Value> {
-        let list = self.cluster.host("m1").api().get("/volumes?claims=1")?;
-        let mut claims = list["Starling"]["Claims"].as_array().into_iter().flatten();
-        let claim = claims.find(|it| it["Volume"] == "site");
-        claim.cloned().with_context(|| list.to_string())
-    }
-
     /// Adds a line to the page, and returns the primary.
     fn write(&mut self) -> Result<&'a Host> {
-        let claim = eventually("the volume is claimed", DEADLINE, || self.claim())?;
+        let claim = eventually("the volume is claimed", DEADLINE, || {
+            claim(self.cluster, "site")
+        })?;
         let primary = self
             .cluster
             .host(claim["Host"].as_str().context("no host")?);
@@ -87,18 +82,7 @@ impl<'a> Site<'a> {
         self.write()?;
         let written = Instant::now();
         self.is_served()?;
-        eventually("a backup is made", DEADLINE, || {
-            (self.cluster.host("m1")).cli_words("volume backup create site", &[])
-        })?;
-        eventually("the standby has the line", DEADLINE, || {
-            let (limit, claim) = (written.elapsed(), self.claim()?);
-            let age = claim["Standbys"]["Members"][0]["Age"].as_u64();
-            ensure!(
-                age.is_some_and(|it| Duration::from_nanos(it) < limit),
-                "{claim}"
-            );
-            Ok(())
-        })
+        is_protected(self.cluster, "site", written)
     }
 
     pub(super) fn recovers(&mut self) -> Result<()> {
@@ -110,4 +94,41 @@ impl<'a> Site<'a> {
         self.write()?.shut_down()?;
         self.is_served()
     }
+}
+
+fn claim(cluster: &Cluster, volume: &str) -> Result<Value> {
+    let list = cluster.host("m1").api().get("/volumes?claims=1")?;
+    let mut claims = list["Starling"]["Claims"].as_array().into_iter().flatten();
+    let claim = claims.find(|it| it["Volume"] == volume);
+    claim.cloned().with_context(|| list.to_string())
+}
+
+/// Makes a backup of the volume, and waits until its standby has what was `written` then.
+fn is_protected(cluster: &Cluster, volume: &str, written: Instant) -> Result<()> {
+    eventually("a backup is made", DEADLINE, || {
+        (cluster.host("m1")).cli_words("volume backup create", &[volume])
+    })?;
+    eventually("the standby has the line", DEADLINE, || {
+        let (limit, claim) = (written.elapsed(), claim(cluster, volume)?);
+        let age = claim["Standbys"]["Members"][0]["Age"].as_u64();
+        ensure!(
+            age.is_some_and(|it| Duration::from_nanos(it) < limit),
+            "{claim}"
+        );
+        Ok(())
+    })
+}
+
+/// Gives a service a standby for a while. Its primary sends a snapshot only once it has a lease.
+pub(super) fn gets_a_backup_and_a_standby(
+    cluster: &Cluster,
+    service: &str,
+    volume: &str,
+) -> Result<()> {
+    let (manager, began) = (cluster.host("m1"), Instant::now());
+    let add = "service update -d --label-add starling.standby=every=2s,failover=auto";
+    manager.cli_words(add, &[service])?;
+    is_protected(cluster, volume, began)?;
+    let remove = "service update -d --label-rm starling.standby";
+    manager.cli_words(remove, &[service]).map(drop)
 }

@@ -52,6 +52,7 @@ pub mod trust;
 pub mod user;
 pub mod validate;
 pub mod volume_backup;
+pub mod volume_orders;
 
 pub use actor::Actor;
 pub use change::{Change, NewTask, Proposal, Refusal};

@@ -266,17 +266,6 @@ pub struct Progress {
     pub checked: u64,
 }
 
-/// All that a node has to do for moves. Each list replaces the one before.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Orders {
-    /// The log index of the state that it reflects. A node never follows an older list after a newer one.
-    pub index: u64,
-    /// The orders. For each volume, those about earlier moves come first.
-    pub orders: Vec<Order>,
-    /// Changes when the node should ask for its [orders about standbys](crate::standby::Orders); 0 if it has none.
-    pub standbys: u64,
-}
-
 /// An order, which may be repeated any number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {

@@ -14,7 +14,7 @@ pub use state::{MAX_ERROR_CHARS, damage_problem};
 
 use crate::backup::S3Access;
 use crate::{BackupRunId, Claim, NodeId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -286,17 +286,6 @@ pub enum VolumeBackupChange {
         /// Why some are missing; empty otherwise.
         error: String,
     },
-}
-
-/// All that a node has to do for backups. Each list replaces the one before, and a node ends what it does not name.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Orders {
-    /// The log index of the state that it reflects. A node never follows an older list after a newer one.
-    pub index: u64,
-    /// The orders.
-    pub orders: Vec<Order>,
-    /// The repositories that they write, by name. The leader's state machine leaves this to the manager.
-    pub repositories: BTreeMap<String, Access>,
 }
 
 /// An order, which may be repeated any number of times.

@@ -46,6 +46,7 @@ pub mod standbys;
 #[cfg(test)]
 mod tests;
 mod times;
+pub mod volume_orders;
 
 pub use io::{
     Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, RouterAnswer, RouterCheck,

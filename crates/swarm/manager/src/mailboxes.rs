@@ -32,10 +32,6 @@ impl<T> Mailboxes<T> {
         receiver
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
-    }
-
     /// Gives each node the orders that `next` returns for it and its last ones, if any.
     pub(crate) fn deliver(&self, next: impl Fn(&NodeId, Option<&T>) -> Option<T>) {
         self.lock().retain(|(node, mailbox)| {
@@ -65,6 +61,6 @@ mod tests {
         assert_eq!((*a.borrow(), b.has_changed().unwrap()), (Some(1), false));
         drop((a, b));
         mailboxes.deliver(|_, _| None);
-        assert!(mailboxes.is_empty());
+        assert!(mailboxes.lock().is_empty());
     }
 }

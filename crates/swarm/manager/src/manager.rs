@@ -21,8 +21,7 @@ use crate::roles;
 use crate::server::NodeServer;
 use crate::standalone_containers::StandaloneContainerService;
 use crate::tunnel::{self, TunnelBroker};
-use crate::volume_backups::BackupBoard;
-use crate::volume_moves::{OrderBoard, VolumeMovesService};
+use crate::volume_orders::{self, VolumeService};
 use consensus::{Halt, Leadership, Member, Raft};
 use futures_util::future::BoxFuture;
 use isolation::Mutex;
@@ -74,9 +73,7 @@ struct Running {
     roles: JoinHandle<()>,
     notify: JoinHandle<()>,
     images: JoinHandle<()>,
-    moves: JoinHandle<()>,
-    backups: JoinHandle<()>,
-    standbys: JoinHandle<()>,
+    volumes: JoinHandle<()>,
     certificates: JoinHandle<()>,
 }
 
@@ -152,7 +149,7 @@ impl Manager {
                 raft: raft.clone(),
                 driver: handle,
                 doctor: Arc::new(doctor),
-                standbys: Arc::default(),
+                volumes: Arc::default(),
                 survey: Arc::default(),
                 images,
             };
@@ -180,16 +177,12 @@ impl Manager {
             let manager = Manager {
                 inner: Arc::new(inner),
             };
-            let board = OrderBoard::default();
-            let backups = Arc::new(BackupBoard::default());
-            let routes = manager.routes(&authorizer, board.clone(), Arc::clone(&backups));
+            let routes = manager.routes(&authorizer);
             let server = NodeServer::start(listener, credentials, authorizer, routes);
             let (here, node) = (manager.inner.here.clone(), manager.inner.node.clone());
             let images = isolation::plain::spawn(Arc::clone(&here.images).run());
-            let moves = isolation::plain::spawn(board.run(Arc::clone(&here.machine)));
             let notify = isolation::plain::spawn(crate::notify::run(here.clone()));
-            let backups = isolation::plain::spawn(backups.run(here.clone(), node.clone()));
-            let standbys = isolation::plain::spawn(crate::standbys::run(here.clone()));
+            let volumes = isolation::plain::spawn(volume_orders::run(here.clone(), node.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
@@ -198,9 +191,7 @@ impl Manager {
                 roles,
                 notify,
                 images,
-                moves,
-                backups,
-                standbys,
+                volumes,
                 certificates,
             });
             Ok(manager)
@@ -217,12 +208,7 @@ impl Manager {
         self.inner.here.standby_status()
     }
 
-    fn routes(
-        &self,
-        authorizer: &Authorizer,
-        board: OrderBoard,
-        backups: Arc<BackupBoard>,
-    ) -> Routes {
+    fn routes(&self, authorizer: &Authorizer) -> Routes {
         let inner = &*self.inner;
         let LocalControl {
             machine,
@@ -277,11 +263,9 @@ impl Manager {
             raft: raft.clone(),
             images,
         };
-        let moves = VolumeMovesService {
+        let volumes = VolumeService {
             authorizer: authorizer.clone(),
             here: inner.here.clone(),
-            board,
-            backups,
         };
         let logs = LogsService {
             authorizer,
@@ -297,7 +281,8 @@ impl Manager {
             .add_service(MembershipServer::new(inner.membership.clone()))
             .add_service(logs)
             .add_service(ImageDirectoryServer::new(images))
-            .add_service(VolumeMovesServer::new(moves))
+            .add_service(VolumeMovesServer::new(volumes.clone()))
+            .add_service(volumes.server())
             .add_service(GuestsServer::new(standalone_containers))
             .add_service(TunnelServer::from_arc(Arc::clone(&inner.tunnels)))
     }
@@ -506,9 +491,7 @@ impl Manager {
             driver,
             roles,
             notify,
-            moves,
-            backups,
-            standbys,
+            volumes,
             images,
             certificates,
         }) = running
@@ -518,9 +501,7 @@ impl Manager {
         roles.abort();
         notify.abort();
         images.abort();
-        moves.abort();
-        backups.abort();
-        standbys.abort();
+        volumes.abort();
         certificates.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();

@@ -22,7 +22,6 @@ pub mod membership;
 pub mod monitor;
 mod moves;
 mod networks;
-mod orders;
 mod presence;
 mod problems;
 mod routing;
@@ -35,6 +34,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod transfers;
+mod volume_link;
 mod volumes;
 
 pub use backups::{Backups, LocalBackups};

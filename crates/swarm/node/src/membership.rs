@@ -13,6 +13,7 @@ use crate::standalone_containers::{Link, StandaloneContainers};
 use crate::swarm::Membership;
 use crate::table::Table;
 use crate::transfers::Transfers;
+use crate::volume_link::VolumeLink;
 use agent::{AgentConfig, AgentHandle, ConnectError, Connector, Leave};
 use async_impl::async_impl;
 use backend::LocalState;
@@ -325,7 +326,7 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         copies.clone(),
         presence_port,
     );
-    let (managers, member) = (membership.connector.clone(), membership.clone());
+    let managers = membership.connector.clone();
     let agent = agent::run(AgentConfig {
         epoch: membership.epoch,
         node: membership.node.clone(),
@@ -345,20 +346,21 @@ async fn start(parts: &Parts, membership: Membership) -> anyhow::Result<Running>
         agent.status(),
     ))];
     watchers.push(isolation::plain::spawn(
-        Collector::of(parts).in_swarm(managers, agent.status()),
+        Collector::of(parts).in_swarm(managers.clone(), agent.status()),
     ));
     watchers.push(isolation::plain::spawn(
         parts.host.disk_space().clone().follow(),
     ));
-    let moves = transfers.moves(parts, copies.clone());
+    let volumes = VolumeLink::default();
+    let moves = transfers.moves(parts, volumes.clone(), copies.clone());
     let standbys = crate::standbys::follow(moves.clone(), Arc::clone(&transfers.standbys));
     watchers.push(isolation::plain::spawn(standbys));
-    watchers.push(isolation::plain::spawn(
-        moves.follow(agent.status(), transfers.port()),
-    ));
-    watchers.push(isolation::plain::spawn(
-        parts.backups.clone().follow(member, agent.status()),
-    ));
+    watchers.push(isolation::plain::spawn(moves.follow()));
+    let backups = parts.backups.clone();
+    let backups = backups.follow(membership.cluster.clone(), volumes.clone());
+    watchers.push(isolation::plain::spawn(backups));
+    let calling = volumes.follow(managers, agent.status(), transfers.port());
+    watchers.push(isolation::plain::spawn(calling));
     watchers.push(isolation::plain::spawn(
         copies.follow(agent.status(), transfers.port()),
     ));

@@ -7,22 +7,18 @@ mod send;
 pub(crate) use receive::copied;
 pub(crate) use send::{Grants, ORDER_WAIT, socket_pair};
 
-use crate::copies::{Copies, back_off};
-use crate::orders::{self, CALL_AGAIN, Call, REPORT_LIMIT};
-use agent::AgentStatus;
+use crate::copies::Copies;
+use crate::volume_link::{self, Reported, VolumeLink};
 use engine::{Engine, Lease, VolumeMark};
-use futures_util::stream::{StreamExt, TryStreamExt, try_unfold};
-use manager::Connector;
 use model::MoveId;
-use model::moves::{News, Order, Orders, Report};
+use model::moves::{News, Order, Report};
+use model::volume_orders::{Answer, Part};
 use peers::Peers;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::sleep;
 
 /// The pause before an order is repeated that failed on the disk.
 const OBEY_AGAIN: Duration = Duration::from_secs(10);
@@ -34,22 +30,18 @@ type Key = (MoveId, String);
 #[derive(Clone)]
 pub(crate) struct Moves {
     pub(crate) engine: Engine,
-    pub(crate) managers: Connector,
+    pub(crate) link: VolumeLink,
     pub(crate) peers: Peers,
     pub(crate) copies: Copies,
     grants: Arc<Grants>,
-    /// The leader that has sent the orders. It is set again for each call, because a leader forgets reports with its term.
-    pub(crate) leader: watch::Sender<Option<String>>,
-    /// The last [`Orders::standbys`].
-    pub(crate) standby_version: watch::Sender<u64>,
 }
 
 /// What runs for an order, until the order is gone.
 enum Job {
     Receiving(receive::Receiving),
-    /// Repeats the order's result.
+    /// Keeps the order's result in the report.
     Reporting {
-        _task: AbortOnDropHandle<()>,
+        _result: Reported,
     },
 }
 
@@ -75,53 +67,31 @@ fn key(order: &Order) -> Option<Key> {
 impl Moves {
     pub(crate) fn new(
         engine: Engine,
-        managers: Connector,
+        link: VolumeLink,
         peers: Peers,
         copies: Copies,
         grants: Arc<Grants>,
     ) -> Moves {
         Moves {
             engine,
-            managers,
+            link,
             peers,
             copies,
             grants,
-            leader: watch::Sender::default(),
-            standby_version: watch::Sender::default(),
         }
     }
 
-    /// Follows each leader while the agent runs. `port` is the one on which this node serves volumes.
-    pub(crate) async fn follow(self, agent: watch::Receiver<AgentStatus>, port: u16) {
-        let (orders, to_obey) = watch::channel(Orders::default());
-        let listen = orders::listen(agent, |it| self.call(it, port), |it| it.index, orders);
-        // A new leader must not interrupt an order: its thread would go on, and could undo a later order.
-        tokio::select! {
-            () = listen => {}
-            () = self.obey_all(to_obey) => {}
-            () = self.report_copies() => {}
-        }
+    /// Never returns.
+    pub(crate) async fn follow(self) {
+        tokio::join!(self.obey_all(), self.report_copies());
     }
 
-    fn call(&self, leader: String, port: u16) -> Call<'_, Orders> {
-        Box::pin(async move {
-            let incoming = self.managers.follow_moves(&leader, port).await?;
-            self.leader.send_replace(Some(leader));
-            let lists = try_unfold(incoming, |mut incoming| async move {
-                Ok(incoming.next().await?.map(|next| (next, incoming)))
-            });
-            let version = self.standby_version.clone();
-            let note = move |it: &Orders| {
-                version.send_if_modified(|old| std::mem::replace(old, it.standbys) != it.standbys);
-            };
-            Ok(lists.inspect_ok(note).boxed())
-        })
-    }
-
-    async fn obey_all(&self, mut orders: watch::Receiver<Orders>) {
+    /// A new list must not interrupt an order: its thread would go on, and could undo a later order.
+    async fn obey_all(&self) {
+        let mut orders = self.link.orders();
         let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
         loop {
-            let now = orders.borrow_and_update().orders.clone();
+            let now = orders.borrow_and_update().moves.clone();
             let keys: Vec<Key> = now.iter().filter_map(key).collect();
             jobs.retain(|key, _| keys.contains(key));
             self.grants.keep_only(&now);
@@ -136,7 +106,7 @@ impl Moves {
             let removed =
                 async { while events.recv().await.is_ok_and(|it| it.action != "destroy") {} };
             tokio::select! {
-                _ = orders.changed() => {}
+                () = volume_link::changed(&mut orders, |orders| orders.moves == now) => {}
                 () = removed, if !now.is_empty() => {}
                 () = sleep(OBEY_AGAIN), if has_failed => {}
             }
@@ -217,41 +187,23 @@ impl Moves {
     }
 
     fn reporting(&self, key: &Key, news: News) -> Job {
-        let (moves, key) = (self.clone(), key.clone());
-        let task = isolation::plain::spawn(async move { moves.repeat(&key, news).await });
-        let _task = AbortOnDropHandle::new(task);
-        Job::Reporting { _task }
+        let _result = self.link.report(part(key, news));
+        Job::Reporting { _result }
     }
 
-    /// Returns whether the leader has taken the report.
-    async fn report(&self, (id, volume): &Key, news: News) -> bool {
-        let Some(leader) = self.leader.borrow().clone() else {
-            return false;
-        };
-        let report = Report {
-            id: id.clone(),
-            volume: volume.clone(),
-            news,
-        };
-        let answer = timeout(REPORT_LIMIT, self.managers.report_move(&leader, &report)).await;
-        matches!(answer, Ok(Ok(())))
+    /// Waits for a leader, and returns whether it has taken the report.
+    async fn report(&self, key: &Key, news: News) -> bool {
+        self.link.ask(part(key, news)).await == Answer::Recorded
     }
 
     /// Reports to this leader and to each later one. Never returns.
     pub(crate) async fn repeat(&self, key: &Key, news: News) {
-        let mut leaders = self.leader.subscribe();
-        loop {
-            let deliver = async {
-                let mut pause = CALL_AGAIN;
-                while !self.report(key, news.clone()).await {
-                    back_off(&mut pause).await;
-                }
-                std::future::pending::<()>().await;
-            };
-            tokio::select! {
-                () = deliver => {}
-                _ = leaders.changed() => {}
-            }
-        }
+        let _reported = self.link.report(part(key, news));
+        std::future::pending::<()>().await;
     }
+}
+
+fn part((id, volume): &Key, news: News) -> Part {
+    let (id, volume) = (id.clone(), volume.clone());
+    Part::Move(Report { id, volume, news })
 }

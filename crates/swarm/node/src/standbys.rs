@@ -10,13 +10,14 @@ mod stored;
 pub(crate) use host::StandbyState;
 
 use crate::moves::{Moves, blocking};
-use crate::orders::CALL_AGAIN;
+use crate::volume_link::{self, CALL_AGAIN};
 use copy::Keeping;
 use engine::{Engine, Lease, boot_time};
 use futures_util::future::{BoxFuture, join_all};
 use model::StandbyId;
 use model::standby::lease::RENEWAL;
 use model::standby::{CopyReport, Orders, Primary, Report, Snapshot};
+use model::volume_orders::{Answer, Part, STANDBY_ANSWER_LIMIT};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// The time limit of a call to the leader or to a standby. Two attempts fit into what is left of a lease.
+/// The time limit of a call to a standby. Two attempts fit into what is left of a lease.
 const CALL_LIMIT: Duration = Duration::from_secs(4);
 
 /// A report and its answer.
@@ -73,32 +74,28 @@ async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
 }
 
 impl Standbys {
-    /// Calls the leader in each period, unless this node has nothing to do with standbys.
+    /// Reports in each period, which renews the leases, unless this node has nothing to do with standbys.
     async fn keep_asking(&self, fresh: &watch::Sender<Exchange>) {
-        let (mut leaders, mut versions) = (
-            self.moves.leader.subscribe(),
-            self.moves.standby_version.subscribe(),
-        );
+        let link = &self.moves.link;
+        let (mut calls, mut lists) = (link.calls(), link.orders());
         let (mut copies, mut pause) = (BTreeMap::new(), CALL_AGAIN);
         self.keep_copies(&mut copies);
         loop {
-            let (leader, version) = (
-                leaders.borrow_and_update().clone(),
-                *versions.borrow_and_update(),
-            );
+            let has_called = *calls.borrow_and_update();
+            let version = lists.borrow_and_update().standby_version;
             let (report, is_whole) = self.report(&copies).await;
             let is_idle = is_whole
                 && version == 0
                 && report == Report::default()
                 && *self.state.leases.borrow().orders() == Orders::default();
-            if let Some(leader) = leader.filter(|_| !is_idle) {
+            let is_due = has_called && !is_idle;
+            if is_due {
+                // A lease counts from before the report that its answer names was sent.
                 let asked = boot_time();
-                let answer = tokio::select! {
-                    answer = timeout(CALL_LIMIT, self.moves.managers.report_standbys(&leader, &report)) => answer,
-                    _ = leaders.changed() => continue,
-                };
+                let asking = link.ask(Part::Standbys(report.clone()));
+                let answer = timeout(STANDBY_ANSWER_LIMIT, asking).await;
                 pause = RENEWAL.min(pause * 2);
-                if let Ok(Ok(orders)) = answer {
+                if let Ok(Answer::Standbys(orders)) = answer {
                     match self.state.follow(orders.clone(), asked).await {
                         Ok(()) => drop(fresh.send_replace((report, orders))),
                         Err(error) => {
@@ -110,10 +107,10 @@ impl Standbys {
                 }
             }
             tokio::select! {
-                _ = leaders.changed() => pause = CALL_AGAIN,
-                _ = versions.changed() => {}
+                _ = calls.changed() => pause = CALL_AGAIN,
+                () = volume_link::changed(&mut lists, |list| list.standby_version == version) => {}
                 () = self.state.news.notified() => {}
-                () = sleep(pause), if !is_idle && self.moves.leader.borrow().is_some() => {}
+                () = sleep(pause), if is_due => {}
             }
         }
     }

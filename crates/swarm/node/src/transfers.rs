@@ -5,6 +5,7 @@ use crate::copies::Copies;
 use crate::membership::Parts;
 use crate::moves::{Grants, Moves};
 use crate::standbys::StandbyState;
+use crate::volume_link::VolumeLink;
 use agent::{AgentStatus, ProgressFn};
 use async_impl::async_impl;
 use executor::{NotSent, OtherNodes};
@@ -134,10 +135,9 @@ impl Transfers {
         Fetcher(self.peers.clone())
     }
 
-    pub(crate) fn moves(&self, parts: &Parts, copies: Copies) -> Moves {
-        let (engine, managers) = (parts.engine.clone(), self.directory.managers.clone());
-        let grants = Arc::clone(&self.grants);
-        Moves::new(engine, managers, self.peers.clone(), copies, grants)
+    pub(crate) fn moves(&self, parts: &Parts, link: VolumeLink, copies: Copies) -> Moves {
+        let (engine, grants) = (parts.engine.clone(), Arc::clone(&self.grants));
+        Moves::new(engine, link, self.peers.clone(), copies, grants)
     }
 
     /// Gives the standbys their last rounds, after this host's tasks have stopped.

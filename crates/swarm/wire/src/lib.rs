@@ -17,11 +17,13 @@ pub mod facts;
 pub mod log;
 pub mod logs;
 mod moves;
+pub mod older;
 mod redacted;
 pub mod routing;
 pub mod standbys;
 mod template;
 mod volume_backups;
+pub mod volume_orders;
 
 pub use error::DecodeError;
 
@@ -89,5 +91,9 @@ pub mod pb {
     /// Orders and reports for moves of volumes (`volume_moves.proto`).
     pub mod volume_moves {
         tonic::include_proto!("starling.volume_moves");
+    }
+    /// A node's report about its volumes, and its orders (`volume_orders.proto`).
+    pub mod volume_orders {
+        tonic::include_proto!("starling.volume_orders");
     }
 }

@@ -8,7 +8,7 @@ use crate::pb::objects::{self, move_change};
 use crate::pb::volume_moves::{self as pb, order, report};
 use model::MoveId;
 use model::moves::{
-    Image, Leftover, Move, MoveChange, News, Order, Orders, Pass, Progress, Report, Source,
+    Image, Leftover, Move, MoveChange, News, Order, Pass, Progress, Report, Source,
 };
 use std::sync::Arc;
 
@@ -16,7 +16,6 @@ messages! {
     Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error }
     Progress = objects::MoveProgress { bytes = received, total, checked }
     Leftover = objects::MoveLeftover { id, node, host, mark }
-    Orders = pb::Orders { index, orders, standbys }
     Image = pb::Image { reference, id, registry_auth }
 }
 
@@ -181,9 +180,9 @@ impl Wire<pb::Order> for Order {
     }
 }
 
-impl From<&Report> for pb::Report {
-    fn from(report: &Report) -> Self {
-        let news = match &report.news {
+impl Wire<pb::Report> for Report {
+    fn to_wire(&self) -> pb::Report {
+        let news = match &self.news {
             News::Progress { pass, progress } => {
                 report::News::Progress(write_pass("", *pass, *progress, false))
             }
@@ -194,16 +193,12 @@ impl From<&Report> for pb::Report {
             News::Gone => report::News::Gone(true),
         };
         pb::Report {
-            id: report.id.to_string(),
-            volume: report.volume.clone(),
+            id: self.id.to_string(),
+            volume: self.volume.clone(),
             news: Some(news),
         }
     }
-}
-
-impl TryFrom<pb::Report> for Report {
-    type Error = DecodeError;
-    fn try_from(report: pb::Report) -> Result<Self, DecodeError> {
+    fn from_wire(report: pb::Report) -> Result<Self, DecodeError> {
         let news = match need("the news of a move", report.news)? {
             report::News::Progress(it) => {
                 let (pass, progress) = (Pass::from_wire(it.pass)?, OrDefault.read(it.progress)?);
@@ -222,3 +217,5 @@ impl TryFrom<pb::Report> for Report {
         })
     }
 }
+
+exported!(Report = pb::Report);

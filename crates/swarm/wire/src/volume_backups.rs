@@ -7,8 +7,8 @@ use crate::pb::volume_backups::{self as pb, report};
 use crate::pb::{log, objects};
 use model::Claim;
 use model::volume_backup::{
-    Access, ClaimBackups, Failure, Location, News, Order, Orders, Policy, Progress, Report,
-    Retention, Run, Saved, SnapshotOptions, Target, VolumeBackupChange, VolumeBackups,
+    Access, ClaimBackups, Failure, Location, News, Order, Policy, Progress, Report, Retention, Run,
+    Saved, SnapshotOptions, Target, VolumeBackupChange, VolumeBackups,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,6 @@ messages! {
     Progress = objects::BackupProgress { bytes = done, total, steps }
     Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause }
     Failure = objects::BackupFailure { run, at, count, error }
-    Orders = pb::Orders { index, orders, repositories }
     Access = pb::Access { location: LOCATION, name, master_key, key_file }
     Report = pb::Report { id, volume, news: Required("the news of a backup") }
 }

@@ -1,5 +1,5 @@
 //! What a node and the leader exchange about standbys. The node sends a [`Report`], and the answer has all its
-//! [`Orders`]. The leader confirms its quorum first, and a node makes one call at a time, so orders never go back.
+//! [`Orders`]. The leader confirms its quorum first, and a node waits for one answer at a time, so orders never go back.
 
 use crate::moves::{Image, Pass};
 use crate::{MoveId, NodeId, StandbyId};

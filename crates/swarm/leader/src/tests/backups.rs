@@ -1,6 +1,7 @@
 //! Backups of volumes: policies, the start of runs, and reports. The tests play the part of the nodes.
 
 mod images;
+mod lists;
 mod stops;
 mod times;
 

@@ -42,7 +42,7 @@ pub(crate) struct LocalControl {
     pub(crate) images: Arc<ImageDirectory>,
     pub(crate) survey: Arc<tokio::sync::Mutex<Option<problems::Survey>>>,
     pub(crate) kept_logs: Arc<KeptLogs>,
-    pub(crate) standbys: Arc<crate::standbys::StandbyBoard>,
+    pub(crate) volumes: Arc<crate::volume_orders::VolumeBoard>,
 }
 
 impl LocalControl {

@@ -3,49 +3,26 @@
 use super::job::{Answer, Job, Owner, Part};
 use super::run::{Identity, Run, Terms};
 use super::{Backups, images};
-use crate::orders::{self, Call, REPORT_LIMIT};
-use crate::swarm::Membership;
-use agent::AgentStatus;
+use crate::volume_link::VolumeLink;
 use async_impl::async_impl;
-use futures_util::stream::{StreamExt, try_unfold};
-use manager::Connector;
-use model::volume_backup::{Access, IMAGES_REPOSITORY, Order, Orders, Phase, Report};
-use model::{BackupRunId, ClusterId};
+use model::volume_backup::{Access, IMAGES_REPOSITORY, Order, Phase, Report};
+use model::{BackupRunId, ClusterId, volume_orders};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
-use tokio::time::timeout;
-use tonic::Code;
 
-/// Whichever manager the agent has its session with.
+/// Whichever manager leads.
 struct Leader {
     cluster: ClusterId,
-    managers: Connector,
-    agent: watch::Receiver<AgentStatus>,
-}
-
-impl Leader {
-    fn call(&self, address: String) -> Call<'_, Orders> {
-        Box::pin(async move {
-            let incoming = self.managers.follow_backups(&address).await?;
-            let lists = try_unfold(incoming, |mut incoming| async move {
-                Ok(incoming.next().await?.map(|next| (next, incoming)))
-            });
-            Ok(lists.boxed())
-        })
-    }
+    link: VolumeLink,
 }
 
 #[async_impl]
 impl Owner for Leader {
     async fn tell(&self, report: Report) -> Answer {
-        let Some(leader) = self.agent.borrow().leader.clone() else {
-            return Answer::Unknown;
-        };
-        match timeout(REPORT_LIMIT, self.managers.report_backup(&leader, &report)).await {
-            Ok(Ok(())) => Answer::Accepted,
-            Ok(Err(status)) if status.code() == Code::FailedPrecondition => Answer::Refused,
-            Ok(Err(_)) | Err(_) => Answer::Unknown,
+        match self.link.ask(volume_orders::Part::Backup(report)).await {
+            volume_orders::Answer::Recorded => Answer::Accepted,
+            _ => Answer::Refused,
         }
     }
 }
@@ -99,27 +76,16 @@ impl Jobs {
 }
 
 impl Backups {
-    /// Follows each leader while the agent runs.
-    pub(crate) async fn follow(self, membership: Membership, agent: watch::Receiver<AgentStatus>) {
-        let leader = Arc::new(Leader {
-            cluster: membership.cluster,
-            managers: membership.connector,
-            agent: agent.clone(),
-        });
-        let (sender, mut lists) = watch::channel(Orders::default());
-        let listen = orders::listen(agent, |it| leader.call(it), |it| it.index, sender);
-        let obey = async {
-            let mut jobs = Jobs::default();
-            while lists.changed().await.is_ok() {
-                let list = lists.borrow_and_update().clone();
-                jobs.obey(&list.orders, &|order, terms| {
-                    self.start(order, &list.repositories, terms, leader.clone())
-                });
-            }
-        };
-        tokio::select! {
-            () = listen => {}
-            () = obey => {}
+    /// Never returns.
+    pub(crate) async fn follow(self, cluster: ClusterId, link: VolumeLink) {
+        let (mut lists, mut jobs) = (link.orders(), Jobs::default());
+        let leader = Arc::new(Leader { cluster, link });
+        lists.mark_changed();
+        while lists.changed().await.is_ok() {
+            let list = lists.borrow_and_update().clone();
+            jobs.obey(&list.backups, &|order, terms| {
+                self.start(order, &list.repositories, terms, leader.clone())
+            });
         }
     }
 
@@ -190,7 +156,7 @@ mod tests {
     #[async_impl]
     impl Owner for Absent {
         async fn tell(&self, _: Report) -> Answer {
-            Answer::Unknown
+            std::future::pending().await
         }
     }
 

@@ -1,8 +1,6 @@
 //! A job works on some repositories, and reports on each of them for as long as it is wanted.
 
 use super::turns::Turn;
-use crate::copies::back_off;
-use crate::orders::CALL_AGAIN;
 use async_trait::async_trait;
 use futures_util::future::{BoxFuture, join_all};
 use model::BackupRunId;
@@ -16,7 +14,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The time between two reports in one phase. It is also how soon a new leader has the latest one.
+/// The time between two reports in one phase.
 const REPORT_PERIOD: Duration = Duration::from_secs(2);
 
 /// What has become of a report.
@@ -26,13 +24,12 @@ pub(super) enum Answer {
     Accepted,
     /// It is not.
     Refused,
-    /// Nobody has answered.
-    Unknown,
 }
 
 /// Whoever has begun a job: the leader, or this host's schedule.
 #[async_trait]
 pub(super) trait Owner: Send + Sync {
+    /// Waits for as long as there is no leader.
     async fn tell(&self, report: Report) -> Answer;
 }
 
@@ -109,10 +106,9 @@ impl Part {
         })
     }
 
-    /// Repeats the latest news until the owner refuses it. One report is under way at a time, so none overtakes another.
+    /// Reports the latest news until the owner refuses it. One report is under way at a time, so none overtakes another.
     async fn keep_reporting(&self, id: &BackupRunId, owner: &dyn Owner) {
-        let (mut latest, mut pause) = (self.news.subscribe(), CALL_AGAIN);
-        let mut logged = None;
+        let (mut latest, mut logged) = (self.news.subscribe(), None);
         loop {
             let (mut news, mut phase) = (latest.borrow_and_update().clone(), None);
             if let News::Progress(now, progress) = &mut news {
@@ -121,25 +117,17 @@ impl Part {
             }
             let (id, volume) = (id.clone(), self.name.clone());
             // The leader logs each report of pruning as progress, so repeating one would hide a prune that is stuck.
-            let answer = if logged.as_ref() == Some(&news) {
-                Answer::Accepted
-            } else {
+            if logged.as_ref() != Some(&news) {
                 let news = news.clone();
-                owner.tell(Report { id, volume, news }).await
-            };
-            match answer {
-                Answer::Refused => return self.unwanted.cancel(),
-                Answer::Accepted => {
-                    self.accepted.send_replace(phase);
-                    logged = (phase == Some(Phase::Pruning)).then_some(news);
-                    pause = CALL_AGAIN;
+                if owner.tell(Report { id, volume, news }).await == Answer::Refused {
+                    return self.unwanted.cancel();
                 }
-                Answer::Unknown => {}
             }
+            self.accepted.send_replace(phase);
+            logged = (phase == Some(Phase::Pruning)).then_some(news);
             tokio::select! {
                 _ = latest.changed() => {}
-                () = sleep(REPORT_PERIOD), if answer == Answer::Accepted => {}
-                () = back_off(&mut pause), if answer == Answer::Unknown => {}
+                () = sleep(REPORT_PERIOD) => {}
             }
         }
     }
@@ -199,7 +187,10 @@ mod tests {
         async fn tell(&self, report: Report) -> Answer {
             let (answer, answered) = oneshot::channel();
             self.0.send((report, answer)).unwrap();
-            answered.await.unwrap_or(Answer::Unknown)
+            match answered.await {
+                Ok(answer) => answer,
+                Err(_) => std::future::pending().await,
+            }
         }
     }
 
@@ -244,16 +235,13 @@ mod tests {
         go.send(()).unwrap();
         tokio::task::yield_now().await;
         of_saving.send(Answer::Accepted).unwrap();
-        let unanswered = next_pruning(&mut questions).await;
-        unanswered.send(Answer::Unknown).unwrap();
-        let repeated = next_pruning(&mut questions).await;
+        let of_pruning = next_pruning(&mut questions).await;
+        tokio::task::yield_now().await;
         assert!(pruned.try_recv().is_err());
-        repeated.send(Answer::Accepted).unwrap();
+        of_pruning.send(Answer::Accepted).unwrap();
         pruned.await.unwrap();
-        for _ in 0..2 {
-            let (result, _unanswered) = questions.recv().await.unwrap();
-            assert!(matches!(result.news, News::Ended { .. }), "it is repeated");
-        }
+        let (result, _unanswered) = questions.recv().await.unwrap();
+        assert!(matches!(result.news, News::Ended { .. }));
     }
 
     #[tokio::test]

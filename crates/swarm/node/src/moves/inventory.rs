@@ -1,10 +1,11 @@
 //! Tells each leader which copies of claimed volumes this node has, and which other named volumes.
 
-use super::{CALL_AGAIN, Moves, REPORT_LIMIT, blocking};
-use crate::copies::back_off;
+use super::{Moves, blocking};
+use crate::volume_link::Reported;
 use engine::Engine;
 use model::copies::{Copies, MAX_COPIES, Usage, VolumeCopy, bounded};
 use model::named_volumes::{NamedVolume, NamedVolumes};
+use model::volume_orders::Part;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -18,6 +19,8 @@ const LONGEST_PERIOD: Duration = Duration::from_secs(10 * 60);
 const MEASURE_REST: u32 = 20;
 /// The same for reading the marks, which the leader needs sooner.
 const LIST_REST: u32 = 10;
+/// The pause after the marks could not be read.
+const LIST_AGAIN: Duration = Duration::from_secs(2);
 
 /// The last measurements, by name and mark.
 type Measured = BTreeMap<(String, String), Usage>;
@@ -78,65 +81,54 @@ impl Moves {
     }
 
     async fn keep_telling(&self, mut measured: watch::Receiver<Measured>) {
-        let (mut leaders, mut changes) = (self.leader.subscribe(), self.engine.volume_changes());
-        let (mut told, mut pause) = (None, CALL_AGAIN);
+        let (mut calls, mut changes) = (self.link.calls(), self.engine.volume_changes());
+        let mut told: Option<(Copies, Reported)> = None;
+        // The link outlives this loop.
+        let _ = calls.wait_for(|has_called| *has_called).await;
         loop {
             changes.mark_unchanged();
-            let (leader, began) = (leaders.borrow_and_update().clone(), Instant::now());
+            let began = Instant::now();
             let listed = blocking(&self.engine, list).await;
-            let rest = began.elapsed() * LIST_REST;
+            let (rest, has_failed) = (began.elapsed() * LIST_REST, listed.is_err());
             let usage = measured.borrow_and_update().clone();
-            let is_done = match (leader, listed) {
-                (None, _) => true,
-                (Some(leader), Ok(list)) => self.tell(&leader, list, &usage, &mut told).await,
-                (_, Err(error)) => {
-                    tracing::warn!(%error, "cannot list this host's copies of claimed volumes");
-                    false
+            match listed {
+                Ok((list, named)) => {
+                    let (count, copies) = (list.len(), with_usage(list, named, &usage));
+                    told.take_if(|(last, _)| *last != copies);
+                    if told.is_none() {
+                        if count > MAX_COPIES {
+                            tracing::warn!(
+                                count,
+                                "the swarm knows only {MAX_COPIES} of this host's copies of volumes"
+                            );
+                        }
+                        told = Some((copies.clone(), self.link.report(Part::Copies(copies))));
+                    }
                 }
-            };
-            if is_done {
-                pause = CALL_AGAIN;
+                Err(error) => {
+                    tracing::warn!(%error, "cannot list this host's copies of claimed volumes");
+                }
             }
             sleep(rest).await;
             tokio::select! {
-                _ = leaders.changed() => told = None,
-                // Repeating the report also corrects one that was overtaken by an earlier attempt.
-                _ = measured.changed() => told = None,
+                _ = calls.changed() => told = None,
+                _ = measured.changed() => {}
                 _ = changes.changed() => {}
-                () = back_off(&mut pause), if !is_done => {}
+                () = sleep(LIST_AGAIN), if has_failed => {}
             }
         }
     }
+}
 
-    /// Returns whether the leader has the list. `told` is the last one that it has confirmed.
-    async fn tell(
-        &self,
-        leader: &str,
-        (list, named): (Vec<VolumeCopy>, Vec<NamedVolume>),
-        usage: &Measured,
-        told: &mut Option<Copies>,
-    ) -> bool {
-        let count = list.len();
-        let mut list = bounded(list);
-        for copy in &mut list {
-            copy.usage = usage.get(&(copy.name.clone(), copy.mark.clone())).copied();
-        }
-        let copies = Copies {
-            is_reported: true,
-            named: Some(NamedVolumes::bounded(named, &list)),
-            list: list.into(),
-        };
-        if told.as_ref() != Some(&copies) {
-            if count > MAX_COPIES {
-                tracing::warn!(
-                    count,
-                    "the swarm knows only {MAX_COPIES} of this host's copies of volumes"
-                );
-            }
-            let answer = timeout(REPORT_LIMIT, self.managers.report_copies(leader, &copies)).await;
-            *told = matches!(answer, Ok(Ok(()))).then_some(copies);
-        }
-        told.is_some()
+fn with_usage(list: Vec<VolumeCopy>, named: Vec<NamedVolume>, usage: &Measured) -> Copies {
+    let mut list = bounded(list);
+    for copy in &mut list {
+        copy.usage = usage.get(&(copy.name.clone(), copy.mark.clone())).copied();
+    }
+    Copies {
+        is_reported: true,
+        named: Some(NamedVolumes::bounded(named, &list)),
+        list: list.into(),
     }
 }
 

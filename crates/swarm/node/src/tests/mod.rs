@@ -19,6 +19,7 @@ mod rotation;
 mod session;
 mod standalone_containers;
 mod tunnel;
+mod volume_link;
 
 use crate::swarm::{Init, Join, Swarm, SwarmConfig, join_tokens};
 use model::control::{Query, Selector, Write, Written};

@@ -6,3 +6,4 @@ mod messages;
 mod round_trip;
 mod routing;
 mod secrets;
+mod volume_orders;

@@ -588,23 +588,6 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
         .boxed()
 }
 
-proptest! {
-    #[test]
-    fn orders_and_reports_of_moves_round_trip(orders in move_orders(), report in move_report()) {
-        use wire::pb::volume_moves as pb;
-        prop_assert_eq!(model::moves::Orders::try_from(pb::Orders::from(&orders)).unwrap(), orders);
-        prop_assert_eq!(model::moves::Report::try_from(pb::Report::from(&report)).unwrap(), report);
-    }
-
-    #[test]
-    fn orders_and_reports_of_backups_round_trip(orders in volume_backups::orders(), report in volume_backups::report()) {
-        use model::volume_backup::{Orders, Report};
-        use wire::pb::volume_backups as pb;
-        prop_assert_eq!(Orders::try_from(pb::Orders::from(&orders)).unwrap(), orders);
-        prop_assert_eq!(Report::try_from(pb::Report::from(&report)).unwrap(), report);
-    }
-}
-
 #[test]
 fn an_invalid_argument_keeps_its_code_and_field() {
     use model::reason::{Code, Field};

@@ -96,7 +96,7 @@ pub fn move_change() -> BoxedStrategy<MoveChange> {
     .boxed()
 }
 
-pub fn move_orders() -> BoxedStrategy<Orders> {
+pub fn move_orders() -> BoxedStrategy<Vec<Order>> {
     let addr = any::<([u8; 4], u16)>().prop_map(SocketAddr::from);
     let source = (id(), text(), of(addr)).prop_map(|(node, hostname, addr)| Source {
         node,
@@ -135,13 +135,7 @@ pub fn move_orders() -> BoxedStrategy<Orders> {
             name: it.3,
         }),
     ];
-    (any::<u64>(), vec(order, 0..3))
-        .prop_map(|(index, orders)| Orders {
-            index,
-            orders,
-            standbys: !index,
-        })
-        .boxed()
+    vec(order, 0..3).boxed()
 }
 
 pub fn move_report() -> BoxedStrategy<Report> {

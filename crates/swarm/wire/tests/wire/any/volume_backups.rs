@@ -7,7 +7,7 @@ use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option::of;
 use proptest::prelude::*;
 use proptest::sample::select;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -174,7 +174,7 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
     .boxed()
 }
 
-pub fn orders() -> BoxedStrategy<Orders> {
+pub fn orders() -> BoxedStrategy<(Vec<Order>, BTreeMap<String, Access>)> {
     let volumes = vec((claim().prop_map(Arc::new), retention()).boxed(), 0..2);
     let order = prop_oneof![
         (id(), volumes, snapshot(), any::<bool>()).prop_map(|it| Order::Volumes {
@@ -192,12 +192,7 @@ pub fn orders() -> BoxedStrategy<Orders> {
         key_file: it.3,
     });
     let repositories = btree_map(text(), access, 0..2);
-    let orders = (any::<u64>(), vec(order, 0..3), repositories).prop_map(|it| Orders {
-        index: it.0,
-        orders: it.1,
-        repositories: it.2,
-    });
-    orders.boxed()
+    (vec(order, 0..3), repositories).boxed()
 }
 
 pub fn report() -> BoxedStrategy<Report> {

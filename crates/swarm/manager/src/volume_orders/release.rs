@@ -1,0 +1,56 @@
+//! Releases the claim of a volume that its node is about to remove.
+
+use crate::Connector;
+use crate::control::LocalControl;
+use model::change::RequestId;
+use model::control::{ControlError, Write, WriteRequest};
+use model::{Actor, NodeId};
+use std::sync::Arc;
+use tonic::Status;
+use wire::pb::volume_moves::Removal;
+use wire::pb::volume_moves::volume_moves_client::VolumeMovesClient;
+
+impl Connector {
+    /// Releases the claim of a volume that this node is to remove.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` with the reason if a service needs it, and `Unimplemented` if the leader is too old.
+    pub async fn release_unused(
+        &self,
+        leader: &str,
+        volume: &str,
+        force: bool,
+    ) -> Result<(), Status> {
+        let mut moves = VolumeMovesClient::new(self.channel(leader).await?);
+        let volume = volume.to_owned();
+        moves.release(Removal { volume, force }).await.map(drop)
+    }
+}
+
+/// The leader's end of [`Connector::release_unused`].
+pub(crate) async fn serve(
+    here: &LocalControl,
+    node: NodeId,
+    Removal { volume, force }: Removal,
+) -> Result<(), Status> {
+    // A node must not fill the audit log with names of its choice.
+    let claim = here.machine.view().claim(&volume).cloned();
+    if claim.is_none_or(|claim| claim.node != node) {
+        return Err(Status::aborted("the claim has changed: try again"));
+    }
+    let request = WriteRequest {
+        id: RequestId(u128::from_ne_bytes(pki::random::bytes())),
+        actor: Arc::new(Actor::root()),
+        write: Write::ReleaseUnused {
+            volume,
+            node,
+            force,
+        },
+        retry_after: None,
+    };
+    match here.driver.write(request).await {
+        Ok(_) => Ok(()),
+        Err(ControlError::FailedPrecondition(why)) => Err(Status::failed_precondition(why)),
+        Err(error) => Err(Status::unavailable(error.to_string())),
+    }
+}
