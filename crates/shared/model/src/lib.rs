@@ -54,6 +54,7 @@ pub mod user;
 pub mod validate;
 pub mod volume_backup;
 pub mod volume_labels;
+pub mod volume_orders;
 
 pub use actor::Actor;
 pub use change::{Change, NewTask, Proposal, Refusal};
