@@ -1,5 +1,7 @@
 //! Runs the `sh` examples of the README and of the first guide as they are written. Needs root.
 
+mod backups;
+
 use std::fs;
 use std::os::unix::fs::symlink;
 

@@ -172,6 +172,37 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         ensure!(!shown.contains(ACCESS_KEY) && !shown.contains(SECRET_KEY));
         another_file(host)
     })?;
+    story.step("one passphrase restores a swarm with autolock", || {
+        let (windows, unix) = (files.path("windows"), files.path("unix"));
+        fs::write(&windows, "\u{feff}correct horse battery staple\r\n")?;
+        credentials(SECRET_KEY)?;
+        let bucket = format!(
+            "s3://backups/both --s3-endpoint https://127.0.0.1:8333 {} --s3-credentials-file {} --passphrase-file",
+            ca.join(" "),
+            files.path("credentials")
+        );
+        let (set, restore) = (
+            format!("backup set {bucket}"),
+            format!("swarm restore --advertise-addr {} {bucket}", host.address()),
+        );
+        has(&host.cli_refuses(&set, &[&windows])?, "schedule rm")?;
+        has(&host.cli_refuses(&restore, &[&windows])?, "has no backup of a swarm's state")?;
+        host.cli_words("swarm backup schedule rm", &[])?;
+        host.cli_words("swarm update --autolock", &[])?;
+        let key = host.cli_words("swarm unlock-key -q", &[])?;
+        host.cli_words(&set, &[&windows])?;
+        host.cli_words("swarm leave --force", &[])?;
+        fs::write(&unix, "wrong horse battery staple")?;
+        has(&host.cli_refuses(&restore, &[&unix])?, "the passphrase is wrong")?;
+        fs::write(&unix, "correct horse battery staple")?;
+        let said = host.cli_words(&restore, &[&unix])?;
+        ensure!(said.contains("Autolock is on") && !said.contains("replace those"), "{said}");
+        ensure!(host.cli_words("swarm unlock-key -q", &[])? == key);
+        host.cli_words("swarm backup schedule run", &[])?;
+        has(&host.cli_words("backup rm", &[])?, "are no longer saved")?;
+        ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
+        Ok(())
+    })?;
     drop(server);
     cluster.take_down()
 }

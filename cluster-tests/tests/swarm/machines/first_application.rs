@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::manual::{Example, Page, Placement};
 use cluster_tests::hosts::registries::registry;
 use cluster_tests::hosts::web::{Browser, spare_address};
 use cluster_tests::hosts::webhook::Webhook;
@@ -20,52 +21,30 @@ use crate::backup::{Files, has};
 use crate::pebble::Pebble;
 use crate::standbys::{REPOSITORY, program_directories};
 
+const MACHINES: &str = "Make a swarm";
 const SETUP: &str = "Start and protect the site";
 /// The guide's promise.
-const MOST_COMMANDS: usize = 10;
+const MOST_COMMANDS: usize = 8;
 /// The pause before each look at the site or the claim, which starts several processes.
 const PAUSE: Duration = Duration::from_millis(500);
 /// Allows for the time that the report of a standby's age takes.
 const REPORT: Duration = Duration::from_secs(3);
 
-fn page() -> Result<String> {
-    Ok(fs::read_to_string(format!(
-        "{REPOSITORY}/docs/start/first-application.md"
-    ))?)
-}
-
-/// The lines of a text's code blocks in one language.
-fn lines(text: &str, language: &str) -> Vec<String> {
-    let text = text.replace("\\\n", "");
-    let blocks = text.split("```").skip(1).step_by(2);
-    let blocks = blocks.filter_map(|it| it.strip_prefix(language));
-    blocks
-        .flat_map(|it| it.trim().lines())
-        .map(str::to_owned)
-        .collect()
-}
-
-fn commands(heading: &str) -> Result<Vec<String>> {
-    let page = page()?;
-    let section = page.split("\n## ").find(|it| it.starts_with(heading));
-    Ok(lines(
-        section.with_context(|| format!("no section {heading}"))?,
-        "sh",
-    ))
+fn page() -> Result<Page> {
+    Page::read("docs/start/first-application.md")
 }
 
 #[test]
-fn the_guide_begins_with_at_most_ten_single_commands() -> Result<()> {
-    let setup = commands(SETUP)?;
-    ensure!(
-        lines(&page()?, "sh").starts_with(&setup),
-        "others come first"
-    );
-    ensure!((1..=MOST_COMMANDS).contains(&setup.len()), "{setup:#?}");
-    ensure!(
-        !setup.concat().contains([';', '&', '|', '(', '`']),
-        "a line has several commands: {setup:#?}"
-    );
+fn the_guide_begins_with_at_most_eight_single_commands() -> Result<()> {
+    let page = page()?;
+    let setup = [page.examples(MACHINES)?, page.examples(SETUP)?].concat();
+    ensure!(setup.len() <= MOST_COMMANDS, "{setup:#?}");
+    for Example { command, .. } in setup {
+        ensure!(
+            !command.contains([';', '&', '|', '(', '`']),
+            "several commands: {command}"
+        );
+    }
     Ok(())
 }
 
@@ -111,15 +90,17 @@ fn the_site_survives_bad_releases_and_its_first_manager() -> Result<()> {
         files,
         hub,
         weed,
+        page: page()?,
     };
     reader.write_files()?;
-    story.step("ten commands", || reader.set_up())?;
+    story.step("eight commands", || reader.set_up())?;
     story.step("the site is up and protected", || reader.check())?;
     story.step("a release is undone", || reader.undo())?;
     story.step("a crash returns by itself", || reader.release_crash())?;
     story.step("the first manager is lost", || reader.lose_host())?;
     story.end("served");
-    drop((reader, servers));
+    reader.page.finish()?;
+    drop((reader.slack, reader.pebble, servers));
     cluster.take_down()
 }
 
@@ -132,6 +113,7 @@ struct Reader<'a> {
     files: Files,
     hub: String,
     weed: String,
+    page: Page,
 }
 
 impl Reader<'_> {
@@ -141,7 +123,7 @@ impl Reader<'_> {
             "cp -r '{REPOSITORY}/docs/start/shop' site; tr -d '\\r' <key >$HOME/.ssh/id_ed25519; chmod 600 $HOME/.ssh/id_ed25519"
         );
         self.operator.says(&copy, &[])?;
-        let s3 = lines(&page()?, "ini").join("\n");
+        let s3 = self.page.file("Prepare the files", "ini")?;
         // Bind mounts save pulling 70 MB on each host.
         let binds = Vec::from_iter(program_directories().map(|it| format!("{it}:{it}:ro")));
         let binds = json!({"services": {"web": {"volumes": binds}, "db": {"volumes": binds}}});
@@ -178,7 +160,6 @@ impl Reader<'_> {
             .replace("--acme-email admin@example.com", &self.pebble.flags())
             .replace("https://s3.example.com", &s3)
             .replace("https://hooks.slack.com/services/YOURS", &slack)
-            .replace("age1...", "$(age-keygen -y key.txt)")
             .replace("stack deploy", "stack deploy -c compose.yaml -c binds.yaml");
         for (host, number) in cluster.managers().zip(1..) {
             let (address, cgroup) = (host.address(), host.cgroup());
@@ -190,24 +171,49 @@ impl Reader<'_> {
         line
     }
 
-    /// Runs a command of the guide once, and returns its output.
-    fn types(&self, line: &str, code: i32) -> Result<String> {
-        let (begin, script) = (Instant::now(), format!("cd site; {}", self.adapted(line)));
-        let said = self.operator.ends(code, &script, &[])?;
+    /// Puts the guide's addresses into a command's output.
+    fn as_shown(&self, output: &str) -> String {
+        let cluster = self.operator.0;
+        let s3 = format!("{}:8333", cluster.host("w1").address());
+        let output = output.replace(&self.browser.address.to_string(), "192.0.2.10");
+        let managers = cluster.managers().zip(1..);
+        managers.fold(
+            output.replace(&s3, "s3.example.com"),
+            |text, (host, number)| {
+                text.replace(&host.address().to_string(), &format!("192.0.2.{number}"))
+            },
+        )
+    }
+
+    /// Runs a command of the guide once, compares its output with the guide's, and returns it.
+    fn types(&self, example: &Example, code: i32) -> Result<String> {
+        let (begin, line) = (Instant::now(), &example.command);
+        let script = format!("cd site; {}", self.adapted(line));
+        let said = self.as_shown(&self.operator.ends(code, &script, &[])?);
         println!("$ {line}    # {:.1?}\n{said}", begin.elapsed());
+        example.check(&said, Placement::Any)?;
         Ok(said)
     }
 
-    fn types_all(&self, lines: &[String]) -> Result<String> {
-        lines.iter().map(|line| self.types(line, 0)).collect()
+    fn types_all(&self, examples: &[Example]) -> Result<String> {
+        examples.iter().map(|it| self.types(it, 0)).collect()
+    }
+
+    /// Repeats commands that change nothing, until they print what the guide shows.
+    fn reads(&self, heading: &str) -> Result<()> {
+        for example in self.page.examples(heading)? {
+            eventually(&example.command, DEADLINE, || {
+                self.types(&example, 0)
+                    .inspect_err(|_| std::thread::sleep(PAUSE))
+            })?;
+        }
+        Ok(())
     }
 
     fn set_up(&self) -> Result<()> {
-        let lines = commands(SETUP)?;
-        let (machines, rest) = lines.split_at(self.operator.0.managers().count());
-        self.types_all(machines)?;
+        self.types_all(&self.page.examples(MACHINES)?)?;
         self.fill_stand_ins()?;
-        self.types_all(rest).map(drop)
+        self.types_all(&self.page.examples(SETUP)?).map(drop)
     }
 
     /// Creates the official images and the bucket. Pushing needs a daemon, which keeps no image.
@@ -263,17 +269,16 @@ impl Reader<'_> {
             "sleep 1; starling volume backup ls shop_data | sed 1d | grep .",
             &[],
         )?;
-        self.operator
-            .soon("starling swarm backup schedule show | grep -F .age", &[])?;
-        for line in commands("Check it")? {
-            // The doctor may see packet loss on a busy machine.
-            eventually(&line, DEADLINE, || self.types(&line, 0))?;
-        }
+        let inspect = "starling swarm backup inspect s3://backups/shop --passphrase-file passphrase.txt \
+                       --s3-endpoint https://s3.example.com --s3-credentials-file s3.txt";
+        let inspect = format!("cd site; {}", self.adapted(inspect));
+        self.operator.soon(&inspect, &["2 services"])?;
+        self.reads("Check it")?;
         self.slack.wait_for("This receiver works").map(drop)
     }
 
     fn undo(&self) -> Result<()> {
-        let lines = commands("Undo a release")?;
+        let lines = self.page.examples("Undo a release")?;
         let (rollback, release) = lines.split_last().context("no commands")?;
         self.types_all(release)?;
         let visits = self.visit("Goodbye")?;
@@ -283,7 +288,7 @@ impl Reader<'_> {
     }
 
     fn release_crash(&self) -> Result<()> {
-        let lines = commands("Release a crash")?;
+        let lines = self.page.examples("Release a crash")?;
         let (deploy, edits) = lines.split_last().context("no commands")?;
         self.types_all(edits)?;
         has(&self.types(deploy, 1)?, "can't open '/missing.conf'")?;
@@ -301,7 +306,8 @@ impl Reader<'_> {
         ensure!(self.visit("Welcome")? > visits, "copied rows are lost");
         println!("the site was back after {:.1?}", cut.elapsed());
         self.slack.wait_for("of stack shop has failed")?;
-        has(&self.types_all(&commands("Lose a host")?)?, "Down")?;
+        self.reads("Lose a host")?;
+        self.types_all(&self.page.examples("Release the correction")?)?;
         self.visit("Hello")?;
         for message in self.slack.received() {
             println!("{}", message.body);

@@ -40,6 +40,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "router.counters"
         | "volume.backups"
         | "volume.list_backups"
+        | "swarm.saved_states"
         | "swarm.backup_schedule" => &[Viewer],
 
         "stack.history" | "swarm.problems" => &[Viewer, Deployer],
@@ -136,6 +137,7 @@ mod tests {
         -vd GET /networks/{id}
         --d DELETE /networks/{id}
         -v- GET /swarm/backup/schedule
+        -v- GET /swarm/backup/states
         -v- GET /swarm/doctor
         -vd GET /swarm/problems
         -vd GET /routes

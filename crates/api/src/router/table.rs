@@ -185,6 +185,8 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/swarm/backup/schedule"     "swarm.schedule_backup" Write Swarm Client |call| backup::set_schedule(call).await;
     DELETE "/swarm/backup/schedule"     "swarm.remove_schedule" Write Swarm Client |call| backup::change(call, RemoveSchedule).await;
     POST   "/swarm/backup/schedule/run" "swarm.run_backup"      Write Swarm Client |call| backup::change(call, RunNow).await;
+    POST   "/swarm/backup/setup"        "swarm.set_up_backups"  Write Swarm Client |call| volume_backups::setup::set(call).await;
+    GET    "/swarm/backup/states"       "swarm.saved_states"    Read  Swarm Client |call| volume_backups::setup::states(call).await;
     POST   "/swarm/restore"             "swarm.restore"         Write Swarm Client |call| backup::restore(call).await;
     GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;

@@ -1,6 +1,8 @@
 //! `/swarm/backup` and `/swarm/restore`. Archives pass unencrypted, so that no key that opens a backup reaches a daemon.
 
 use super::swarm::{availability, cluster};
+use super::volume_backups::location;
+use super::volume_backups::restore::until;
 use crate::backend::Restore;
 use crate::body::{self, Body, json, read_json};
 use crate::router::Call;
@@ -10,11 +12,14 @@ use futures_util::{StreamExt, stream};
 use http::{Response, StatusCode};
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::{FoundNode, Query, Selector, Write};
+use model::volume_backup::Location;
 use model::{Cluster, Timestamp};
 use std::time::Duration;
 
 /// The largest archive that is accepted: several times the limit of a cluster's state.
 const MAX_ARCHIVE_BYTES: usize = 2 << 30;
+/// The longest description of a target. Most of it are the authorities of an S3 server.
+const MAX_TARGET_BYTES: usize = 1 << 20;
 /// Names have the time in seconds, and a run takes up to a few.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// A file's header has a part for each, and so has the cluster object.
@@ -49,11 +54,7 @@ pub(crate) async fn change(call: Call, change: BackupChange) -> Result<Response<
 /// - Response 204
 pub(crate) async fn set_schedule(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: types::Schedule = read_json(&call.headers, call.body).await?;
-    let every = Duration::from_nanos(u64::try_from(asked.every).unwrap_or(0));
-    if every < MIN_INTERVAL {
-        let text = format!("--every must be at least {}s", MIN_INTERVAL.as_secs());
-        return Err(ApiError::bad_request(text));
-    }
+    let every = interval(asked.every)?;
     if asked.keep == 0 {
         return Err(ApiError::bad_request("--keep must be at least 1"));
     }
@@ -67,12 +68,22 @@ pub(crate) async fn set_schedule(call: Call) -> Result<Response<Body>, ApiError>
         recipients: asked.recipients,
         destination: asked.destination,
         s3: asked.s3.map(s3_access),
-        paused: false,
+        ..Schedule::default()
     };
     call.api.swarm.check_schedule(&schedule).await?;
     let change = BackupChange::SetSchedule(Box::new(schedule));
     call.api.write(Write::Backup(change)).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+/// The time between two backups, from its nanoseconds.
+pub(super) fn interval(nanos: i64) -> Result<Duration, ApiError> {
+    let every = Duration::from_nanos(u64::try_from(nanos).unwrap_or(0));
+    if every < MIN_INTERVAL {
+        let text = format!("--every must be at least {}s", MIN_INTERVAL.as_secs());
+        return Err(ApiError::bad_request(text));
+    }
+    Ok(every)
 }
 
 pub(super) fn s3_access(s3: types::S3) -> S3Access {
@@ -102,13 +113,24 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
     let backups = &cluster.backups;
     let time = |at: Timestamp| api_types::Timestamp::from_unix_nanos(at.0);
     let is_active = backups.schedule.as_ref().is_some_and(|it| !it.paused);
+    let target = cluster
+        .volume_backups
+        .target
+        .as_ref()
+        .filter(|_| backups.use_target());
+    let shared = target.map(|target| &target.location);
     Ok(json(&types::ScheduleStatus {
         schedule: backups.schedule.as_ref().map(|schedule| types::Schedule {
             every: i64::try_from(schedule.every.as_nanos()).unwrap_or(i64::MAX),
             keep: schedule.keep,
             recipients: schedule.recipients.clone(),
-            destination: schedule.destination.clone(),
-            s3: schedule.s3.as_ref().map(s3_shown),
+            destination: shared
+                .map_or(&schedule.destination, |it| &it.destination)
+                .clone(),
+            s3: shared
+                .map_or(&schedule.s3, |it| &it.s3)
+                .as_ref()
+                .map(s3_shown),
         }),
         next_run: is_active.then(|| time(backups.next_run())),
         running_since: (backups.running_since(Timestamp(call.api.host.now()))).map(time),
@@ -121,6 +143,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
         }),
         last_good: backups.last_good.map(time),
         predates_root: backups.predates_root,
+        uses_target: backups.use_target(),
     }))
 }
 
@@ -132,12 +155,16 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
 /// - Query `clone` (`bool`): Creates a new swarm from the backup instead of recovering the old one.
 /// - Query `nodeWait` (`u64`): Seconds that a recovery waits for its nodes; 120 by default.
 /// - Query `hostsLost` (`bool`): Waits for no node, loads the pinned images from their backups, and holds each claimed volume's tasks until it is restored. If this host has restored the swarm already, returns what is left.
+/// - Query `at` (`String`): Chooses each volume's newest backup at or before this time, instead of the newest of all.
+/// - Query `withTarget` (`bool`): The body begins with a line of JSON as for `POST /volume-backups/target`, without the passphrase. It says where the backup was found, and replaces the swarm's target if it is a copy of that, or if the saved credentials fail.
 /// - Query `dryRun` (`bool`): Changes nothing.
 /// - Body (`application/octet-stream`)
 /// - Response 200 (`backup::Restored`)
 pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
     let query = &call.query;
     let node_wait = query.number("nodeWait")?;
+    let at = Some(query.get("at")).filter(|at| !at.is_empty());
+    let with_target = query.boolean("withTarget")?;
     let mut request = Restore {
         archive: Vec::new(),
         clone: query.boolean("clone")?,
@@ -148,6 +175,8 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
         availability: availability(query.get("availability"))?,
         node_wait: node_wait.map_or(NODE_WAIT, Duration::from_secs),
         hosts_lost: query.boolean("hostsLost")?,
+        until: at.map(|at| until(&call.api, at)).transpose()?,
+        found_at: None,
     };
     if request.listen_addr.is_empty() {
         let text = "listenAddr must be given, such as 0.0.0.0:2377";
@@ -162,6 +191,9 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
     }
+    if with_target {
+        request.found_at = Some(take_location(&mut request.archive)?);
+    }
     let action = match request.clone {
         true => "swarm.clone".into(),
         false => "swarm.restore".into(),
@@ -175,6 +207,17 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
         }
     }
     Ok(json(&restored))
+}
+
+/// Removes the first line of a body, which has credentials and so cannot be in the query.
+fn take_location(body: &mut Vec<u8>) -> Result<Location, ApiError> {
+    let end = body
+        .iter()
+        .take(MAX_TARGET_BYTES)
+        .position(|byte| *byte == b'\n');
+    let line = Vec::from_iter(body.drain(..end.map_or(0, |end| end + 1)));
+    let wrong = |_| ApiError::bad_request("the body does not begin with a target's line of JSON");
+    api_types::from_json(&line).map(location).map_err(wrong)
 }
 
 /// Route `swarm.restore_status`: Returns what is left of a restore.

@@ -27,6 +27,7 @@ pub(crate) struct FakeBackups {
     opened: Vec<Access>,
     /// The swarm that has made the backup.
     maker: String,
+    saved_states: Vec<api_types::backup::SavedState>,
 }
 
 #[async_trait]
@@ -38,6 +39,12 @@ impl VolumeBackups for Fake {
             key,
             ..Target::default()
         })
+    }
+    async fn state_key(&self, _: &Target, _: &str) -> Result<KeyBytes, Error> {
+        Ok(KeyBytes(b"hunter2 of the state".into()))
+    }
+    async fn states(&self, _: Location) -> Result<Vec<api_types::backup::SavedState>, Error> {
+        Ok(self.state().backups.saved_states.clone())
     }
     fn access(&self, target: &Target, name: &str) -> Access {
         Access {
@@ -401,4 +408,77 @@ async fn a_restore_takes_the_claim_of_a_lost_node_only_with_force_and_after_the_
         (&last["Imported"]["ClaimedOn"], claims()),
         (&json!("beta"), 1)
     );
+}
+
+#[tokio::test]
+async fn the_key_of_the_state_reaches_only_the_log() {
+    let (server, fake) = swarm().await;
+    let target = |passphrase: &str| json!({"Destination": "/backups", "Passphrase": passphrase});
+    let set_up = async |passphrase: &str| {
+        let setup = json!({"Target": target(passphrase), "Every": 60_000_000_000_i64});
+        server.post("/swarm/backup/setup", setup).await
+    };
+    let long = "a long passphrase";
+    assert!(
+        set_up("short")
+            .await
+            .expect(400)
+            .message()
+            .contains("at least 16")
+    );
+    fake.state().backups.saved_states = vec![api_types::backup::SavedState {
+        swarm: "other".into(),
+        ..Default::default()
+    }];
+    assert!(
+        set_up(long)
+            .await
+            .expect(409)
+            .message()
+            .contains("the swarm other")
+    );
+    fake.state().backups.saved_states.clear();
+    set_up(long).await.expect(204);
+    let written = fake.last_write();
+    let Write::Backup(model::backup::BackupChange::SetUp(setup)) = written.clone() else {
+        panic!("{written:?}");
+    };
+    let mut cluster = fake.state().cluster.clone().expect("a cluster");
+    Arc::make_mut(&mut cluster).backups.schedule = Some(model::backup::Schedule {
+        every: setup.every,
+        state_key: setup.state_key,
+        ..Default::default()
+    });
+    fake.state().cluster = Some(cluster);
+
+    // The older command changes both kinds now, and so has the same rule.
+    server
+        .post("/volume-backups/target", target("short"))
+        .await
+        .expect(400);
+    server
+        .post("/volume-backups/target", target(long))
+        .await
+        .expect(204);
+    assert_eq!(fake.last_write(), written);
+    for path in ["/swarm/backup/schedule", "/swarm", "/volume-backups"] {
+        let text = server.get(path).await.expect(200).text();
+        assert!(
+            !text.contains("hunter2") && !text.contains("aHVudGVy"),
+            "{text}"
+        );
+    }
+    server
+        .get("/volume-backups/.state/list?node=beta")
+        .await
+        .expect(400);
+    for path in [
+        ".state/check?node=beta",
+        ".state/repair?node=beta",
+        ".state/restore?node=beta",
+        "data/restore?node=beta&from=.state",
+    ] {
+        let path = format!("/volume-backups/{path}");
+        server.post(&path, json!({})).await.expect(400);
+    }
 }

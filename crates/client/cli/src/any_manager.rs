@@ -31,6 +31,7 @@ pub(crate) fn serves(command: &TopCommand) -> bool {
         | TopCommand::Stack { .. }
         | TopCommand::Route { .. }
         | TopCommand::Address { .. }
+        | TopCommand::Backup { .. }
         | TopCommand::Notify { .. }
         | TopCommand::Secret { .. }
         | TopCommand::Config { .. }

@@ -17,7 +17,7 @@ use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parse
 use client::{Client, Environment, Error, Host, Result};
 use commands::parse::{self, read_as_docker};
 use commands::{
-    address, build, container, context, image, login, network, node, notify, route,
+    address, backup, build, container, context, image, login, network, node, notify, route,
     secret_or_config, service, swarm, system, user, volume,
 };
 use console::session::Session;
@@ -46,6 +46,7 @@ Swarm:
   stack       Manage swarm stacks
   route       List HTTP routes, and manage their certificates
   address     Manage floating addresses
+  backup      Back up the swarm's state and its volumes
   notify      Send notifications about problems
   secret      Manage swarm secrets
   config      Manage swarm configs
@@ -150,6 +151,13 @@ pub enum TopCommand {
         /// The subcommand
         #[command(subcommand)]
         command: address::AddressCommand,
+    },
+    /// Back up the swarm's state and its volumes
+    #[command(after_help = backup::HELP)]
+    Backup {
+        /// The subcommand
+        #[command(subcommand)]
+        command: backup::BackupCommand,
     },
     /// Send notifications about problems
     #[command(after_help = notify::HELP)]
@@ -482,6 +490,7 @@ async fn execute(
         TopCommand::Config { command } => secret_or_config::config(session, command).await,
         TopCommand::Route { command } => route::run(session, command).await,
         TopCommand::Address { command } => address::run(session, command).await,
+        TopCommand::Backup { command } => backup::run(session, command).await,
         TopCommand::Notify { command } => notify::run(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Ui(args) => ui::run(session, args).await,

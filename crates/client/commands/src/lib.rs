@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+pub mod backup;
 pub mod build;
 pub mod container;
 pub mod context;

@@ -3,6 +3,7 @@
 use crate::Timestamp;
 use crate::macros::go_json;
 use crate::notify::Hidden;
+use crate::volume_backup::Target;
 use std::collections::BTreeMap;
 
 go_json! {
@@ -38,6 +39,27 @@ go_json! {
         last_good: Option<Timestamp> = "LastGood" omitempty,
         /// Whether the CA was rotated after that backup, which therefore cannot recover the swarm.
         predates_root: bool = "PredatesRoot" omitempty,
+        /// Whether the states go to the target of volumes' backups, and are also saved after each deploy. `Keep` and
+        /// `Recipients` are then empty.
+        uses_target: bool = "UsesTarget" omitempty,
+    }
+
+    /// One destination and one passphrase for the backups of volumes and of the swarm's state.
+    pub struct Setup {
+        target: Target = "Target",
+        /// The longest time between two backups of the state, in nanoseconds.
+        every: i64 = "Every",
+    }
+
+    /// A state in the target of volumes' backups.
+    pub struct SavedState {
+        /// Its path below the destination.
+        file: String = "File",
+        time: Timestamp = "Time",
+        /// The ID of its swarm.
+        swarm: String = "Swarm",
+        /// In bytes.
+        size: u64 = "Size",
     }
 
     /// The result of a scheduled backup.

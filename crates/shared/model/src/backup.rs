@@ -1,5 +1,6 @@
 //! The schedule of backups, and the state of a cluster that was restored from one.
 
+use crate::volume_backup::{KeyBytes, Target};
 use crate::{NodeId, ServiceId, Task, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -26,6 +27,8 @@ pub struct Backups {
     /// Whether the target for backups of volumes has changed since the last good backup, which names the former one.
     /// Written by the store.
     pub predates_target: bool,
+    /// [`Run::specs`] of the last run that stored a file. Written by the store, and by `swarm restore`.
+    pub saved_specs: u64,
     /// Set by `swarm restore`.
     pub recovery: Option<Recovery>,
 }
@@ -45,6 +48,20 @@ pub struct Schedule {
     pub s3: Option<S3Access>,
     /// No backup runs. Set in a clone, which must not write to the original's destination unasked.
     pub paused: bool,
+    /// Present after `backup set`: the key of the states in the target of volumes' backups. The target and a fixed
+    /// retention then take the place of `keep`, `recipients`, `destination` and `s3`. Only managers have it.
+    pub state_key: KeyBytes,
+}
+
+/// One destination and one passphrase for the backups of volumes and of the state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Setup {
+    /// The target for both.
+    pub target: Target,
+    /// See [`Schedule::state_key`].
+    pub state_key: KeyBytes,
+    /// The longest time between two backups of the state.
+    pub every: Duration,
 }
 
 /// How to reach an S3 server.
@@ -88,6 +105,8 @@ pub struct Run {
     pub file: String,
     /// Why storing, verifying or pruning failed; empty otherwise.
     pub error: String,
+    /// A digest of what was deployed in the saved state; 0 unless the schedule [uses the target](Schedule::uses_target).
+    pub specs: u64,
 }
 
 /// A change to the schedule or its progress. It is both the request and its log entry.
@@ -103,6 +122,10 @@ pub enum BackupChange {
     Ran(Run),
     /// Records that a client has stored a backup.
     Saved,
+    /// Replaces the target of volumes' backups and the schedule. The first backup is due at once.
+    SetUp(Box<Setup>),
+    /// Makes the next backup due at once, because the last one lacks a deploy. One that is due already stays so.
+    Deployed,
 }
 
 impl Backups {
@@ -111,6 +134,11 @@ impl Backups {
     pub fn active_schedule(&self) -> Option<&Schedule> {
         let waits = self.recovery.iter().any(|it| !it.awaited.is_empty());
         self.schedule.as_ref().filter(|it| !it.paused && !waits)
+    }
+
+    /// Whether there is a schedule that [uses the target](Schedule::uses_target).
+    pub fn use_target(&self) -> bool {
+        self.schedule.as_ref().is_some_and(Schedule::uses_target)
     }
 
     /// Records that a backup has succeeded.
@@ -142,6 +170,11 @@ impl Backups {
 }
 
 impl Schedule {
+    /// Whether the states go to the target of volumes' backups, and are also saved after each deploy.
+    pub fn uses_target(&self) -> bool {
+        !self.state_key.0.is_empty()
+    }
+
     /// When the backup after `run` is due. Runs that were missed are not made up for. A backup stays due until its file
     /// is verified: a file for each attempt would count towards [`Schedule::keep`], and displace the good ones.
     pub fn due_after(&self, run: &Run) -> Timestamp {

@@ -103,8 +103,11 @@ impl Write {
                     BackupChange::RemoveSchedule => "remove_schedule",
                     BackupChange::RunNow => "run_backup",
                     BackupChange::Saved => "backup_saved",
+                    BackupChange::SetUp(_) => {
+                        return WriteDescription { action: Some("swarm.set_up_backups".into()), target: Name(""), feature: Some(Feature::StateInTarget) };
+                    }
                     // The leader reports these itself, and a frequent schedule would displace root's records.
-                    BackupChange::Ran(_) => {
+                    BackupChange::Ran(_) | BackupChange::Deployed => {
                         return WriteDescription { action: None, target: Name(""), feature: Some(Backups) };
                     }
                 };

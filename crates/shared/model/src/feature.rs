@@ -132,6 +132,7 @@ features! {
     OrderDetails:     "the tokens and servers of orders",     V0_5, Managers;
     Handovers:        "handovers between services",           V0_5, Managers;
     CodeRollbacks:    "rollbacks of only the code",           V0_5, Managers;
+    StateInTarget:    "'starling backup set'",                V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -149,6 +149,10 @@ pub struct Restore {
     /// Whether to do without the former hosts: their tasks end, pinned images come from their backups, and claimed
     /// volumes wait for their restore. If this host has restored the swarm already, only what is left is returned.
     pub hosts_lost: bool,
+    /// Volumes get their newest backups up to this time, instead of the newest of all.
+    pub until: Option<model::Timestamp>,
+    /// Where the client has found the backup, if that is a target of volumes' backups.
+    pub found_at: Option<model::volume_backup::Location>,
 }
 
 /// The options of `swarm join`.

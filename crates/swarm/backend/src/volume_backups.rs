@@ -1,9 +1,10 @@
 //! This host's side of backups of volumes.
 
 use crate::Error;
+use api_types::backup::SavedState;
 use async_trait::async_trait;
 use model::volume_backup::{
-    Access, ClaimBackups, Location, Progress, StoredBackup, Target, VolumeBackupChange,
+    Access, ClaimBackups, KeyBytes, Location, Progress, StoredBackup, Target, VolumeBackupChange,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +39,10 @@ pub struct Findings {
 pub trait VolumeBackups: Send + Sync + 'static {
     /// Probes the location and derives its key. Fails with 400 if it is unusable, or has another passphrase.
     async fn open_target(&self, location: Location, passphrase: &str) -> Result<Target, Error>;
+    /// Derives the key of the swarm's states in a target. Fails with 400 if it has states with another passphrase.
+    async fn state_key(&self, target: &Target, passphrase: &str) -> Result<KeyBytes, Error>;
+    /// The states of swarms at a location, oldest first.
+    async fn states(&self, location: Location) -> Result<Vec<SavedState>, Error>;
     /// What opens the repository of this name, and no other.
     fn access(&self, target: &Target, name: &str) -> Access;
     /// The names of the repositories.

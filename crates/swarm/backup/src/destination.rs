@@ -3,29 +3,16 @@
 mod tree;
 
 use crate::s3::{S3Folder, S3Settings};
-use crate::{Archive, Lock, retention};
-use model::time::FUTURE_TOLERANCE;
+use crate::{Archive, BackupFile, Lock, retention};
 use model::volume_backup::Location;
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// The file that shows whether a destination can be used. It ends with the cluster's ID.
 const PROBE: &str = "starling-probe-";
-/// The most files that an error offers to choose from.
-const MAX_CHOICE: usize = 20;
 
 /// A directory or a folder of a bucket.
 pub struct Destination(Kind);
-
-/// The backup that a restore uses unless one is named.
-#[derive(Debug, PartialEq, Eq)]
-pub struct NewestBackup {
-    /// Its file. It is dated in the future only if all are.
-    pub name: String,
-    /// The last file, if that was passed over because it is dated in the future, which says nothing about its age.
-    pub future: Option<String>,
-}
 
 enum Kind {
     Directory(PathBuf),
@@ -94,35 +81,14 @@ impl Destination {
         self
     }
 
-    /// The newest scheduled backup of a swarm, if there is one. `now` is this host's Unix time.
+    /// The files that schedules with keys of age have written, oldest first.
     ///
     /// # Errors
-    /// If the files cannot be listed, or are those of several swarms.
-    pub async fn newest_backup(&self, now: i64) -> Result<Option<NewestBackup>> {
-        let mut names = self.list(retention::START).await?;
-        names.sort();
-        let of_cluster = |name| Some((retention::cluster_of(name)?, name));
-        let newest = BTreeMap::from_iter(names.iter().map(String::as_str).filter_map(of_cluster));
-        let choice = Vec::from_iter(newest.values().copied().take(MAX_CHOICE));
-        match choice[..] {
-            [] => Ok(None),
-            [last] => {
-                let cluster = newest.keys().next().copied().unwrap_or_default();
-                let limit = retention::file_name(cluster, now + FUTURE_TOLERANCE.as_secs() as i64);
-                let is_past =
-                    |name: &&String| **name <= limit && retention::cluster_of(name).is_some();
-                let name = names.iter().rfind(is_past).map_or(last, String::as_str);
-                Ok(Some(NewestBackup {
-                    name: name.into(),
-                    future: (name != last).then(|| last.into()),
-                }))
-            }
-            _ => Err(DestinationError(format!(
-                "the destination has backups of {} swarms: name the file to restore, such as the newest of one: {}",
-                newest.len(),
-                choice.join(", ")
-            ))),
-        }
+    /// If they cannot be listed.
+    pub async fn scheduled_backups(&self) -> Result<Vec<BackupFile>> {
+        let names = self.list(retention::START).await?.into_iter();
+        let files = names.map(|name| (name, 0));
+        Ok(BackupFile::among(files, "", retention::ENDING))
     }
 
     /// Writes, reads, lists and deletes a small file, as a backup will.

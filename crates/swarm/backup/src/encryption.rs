@@ -24,7 +24,7 @@ pub struct Key(Vec<Box<dyn age::Identity + Send + Sync>>);
 /// Why a key cannot be used or a file cannot be opened. It never quotes a key.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct KeyError(String);
+pub struct KeyError(pub(crate) String);
 
 fn refuse<T>(text: impl Into<String>) -> Result<T, KeyError> {
     Err(KeyError(text.into()))

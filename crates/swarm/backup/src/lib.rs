@@ -3,21 +3,26 @@
 //! A backup file is an [archive](Archive) encrypted with age. The state inside is opaque to this crate.
 //!
 //! Backups of volumes use the same destinations. Their keys are derived here, and the crate `repository` writes them.
+//! After `backup set`, the archives lie beside them, and are encrypted under the same passphrase ([`state_key`]).
 #![forbid(unsafe_code)]
 #![expect(deprecated, reason = "X25519 is what age-keygen makes by default")]
 
 mod archive;
 mod destination;
 mod encryption;
+mod newest;
 mod repository_key;
 mod retention;
 mod s3;
+mod state;
 mod target;
 
 pub use archive::{Archive, ArchiveError, Header, MAX_BYTES};
-pub use destination::{Destination, DestinationError, NewestBackup};
+pub use destination::{Destination, DestinationError};
 pub use encryption::{Key, KeyError, Lock, needs_passphrase, recipients_in};
+pub use newest::{BackupFile, Chosen, choose};
 pub use repository_key::{RepositoryKey, file_id, repository_access};
 pub use retention::file_name;
 pub use s3::S3Settings;
-pub use target::{check_shared, open_target, repositories};
+pub use state::{STATE_ENDING, STATE_FOLDER, is_state, open_state, state_key};
+pub use target::{check_shared, has_salt, open_target, repositories};

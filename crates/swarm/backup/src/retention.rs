@@ -1,8 +1,6 @@
 //! The names of scheduled backups, and which of them are pruned.
 
-/// The form of the time in a name; `0` stands for any digit.
-const TIME: &str = "00000000T000000Z";
-const ENDING: &str = ".age";
+pub(crate) const ENDING: &str = ".age";
 /// What the names of all backups begin with.
 pub(crate) const START: &str = "starling-";
 
@@ -13,22 +11,25 @@ pub(crate) fn prefix(cluster: &str) -> String {
 
 /// The name of the backup that was due at this Unix time. Names sort by time.
 pub fn file_name(cluster: &str, seconds: i64) -> String {
+    stem(cluster, seconds) + ENDING
+}
+
+/// A name without its ending.
+pub(crate) fn stem(cluster: &str, seconds: i64) -> String {
     let (year, month, day, hour, minute, second) = notation::time::civil(seconds);
     let prefix = prefix(cluster);
-    format!("{prefix}{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z{ENDING}")
+    format!("{prefix}{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
-fn is_scheduled(cluster: &str, name: &str) -> bool {
-    let time = name.strip_prefix(&prefix(cluster));
-    let fits = |(has, form): (u8, u8)| has == form || (form == b'0' && has.is_ascii_digit());
-    time.and_then(|rest| rest.strip_suffix(ENDING))
-        .is_some_and(|time| time.len() == TIME.len() && time.bytes().zip(TIME.bytes()).all(fits))
-}
-
-/// The cluster whose scheduled backup has this name.
-pub(crate) fn cluster_of(name: &str) -> Option<&str> {
-    let (cluster, _) = name.strip_prefix(START)?.rsplit_once('-')?;
-    (!cluster.contains('/') && is_scheduled(cluster, name)).then_some(cluster)
+/// The cluster and the Unix time in a name that is a [`stem`] with this ending.
+pub(crate) fn parse<'a>(name: &'a str, ending: &str) -> Option<(&'a str, i64)> {
+    let name = name.strip_suffix(ending)?;
+    let (cluster, time) = name.strip_prefix(START)?.rsplit_once('-')?;
+    let part = |from: usize, length: usize| time.get(from..from + length);
+    let date = [part(0, 4)?, part(4, 2)?, part(6, 2)?].join("-");
+    let time = [part(9, 2)?, part(11, 2)?, part(13, 2)?].join(":");
+    let (seconds, _) = notation::time::parse(&format!("{date}T{time}Z"))?;
+    (!cluster.contains('/') && stem(cluster, seconds) == name).then_some((cluster, seconds))
 }
 
 /// The names to delete so that `keep` remain. `verified` always remains. It is the newest, so a later name comes from
@@ -39,7 +40,8 @@ pub(crate) fn expired(
     verified: &str,
     keep: usize,
 ) -> Vec<String> {
-    names.retain(|name| name != verified && is_scheduled(cluster, name));
+    let is_ours = |name: &str| parse(name, ENDING).is_some_and(|(owner, _)| owner == cluster);
+    names.retain(|name| name != verified && is_ours(name));
     names.sort_by_cached_key(|name| (name.as_str() < verified, name.clone()));
     names.truncate(names.len().saturating_sub(keep.saturating_sub(1)));
     names

@@ -72,7 +72,11 @@ pub async fn check_shared(destination: &Destination, access: &Access) -> Result<
     )))
 }
 
-async fn has_salt(destination: &Destination, salt: &[u8]) -> Result<bool> {
+/// Whether the destination is that of the target with this salt, or a copy of it.
+///
+/// # Errors
+/// If it cannot be read.
+pub async fn has_salt(destination: &Destination, salt: &[u8]) -> Result<bool> {
     let stored = destination.read(SALT_FILE, MAX_KEY_FILE_BYTES).await?;
     Ok(stored.is_some_and(|it| it == salt))
 }
@@ -135,7 +139,7 @@ async fn shared_salt(destination: &Destination) -> Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{file_name, repository_access};
+    use crate::repository_access;
 
     fn location(path: &std::path::Path) -> Location {
         Location {
@@ -186,32 +190,6 @@ mod tests {
         destination.create_folder("data").await.unwrap_err();
         destination.write("one", vec![1]).await.unwrap_err();
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
-    }
-
-    #[tokio::test]
-    async fn the_newest_backup_is_that_of_the_only_swarm() {
-        let dir = tempfile::tempdir().unwrap();
-        let destination = Destination::at(&location(dir.path())).unwrap();
-        assert_eq!(destination.newest_backup(9).await.unwrap(), None);
-        let newest = file_name("abc", 9);
-        for name in [&file_name("abc", 1), &newest, "starling-abc-by-hand.age"] {
-            destination.write(name, vec![1, 2]).await.unwrap();
-        }
-        destination.read(&newest, 1).await.unwrap_err();
-        let chosen = async |now| {
-            let found = destination.newest_backup(now).await.unwrap().unwrap();
-            (found.name, found.future)
-        };
-        assert_eq!(chosen(9).await, (newest.clone(), None));
-        let future = file_name("abc", 9_000);
-        destination.write(&future, vec![1]).await.unwrap();
-        assert_eq!(chosen(9).await, (newest, Some(future.clone())));
-        assert_eq!(chosen(-9_000).await, (future, None), "this clock is behind");
-        destination
-            .write(&file_name("xyz", 0), vec![])
-            .await
-            .unwrap();
-        destination.newest_backup(9).await.unwrap_err();
     }
 
     /// Stored repositories depend on these bytes.

@@ -14,13 +14,15 @@ mod turns;
 pub use local::LocalBackups;
 
 use crate::Swarm;
+use api_types::backup::SavedState;
 use async_impl::async_impl;
 use backend::{Error, Findings, OnProgress, StoredBackups};
 use engine::Engine;
 use http::StatusCode;
 use model::Timestamp;
 use model::volume_backup::{
-    Access, ClaimBackups, Location, StoredBackup, Target, VolumeBackupChange, local_lineage,
+    Access, ClaimBackups, KeyBytes, Location, StoredBackup, Target, VolumeBackupChange,
+    local_lineage,
 };
 use repository::ErrorKind;
 use std::collections::BTreeMap;
@@ -90,6 +92,26 @@ impl backend::VolumeBackups for Backups {
     async fn open_target(&self, location: Location, passphrase: &str) -> Result<Target, Error> {
         let opened = backup::open_target(location, passphrase).await;
         opened.map_err(|error| Error::Status(StatusCode::BAD_REQUEST, error.to_string()))
+    }
+
+    async fn state_key(&self, target: &Target, passphrase: &str) -> Result<KeyBytes, Error> {
+        let key = backup::state_key(target, passphrase).await;
+        key.map_err(|error| Error::Status(StatusCode::BAD_REQUEST, error.to_string()))
+    }
+
+    async fn states(&self, location: Location) -> Result<Vec<SavedState>, Error> {
+        let failed = |error: backup::DestinationError| {
+            Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+        };
+        let destination = backup::Destination::at(&location).map_err(failed)?;
+        let files = destination.states().await.map_err(failed)?;
+        let describe = |file: backup::BackupFile| SavedState {
+            file: file.name,
+            time: api_types::Timestamp::new(file.seconds, 0),
+            swarm: file.swarm,
+            size: file.bytes,
+        };
+        Ok(files.into_iter().map(describe).collect())
     }
 
     fn access(&self, target: &Target, name: &str) -> Access {

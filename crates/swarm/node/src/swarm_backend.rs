@@ -290,6 +290,8 @@ impl backend::Swarm for SwarmBackend {
             data_path,
             availability: request.availability,
             node_wait: request.node_wait,
+            until: request.until,
+            found_at: request.found_at,
             hosts_lost: request.hosts_lost.then(|| self.tasks.engine().clone()),
         };
         Ok(self.swarm.restore_backup(restore).await?)

@@ -15,7 +15,7 @@ use notation::units::human_duration;
 use std::collections::BTreeMap;
 use store::Store;
 
-pub(crate) const SET_TARGET: &str = "run 'starling volume backup target set'";
+pub(crate) const SET_TARGET: &str = "run 'starling backup set'";
 pub(crate) const TURN_ON: &str = "'starling swarm update --volume-claims'";
 
 pub(crate) fn of_swarm(

@@ -8,6 +8,7 @@ mod owner;
 mod progress;
 pub(crate) mod read;
 pub(crate) mod restore;
+pub(crate) mod setup;
 
 use super::backup::{s3_access, s3_shown};
 use super::claims;
@@ -22,7 +23,7 @@ use api_types::volume_backup as types;
 use http::{Response, StatusCode};
 use model::control::{Query, Write};
 use model::validate::is_volume_name;
-use model::volume_backup::{self, ClaimBackups, Location, VolumeBackupChange};
+use model::volume_backup::{self, ClaimBackups, Location, Target, VolumeBackupChange};
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,35 +58,56 @@ async fn apply(api: &Api, change: VolumeBackupChange) -> Result<(), ApiError> {
 }
 
 /// Route `volume.set_backup_target`: Checks a location, and makes it the target of backups. In a clone, this ends the pause.
+/// After `POST /swarm/backup/setup`, the backups of the swarm's state follow.
 /// - Query `force` (`bool`): Accepts a location that has the backups of another swarm.
 /// - Body (`volume_backup::Target`)
 /// - Response 204
 pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: types::Target = read_json(&call.headers, call.body).await?;
-    if asked.passphrase.0.is_empty() {
-        let text = "the passphrase is empty: backups are always encrypted, so give one";
-        return Err(ApiError::bad_request(text));
-    }
-    let api = &call.api;
+    let (api, force) = (&call.api, call.query.flag("force"));
     if !has_no_swarm(api) {
         // A worker must refuse before it writes to the location.
-        super::swarm::cluster(api).await?;
+        let cluster = super::swarm::cluster(api).await?;
+        if let Some(schedule) = cluster
+            .backups
+            .schedule
+            .as_ref()
+            .filter(|it| it.uses_target())
+        {
+            return setup::apply(api, asked, schedule.every, force).await;
+        }
     }
-    let location = Location {
-        destination: asked.destination,
-        s3: asked.s3.map(s3_access),
-    };
-    let backend = backend(api)?;
-    let mut target = backend.open_target(location, &asked.passphrase.0).await?;
-    target.paused = false;
-    if !call.query.flag("force") {
-        owner::refuse_foreign(api, &target).await?;
-    }
+    let target = open_target(api, asked, force).await?;
     apply(api, VolumeBackupChange::SetTarget(Box::new(target))).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
+pub(super) fn location(asked: types::Target) -> Location {
+    Location {
+        destination: asked.destination,
+        s3: asked.s3.map(s3_access),
+    }
+}
+
+/// Checks the location and the passphrase, and unless `force` whose backups are there.
+async fn open_target(api: &Api, asked: types::Target, force: bool) -> Result<Target, ApiError> {
+    let passphrase = asked.passphrase.0.clone();
+    if passphrase.is_empty() {
+        let text = "the passphrase is empty: backups are always encrypted, so give one";
+        return Err(ApiError::bad_request(text));
+    }
+    let mut target = backend(api)?
+        .open_target(location(asked), &passphrase)
+        .await?;
+    target.paused = false;
+    if !force {
+        owner::refuse_foreign(api, &target).await?;
+    }
+    Ok(target)
+}
+
 /// Route `volume.remove_backup_target`: Removes the target, and cancels all backups. The repositories stay.
+/// Backups of the swarm's state to that target end too.
 /// - Query `local` (`bool`): Removes the target that this host had before it joined a swarm, instead of the swarm's.
 /// - Response 204
 pub(crate) async fn remove_target(call: Call) -> Result<Response<Body>, ApiError> {

@@ -49,6 +49,10 @@ pub(super) async fn refuse_foreign(api: &Api, target: &Target) -> Result<(), Api
         None => {}
     }
     let (backend, own) = (backend(api)?, swarm_id(api).await?);
+    let states = backend.states(target.location.clone()).await?;
+    if let Some(newest) = states.last().filter(|it| it.swarm != own) {
+        return refuse(format!("the swarm {}", newest.swarm));
+    }
     let names = backend.repositories(target.location.clone()).await?;
     for name in names
         .iter()

@@ -31,19 +31,23 @@ enum Choice {
     Id(String),
 }
 
+/// The latest time of a backup that the query `at` allows.
+pub(in crate::routes) fn until(api: &Api, at: &str) -> Result<Timestamp, ApiError> {
+    let point = notation::time::point(at, api.host.now());
+    let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
+    // Lists show whole seconds, and the time of a row must choose that row.
+    let nanos = if nanos == 0 { 999_999_999 } else { nanos };
+    Ok(Timestamp(
+        api_types::Timestamp::new(seconds, nanos).unix_nanos(),
+    ))
+}
+
 impl Choice {
     fn of(call: &Call) -> Result<Choice, ApiError> {
         match (call.query.get("at"), call.query.get("id")) {
             ("", "") => Ok(Choice::Newest),
             ("", id) => Ok(Choice::Id(id.into())),
-            (at, "") => {
-                let point = notation::time::point(at, call.api.host.now());
-                let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
-                // Lists show whole seconds, and the time of a row must choose that row.
-                let nanos = if nanos == 0 { 999_999_999 } else { nanos };
-                let at = api_types::Timestamp::new(seconds, nanos);
-                Ok(Choice::At(Timestamp(at.unix_nanos())))
-            }
+            (at, "") => Ok(Choice::At(until(&call.api, at)?)),
             _ => Err(ApiError::bad_request("use either --at or --id")),
         }
     }

@@ -10,6 +10,7 @@ mod unlock;
 
 pub(crate) use self::backup::print;
 pub(crate) use self::backup::s3::S3Flags;
+pub(crate) use self::backup::schedule;
 
 use crate::parse::csv;
 use api_types::starling::Change;

@@ -3,7 +3,7 @@
 use super::moves::known_claim;
 use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition};
 use crate::backups::{images, refusal};
-use model::backup::{BackupChange, S3Access};
+use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::Written;
 use model::volume_backup::{IMAGES_REPOSITORY, VolumeBackupChange, is_backup_label};
 use model::{Change, Feature, ServiceSpec, validate};
@@ -33,8 +33,23 @@ fn check_endpoint(context: &RequestContext<'_>, s3: Option<&S3Access>) -> Result
 
 /// A change to the backups of the swarm itself.
 pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange) -> Planned {
-    if let BackupChange::SetSchedule(schedule) = &change {
-        check_endpoint(context, schedule.s3.as_ref())?;
+    match &change {
+        BackupChange::SetSchedule(schedule) => check_endpoint(context, schedule.s3.as_ref())?,
+        BackupChange::SetUp(setup) => {
+            ensure_managers_have(context.view, Feature::StateInTarget)?;
+            check_endpoint(context, setup.target.location.s3.as_ref())?;
+            let schedule = context
+                .view
+                .cluster()
+                .and_then(|it| it.backups.schedule.as_ref());
+            // A paused one is that of a clone's original.
+            if schedule.is_some_and(|it| !it.uses_target() && !it.paused) {
+                return precondition(
+                    "the swarm's state has a schedule with keys of age: remove it with 'starling swarm backup schedule rm', or keep it and use 'starling volume backup target set'",
+                );
+            }
+        }
+        _ => {}
     }
     Ok((vec![Change::Backup(change)], Written::Done))
 }
@@ -47,7 +62,8 @@ fn outdates_backups(view: &Store, change: &VolumeBackupChange) -> bool {
         _ => return false,
     };
     view.cluster().is_some_and(|it| {
-        it.volume_backups.target.as_ref() != new && it.backups.schedule.iter().any(|it| !it.paused)
+        let goes_on = |schedule: &Schedule| !schedule.paused && !schedule.uses_target();
+        it.volume_backups.target.as_ref() != new && it.backups.schedule.iter().any(goes_on)
     })
 }
 

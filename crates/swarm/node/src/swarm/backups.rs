@@ -2,9 +2,13 @@
 //!
 //! Encoding and encryption run on blocking threads, and none of this runs on Raft's runtime.
 
+mod deploys;
+
+pub(crate) use deploys::specs_digest;
+
 use super::Swarm;
 use crate::host::unix_nanos;
-use backup::{Archive, Destination, Header, Lock, S3Settings};
+use backup::{Archive, Destination, DestinationError, Header, Lock, S3Settings};
 use manager::{EventBatch, Manager};
 use model::backup::{BackupChange, Run, Schedule};
 use model::change::RequestId;
@@ -36,7 +40,7 @@ impl Swarm {
     /// If this node is not a manager, or there is no leader.
     pub async fn backup(&self, stale: bool) -> Result<Vec<u8>, ControlError> {
         let made = archive(&self.control()?, stale).await;
-        made.map_err(|error| match error {
+        made.map(|made| made.bytes).map_err(|error| match error {
             ControlError::Unavailable(why) => ControlError::unavailable(
                 why.code,
                 format!("{why} With --stale, the backup has this manager's copy of the state."),
@@ -84,7 +88,16 @@ fn open(schedule: &Schedule) -> Result<(Lock, Destination), String> {
     ))
 }
 
-async fn archive(manager: &Manager, stale: bool) -> Result<Vec<u8>, ControlError> {
+/// An archive, and what a run records of it.
+struct Encoded {
+    bytes: Vec<u8>,
+    /// When the state was read.
+    at: Timestamp,
+    /// See [`Run::specs`].
+    specs: u64,
+}
+
+async fn archive(manager: &Manager, stale: bool) -> Result<Encoded, ControlError> {
     let snapshot = match stale {
         true => manager.local(|view| view.snapshot()),
         false => manager.current_snapshot().await?,
@@ -95,11 +108,12 @@ async fn archive(manager: &Manager, stale: bool) -> Result<Vec<u8>, ControlError
     encoded.ok_or_else(|| ControlError::FailedPrecondition(empty.into()))
 }
 
-fn encode(snapshot: &Snapshot, stale: bool) -> Option<Vec<u8>> {
+fn encode(snapshot: &Snapshot, stale: bool) -> Option<Encoded> {
+    let at = Timestamp(unix_nanos());
     let header = Header {
         cluster_id: snapshot.cluster.as_ref()?.id.to_string(),
         index: snapshot.index,
-        created_at: notation::time::format(unix_nanos() / NANOS_PER_SECOND, 0),
+        created_at: notation::time::format(at.0 / NANOS_PER_SECOND, 0),
         version: backend::ENGINE_VERSION.into(),
         state_format: snapshot.format.max(wire::log::formats::OLDEST),
         stale,
@@ -109,7 +123,11 @@ fn encode(snapshot: &Snapshot, stale: bool) -> Option<Vec<u8>> {
         networks: snapshot.networks.len(),
     };
     let state = &wire::log::encode_snapshot(snapshot);
-    Some(Archive { header, state }.encode())
+    Some(Encoded {
+        bytes: Archive { header, state }.encode(),
+        at,
+        specs: specs_digest(snapshot),
+    })
 }
 
 /// Runs the schedule whenever this manager is the leader.
@@ -118,6 +136,7 @@ pub(super) async fn keep_schedule(manager: Manager) {
     while leadership.wait_for(|now| now.is_leader).await.is_ok() {
         tokio::select! {
             () = lead(&manager) => return,
+            () = deploys::follow(&manager) => return,
             () = async { drop(leadership.wait_for(|now| !now.is_leader).await) } => {}
         }
     }
@@ -160,11 +179,15 @@ async fn lead(manager: &Manager) {
     }
 }
 
-/// Waits until the cluster object may have changed. Returns `false` when the manager stops.
 async fn cluster_changes(events: &mut Receiver<Arc<EventBatch>>) -> bool {
+    next_event(events, |event| matches!(event, Event::Cluster(_))).await
+}
+
+/// Waits until an event that `matters` may have happened. Returns `false` when the manager stops.
+async fn next_event(events: &mut Receiver<Arc<EventBatch>>, matters: fn(&Event) -> bool) -> bool {
     loop {
         match events.recv().await {
-            Ok(batch) if !batch.events.iter().any(|e| matches!(e, Event::Cluster(_))) => {}
+            Ok(batch) if !batch.events.iter().any(matters) => {}
             Ok(_) | Err(RecvError::Lagged(_)) => return true,
             Err(RecvError::Closed) => return false,
         }
@@ -172,45 +195,89 @@ async fn cluster_changes(events: &mut Receiver<Arc<EventBatch>>) -> bool {
 }
 
 async fn run(manager: &Manager, cluster: &Cluster, schedule: &Schedule) -> Run {
-    let due = cluster.backups.due;
-    let name = backup::file_name(cluster.id.as_str(), due.0 / NANOS_PER_SECOND);
-    let mut file = String::new();
+    let mut run = Run {
+        due: cluster.backups.due,
+        ..Run::default()
+    };
     let work = async {
-        let (lock, destination) = open(schedule)?;
-        let destination = destination.patient();
-        let archive = archive(manager, false).await.map_err(text)?;
-        let stored = destination.store(&name, lock, archive).await;
-        stored.map_err(text)?;
-        file.clone_from(&name);
-        let keep = schedule.keep as usize;
-        let pruned = destination.prune(cluster.id.as_str(), &name, keep).await;
-        pruned.map_err(|error| format!("it was stored, but older ones remain: {error}"))
+        match schedule.uses_target() {
+            true => save_in_target(manager, cluster, schedule, &mut run).await,
+            false => save_with_age(manager, cluster, schedule, &mut run).await,
+        }
     };
     let done = timeout(RUN_LIMIT, work).await;
-    let done = done.unwrap_or_else(|_| Err(too_slow(RUN_LIMIT)));
-    match &done {
-        Ok(()) => tracing::info!(file, "the scheduled backup was stored and verified"),
-        Err(error) => tracing::error!(error, "the scheduled backup failed"),
+    match done.unwrap_or_else(|_| Err(too_slow(RUN_LIMIT))) {
+        Ok(()) => tracing::info!(
+            file = run.file,
+            "the scheduled backup was stored and verified"
+        ),
+        Err(error) => {
+            tracing::error!(error, "the scheduled backup failed");
+            run.error = error;
+        }
     }
     let host = manager.local(|view| view.node(manager.node()).map(|it| it.hostname().to_owned()));
-    Run {
-        due,
-        at: Timestamp(unix_nanos()),
-        host: host.unwrap_or_default(),
-        file,
-        error: done.err().unwrap_or_default(),
+    (run.at, run.host) = (Timestamp(unix_nanos()), host.unwrap_or_default());
+    run
+}
+
+fn not_pruned(error: DestinationError) -> String {
+    format!("it was stored, but older ones remain: {error}")
+}
+
+async fn save_with_age(
+    manager: &Manager,
+    cluster: &Cluster,
+    schedule: &Schedule,
+    run: &mut Run,
+) -> Result<(), String> {
+    let swarm = cluster.id.as_str();
+    let name = backup::file_name(swarm, run.due.0 / NANOS_PER_SECOND);
+    let (lock, destination) = open(schedule)?;
+    let destination = destination.patient();
+    let archive = archive(manager, false).await.map_err(text)?;
+    let stored = destination.store(&name, lock, archive.bytes).await;
+    stored.map_err(text)?;
+    run.file = name;
+    let pruned = destination.prune(swarm, &run.file, schedule.keep as usize);
+    pruned.await.map_err(not_pruned)
+}
+
+async fn save_in_target(
+    manager: &Manager,
+    cluster: &Cluster,
+    schedule: &Schedule,
+    run: &mut Run,
+) -> Result<(), String> {
+    let target = cluster.volume_backups.active_target();
+    let target = target.ok_or("there is no destination: run 'starling backup set'")?;
+    let destination = Destination::at(&target.location).map_err(text)?.patient();
+    let archive = archive(manager, false).await.map_err(text)?;
+    // `swarm restore --at` goes by the name, so that has the state's own time, however late the run is. It must not
+    // sort before the state of an earlier leader whose clock is a little ahead.
+    let earlier = cluster.backups.last_run.as_ref().map(|last| last.at);
+    let earlier = earlier.filter(|at| !at.is_future(archive.at));
+    let seconds = archive.at.max(earlier.unwrap_or_default()).0 / NANOS_PER_SECOND;
+    let (swarm, keys) = (cluster.id.as_str(), (target, &schedule.state_key));
+    let stored = destination.store_state(keys, (swarm, seconds), archive.bytes);
+    (run.file, run.specs) = (stored.await.map_err(text)?, archive.specs);
+    let pruned = destination.prune_states(swarm, seconds).await;
+    pruned.map_err(not_pruned)
+}
+
+fn request(change: BackupChange) -> WriteRequest {
+    WriteRequest {
+        id: RequestId(u128::from_ne_bytes(random::bytes())),
+        actor: Arc::new(Actor::root()),
+        write: Write::Backup(change),
+        retry_after: None,
     }
 }
 
 /// Retries until the run is recorded or no longer due, so that a failure to record does not repeat the backup.
 async fn record(manager: &Manager, run: Run) {
     let due = Some(run.due);
-    let request = WriteRequest {
-        id: RequestId(u128::from_ne_bytes(random::bytes())),
-        actor: Arc::new(Actor::root()),
-        write: Write::Backup(BackupChange::Ran(run)),
-        retry_after: None,
-    };
+    let request = request(BackupChange::Ran(run));
     while manager.local(|view| view.cluster().map(|it| it.backups.due)) == due {
         if let Err(error) = manager.write(request.clone()).await {
             tracing::warn!(%error, "cannot record the result of a scheduled backup");

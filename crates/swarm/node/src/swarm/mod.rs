@@ -2,7 +2,7 @@
 
 mod admission;
 mod autolock;
-mod backups;
+pub(crate) mod backups;
 mod ca_client;
 mod change_address;
 mod error;

@@ -18,6 +18,7 @@ use engine::Engine;
 use manager::{Connector, Manager};
 use model::node::ManagerStatus;
 use model::snapshot::Snapshot;
+use model::volume_backup::Location;
 use model::{Availability, Cluster, NodeId, Timestamp};
 use pki::Identity;
 use pki::random::{self, OsIds};
@@ -54,6 +55,10 @@ pub struct Restore {
     pub node_wait: Duration,
     /// Present if the former hosts are declared lost: the engine that gets the pinned images.
     pub hosts_lost: Option<Engine>,
+    /// As in [`backend::Restore`].
+    pub until: Option<Timestamp>,
+    /// As in [`backend::Restore`].
+    pub found_at: Option<Location>,
     /// The host that restores.
     pub host: OwnHost,
 }
@@ -100,7 +105,7 @@ impl Swarm {
             let text = "this node has just left its swarm: repeat the command";
             return Err(SwarmError::Refused(text.into()));
         };
-        let newest = repositories::newest(&state, true).await;
+        let newest = repositories::newest(&state, request.until, true).await;
         let images = repositories::load_images(&state, engine, request.dry_run).await;
         let mut obstacles = images.obstacles;
         obstacles.extend(lost::obstacles(&state));
@@ -145,7 +150,9 @@ impl Swarm {
             none_runs(&state.deposed, listen, &founder.identity).await?;
         }
         let hosts_lost = request.hosts_lost.is_some();
-        let newest = repositories::newest(&saved, hosts_lost).await;
+        let relocated = repositories::relocate(&mut saved, request.found_at).await;
+        let cluster = saved.cluster.clone().unwrap_or(cluster);
+        let newest = repositories::newest(&saved, request.until, hosts_lost).await;
         let mut images = repositories::Images::default();
         if let Some(engine) = &request.hosts_lost {
             lost::claim_later_volumes(&mut saved, &newest, &mut OsIds);
@@ -186,9 +193,11 @@ impl Swarm {
         let (snapshot, note) = own_host::add(snapshot, &me, request.host, here);
         restored.notes = rewrite::notes(&snapshot, &cluster, hosts_lost);
         let of_target = repositories::note_of_target(&snapshot);
-        restored
-            .notes
-            .extend([note, of_target, images.note].into_iter().flatten());
+        restored.notes.extend(
+            [note, of_target, relocated, images.note]
+                .into_iter()
+                .flatten(),
+        );
         restored
             .notes
             .extend(lost::unclaimed(&saved_claims, &newest));

@@ -19,6 +19,8 @@ async fn recover(archive: &[u8]) -> Result<TestNode, SwarmError> {
         availability: Availability::default(),
         node_wait: Duration::ZERO,
         hosts_lost: None,
+        until: None,
+        found_at: None,
         host: Default::default(),
     };
     node.swarm.restore_backup(request).await?;

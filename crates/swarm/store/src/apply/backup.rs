@@ -4,7 +4,7 @@
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
 use crate::{Holder, Store};
-use model::backup::{BackupChange, Recovery, RecoveryChange};
+use model::backup::{BackupChange, Recovery, RecoveryChange, Schedule};
 use model::{Cluster, Refusal, ServiceId, Task};
 
 impl Store {
@@ -22,6 +22,9 @@ impl Store {
 
 impl Run<'_> {
     pub(super) fn change_backups(&mut self, change: &BackupChange) -> Result<(), Refusal> {
+        if let BackupChange::SetUp(setup) = change {
+            self.set_target(Some(&setup.target))?;
+        }
         let old = self.tables.known_cluster()?;
         let mut cluster = Cluster::clone(&old);
         let backups = &mut cluster.backups;
@@ -30,6 +33,18 @@ impl Run<'_> {
             BackupChange::SetSchedule(schedule) => {
                 backups.schedule = Some(schedule.as_ref().clone());
                 (backups.due, backups.last_run) = (self.at, None);
+            }
+            BackupChange::SetUp(setup) => {
+                backups.schedule = Some(Schedule {
+                    every: setup.every,
+                    state_key: setup.state_key.clone(),
+                    ..Schedule::default()
+                });
+                (backups.due, backups.last_run) = (self.at, None);
+            }
+            BackupChange::Deployed => {
+                backups.schedule.as_ref().ok_or_else(none)?;
+                backups.due = backups.due.min(self.at);
             }
             BackupChange::RemoveSchedule => {
                 backups.schedule.take().ok_or_else(none)?;
@@ -45,6 +60,7 @@ impl Run<'_> {
                 backups.due = schedule.due_after(run);
                 if !run.file.is_empty() {
                     backups.note_good(self.at);
+                    backups.saved_specs = run.specs;
                 }
                 backups.last_run = Some(run.clone());
             }

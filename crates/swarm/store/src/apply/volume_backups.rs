@@ -22,6 +22,12 @@ impl Run<'_> {
         change: &VolumeBackupChange,
     ) -> Result<(), Refusal> {
         match change {
+            // The state's key would no longer be that of the target's passphrase.
+            VolumeBackupChange::SetTarget(_) if self.tables.known_cluster()?.backups.use_target() => {
+                Err(Refusal::NotNow(
+                    "the swarm's state is saved to the target too: change both with 'starling backup set'".into(),
+                ))
+            }
             VolumeBackupChange::SetTarget(target) => self.set_target(Some(target)),
             VolumeBackupChange::RemoveTarget => self.set_target(None),
             VolumeBackupChange::Request(volume) => {
@@ -81,7 +87,7 @@ impl Run<'_> {
         }
     }
 
-    fn set_target(&mut self, new: Option<&Target>) -> Result<(), Refusal> {
+    pub(super) fn set_target(&mut self, new: Option<&Target>) -> Result<(), Refusal> {
         let mut cluster = Cluster::clone(&*self.tables.known_cluster()?);
         let state = &mut cluster.volume_backups;
         let old = std::mem::replace(&mut state.target, new.cloned());
@@ -100,6 +106,12 @@ impl Run<'_> {
         cluster.backups.predates_target |= (cluster.backups.last_good.is_some() || is_restored)
             && old.as_ref() != new
             && model::Feature::FormerTargets.is_in(self.format);
+        if new.is_none() && cluster.backups.use_target() {
+            let backups = &mut cluster.backups;
+            (backups.schedule, backups.due, backups.last_run) = Default::default();
+            // The last state is still in the target that it names.
+            backups.predates_target = false;
+        }
         self.put(cluster);
         for claim in self.claims_with_backups() {
             self.write_backups(claim, |it| {

@@ -8,16 +8,21 @@ use crate::pb::log::{self, recovery_change::Change as Step};
 use crate::pb::objects as pb;
 use crate::template::{Reader, Writer};
 use model::ServiceId;
-use model::backup::{BackupChange, Backups, Recovery, RecoveryChange, Run, S3Access, Schedule};
+use model::backup::{
+    BackupChange, Backups, Recovery, RecoveryChange, Run, S3Access, Schedule, Setup,
+};
 use std::collections::BTreeMap;
 
 messages! {
-    Backups = pb::Backups { schedule, due, last_run, last_good, predates_root, predates_target, recovery }
+    Backups = pb::Backups { schedule, due, last_run, last_good, predates_root, predates_target, saved_specs, recovery }
     Schedule = pb::BackupSchedule {
-        every: Required("the interval of backups"), keep, recipients, destination, s3, paused,
+        every: Required("the interval of backups"), keep, recipients, destination, s3, paused, state_key,
+    }
+    Setup = pb::BackupSetup {
+        target: Required("the target of backups"), state_key, every: Required("the interval of backups"),
     }
     S3Access = pb::S3Access { endpoint, region, ca_pem, access_key, secret_key }
-    Run = pb::BackupRun { due, at, host, file, error }
+    Run = pb::BackupRun { due, at, host, file, error, specs }
     Recovery = pb::Recovery { epoch, unheard, awaited, wait_until, frozen }
 }
 
@@ -28,8 +33,8 @@ wrappers! {
 
 oneof! {
     BackupChange = log::backup_change::Change;
-    values { SetSchedule.0 = SetSchedule, Ran.0 = Ran }
-    units { RemoveSchedule = RemoveSchedule(true), RunNow = RunNow(true), Saved = Saved(true) }
+    values { SetSchedule.0 = SetSchedule, Ran.0 = Ran, SetUp.0 = SetUp }
+    units { RemoveSchedule = RemoveSchedule(true), RunNow = RunNow(true), Saved = Saved(true), Deployed = Deployed(true) }
 }
 
 impl Wire<BTreeMap<String, String>> for BTreeMap<ServiceId, String> {

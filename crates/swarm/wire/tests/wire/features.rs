@@ -57,6 +57,7 @@ fn evidence(feature: Feature) -> &'static str {
         NamedVolumes => "VolumeCopies.named ",
         ClampedTimes | BucketHosts => "Change.clamp_times ",
         FormerTargets => "Backups.predates_target ",
+        StateInTarget => "BackupChange.set_up ",
         LabelAuthors => "ServiceSpec.labels_of ",
         Readiness => "Route.ready ",
     }
@@ -164,6 +165,10 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (Feature::CaRotation, rotate),
         (Feature::Audit, record),
         (Feature::Backups, Write::Backup(BackupChange::RunNow)),
+        (
+            Feature::StateInTarget,
+            Write::Backup(BackupChange::SetUp(Box::default())),
+        ),
         (Feature::Canaries, promote),
         (Feature::Users, user),
         (

@@ -1,13 +1,13 @@
 //! Reads a backup from a bucket, or the newest one of a directory.
 
 use api_types::backup::S3;
-use backup::{Destination, NewestBackup, S3Settings};
+use api_types::volume_backup::Target;
+use backup::{Chosen, Destination, DestinationError, S3Settings, STATE_ENDING, STATE_FOLDER};
 use client::{Error, Result};
 use std::path::Path;
 
 /// The end of a backup's name. In a bucket, only this tells a file from a folder.
 const ENDING: &str = ".age";
-const NANOS_PER_SECOND: i64 = 1_000_000_000;
 
 fn failed(error: impl ToString) -> Error {
     Error::Failed(error.to_string())
@@ -19,28 +19,58 @@ pub(super) struct Fetched {
     /// Its full name.
     pub(super) name: String,
     pub(super) bytes: Vec<u8>,
-    /// See [`backup::NewestBackup::future`].
+    /// See [`backup::Chosen::future`].
     pub(super) future: Option<String>,
+    /// The target of volumes' backups in which it lies, if it does.
+    pub(super) target: Option<Target>,
 }
 
-/// Returns the backup, or `None` if `source` is neither a directory nor in a bucket.
-pub(super) async fn fetch(source: &Path, s3: Option<S3>) -> Result<Option<Fetched>> {
-    let text = source.to_string_lossy();
-    let (folder, named) = match text.strip_prefix("s3://").map(|it| it.rsplit_once('/')) {
-        Some(Some((folder, file))) if file.ends_with(ENDING) => {
-            (format!("s3://{folder}"), Some(file.to_owned()))
-        }
-        Some(_) => (text.trim_end_matches('/').to_owned(), None),
-        None if s3.is_some() => {
+/// Which of a destination's backups is wanted.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Wanted {
+    /// Only those that are encrypted to keys of age. Otherwise, those of `backup set` come first.
+    pub(super) with_age: bool,
+    /// The latest Unix time.
+    pub(super) until: Option<i64>,
+}
+
+/// The destination and the path below it, if `source` names a state in its folder.
+fn split_state(source: &str) -> Option<(&str, String)> {
+    let (folder, file) = source.rsplit_once('/')?;
+    let destination = folder.strip_suffix(STATE_FOLDER)?.strip_suffix('/')?;
+    (file.ends_with(STATE_ENDING)).then(|| (destination, format!("{STATE_FOLDER}/{file}")))
+}
+
+/// Returns the backup, or `None` if `source` is a file outside any destination.
+pub(super) async fn fetch(
+    source: &Path,
+    s3: Option<S3>,
+    wanted: Wanted,
+) -> Result<Option<Fetched>> {
+    let in_bucket = source.to_string_lossy().starts_with("s3://");
+    let text = match in_bucket {
+        true => source.display().to_string(),
+        false if s3.is_some() => {
             return Err(Error::usage(
                 "--s3-endpoint applies only to s3://BUCKET/FOLDER",
             ));
         }
-        None if !source.is_dir() => return Ok(None),
-        None => {
-            let absolute = std::path::absolute(source).map_err(failed)?;
-            (absolute.display().to_string(), None)
+        false => std::path::absolute(source)
+            .map_err(failed)?
+            .display()
+            .to_string(),
+    };
+    let in_folder = text
+        .strip_prefix("s3://")
+        .and_then(|it| it.rsplit_once('/'));
+    let (folder, named) = match (split_state(&text), in_folder) {
+        (Some((destination, path)), _) => (destination.to_owned(), Some(path)),
+        (_, Some((folder, file))) if file.ends_with(ENDING) => {
+            (format!("s3://{folder}"), Some(file.to_owned()))
         }
+        _ if in_bucket => (text.trim_end_matches('/').to_owned(), None),
+        _ if source.is_dir() => (text, None),
+        _ => return Ok(None),
     };
     let settings = s3.as_ref().map(|s3| S3Settings {
         endpoint: &s3.endpoint,
@@ -52,16 +82,25 @@ pub(super) async fn fetch(source: &Path, s3: Option<S3>) -> Result<Option<Fetche
     let destination = Destination::new(&folder, settings);
     let destination = destination.map_err(|error| Error::usage(error.to_string()))?;
     let destination = destination.patient();
-    let now = api_types::Timestamp::now().unix_nanos() / NANOS_PER_SECOND;
     let chosen = match named {
-        Some(name) => Some(NewestBackup { name, future: None }),
-        None => destination.newest_backup(now).await.map_err(failed)?,
+        Some(name) => Some(Chosen { name, future: None }),
+        None => newest(&destination, wanted).await.map_err(failed)?,
     };
-    let NewestBackup { name, future } = chosen.ok_or_else(|| {
-        failed(format!(
-            "{folder} has no scheduled backup of a swarm: name the destination of its schedule, or a file"
-        ))
+    let Chosen { name, future } = chosen.ok_or_else(|| {
+        failed(match wanted.with_age {
+            true => format!(
+                "{folder} has no scheduled backup for a key of age: name the destination of its schedule, or a file; after 'backup set', use --passphrase-file"
+            ),
+            false => format!(
+                "{folder} has no backup of a swarm's state: name the destination of 'backup set' or of the schedule, or a file"
+            ),
+        })
     })?;
+    let target = name.ends_with(STATE_ENDING).then(|| Target {
+        destination: folder.clone(),
+        s3,
+        ..Target::default()
+    });
     let bytes = destination.read(&name, backup::MAX_BYTES).await;
     let name = format!("{}/{name}", folder.trim_end_matches('/'));
     match bytes.map_err(failed)? {
@@ -69,9 +108,28 @@ pub(super) async fn fetch(source: &Path, s3: Option<S3>) -> Result<Option<Fetche
             name,
             bytes,
             future,
+            target,
         })),
         None => Err(failed(format!("{name} does not exist"))),
     }
+}
+
+async fn newest(
+    destination: &Destination,
+    wanted: Wanted,
+) -> std::result::Result<Option<Chosen>, DestinationError> {
+    let mut files = Vec::new();
+    if !wanted.with_age {
+        files = destination.states().await?;
+    }
+    if files.is_empty() {
+        files = destination.scheduled_backups().await?;
+    }
+    backup::choose(
+        &files,
+        api_types::Timestamp::now().unix_seconds(),
+        wanted.until,
+    )
 }
 
 #[cfg(test)]
@@ -86,13 +144,25 @@ mod tests {
             std::fs::write(dir.path().join(&name), [time]).unwrap();
             name
         };
-        let refusal = async || fetch(dir.path(), None).await.unwrap_err().to_string();
-        assert!(refusal().await.contains("has no scheduled backup"));
+        let fetch = async |path: &Path| fetch(path, None, Wanted::default()).await;
+        let refusal = async || fetch(dir.path()).await.unwrap_err().to_string();
+        assert!(refusal().await.contains("has no backup of a swarm"));
         let (newest, _) = (add("a", 2), add("a", 1));
-        let Fetched { name, bytes, .. } = fetch(dir.path(), None).await.unwrap().unwrap();
+        let Fetched { name, bytes, .. } = fetch(dir.path()).await.unwrap().unwrap();
         assert!(name.ends_with(&newest) && bytes == [2]);
-        assert_eq!(fetch(Path::new(&name), None).await.unwrap(), None);
+        assert_eq!(fetch(Path::new(&name)).await.unwrap(), None);
         let (other, refusal) = (add("b", 1), refusal().await);
         assert!(refusal.contains(&newest) && refusal.contains(&other));
+
+        let state = ".state/starling-a-19700101T000000Z.state";
+        std::fs::create_dir(dir.path().join(STATE_FOLDER)).unwrap();
+        std::fs::write(dir.path().join(state), [3]).unwrap();
+        for source in [dir.path(), &dir.path().join(state)] {
+            let Fetched { bytes, target, .. } = fetch(source).await.unwrap().unwrap();
+            assert_eq!(
+                (bytes, Path::new(&target.unwrap().destination)),
+                (vec![3], dir.path())
+            );
+        }
     }
 }

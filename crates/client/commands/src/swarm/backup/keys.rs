@@ -1,6 +1,8 @@
 //! The flags that encrypt and open backups. Private keys and passphrases stay in this process.
 
+use super::fetch::{Fetched, Wanted, fetch};
 use super::s3::S3Flags;
+use api_types::volume_backup::Target;
 use backup::{Archive, Header, Key, Lock};
 use clap::Args;
 use client::{Error, Result};
@@ -8,6 +10,8 @@ use console::prompt::hidden_line;
 use console::session::Session;
 use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
+
+const OMIT_IDENTITY: &str = "it is encrypted with a passphrase: omit --identity";
 
 /// The public keys that a backup is encrypted to.
 #[derive(Debug, Clone, Default, Args)]
@@ -23,7 +27,7 @@ pub(super) struct RecipientFlags {
 /// A backup file and what opens it.
 #[derive(Debug, Clone, Default, Args)]
 pub(super) struct OpenFlags {
-    /// The backup, or a directory or s3://BUCKET/FOLDER whose newest scheduled backup is taken
+    /// The backup, or a directory or s3://BUCKET/FOLDER whose newest backup is taken
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// The file with the private key, as age-keygen wrote it
@@ -100,14 +104,25 @@ impl RecipientFlags {
     }
 }
 
+/// A backup that is decrypted and verified.
+pub(super) struct Opened {
+    pub(super) header: Header,
+    pub(super) archive: Vec<u8>,
+    /// See [`Fetched::target`].
+    pub(super) target: Option<Target>,
+}
+
 impl OpenFlags {
-    /// Decrypts and verifies the backup. Returns its header and its archive.
-    pub(super) async fn open(&self, session: &mut Session) -> Result<(Header, Vec<u8>)> {
-        let (path, file) = match super::fetch::fetch(&self.file, self.s3.read()?).await? {
-            Some(super::fetch::Fetched {
+    /// Opens the backup. Of a destination, it takes the newest up to the Unix time `until`.
+    pub(super) async fn open(&self, session: &mut Session, until: Option<i64>) -> Result<Opened> {
+        let with_age = self.identity.is_some();
+        let fetched = fetch(&self.file, self.s3.read()?, Wanted { with_age, until }).await?;
+        let (path, file, target) = match fetched {
+            Some(Fetched {
                 name,
                 bytes,
                 future,
+                target,
             }) => {
                 session.console.line_err(format!("Using {name}"));
                 if let Some(future) = future {
@@ -115,11 +130,47 @@ impl OpenFlags {
                         "WARNING: {future} was passed over, because it is dated in the future. To use it, name that file."
                     ));
                 }
-                (PathBuf::from(name), bytes)
+                (PathBuf::from(name), bytes, target)
             }
-            None => (self.file.clone(), read(&self.file)?),
+            None => (self.file.clone(), read(&self.file)?, None),
         };
-        let path = path.as_path();
+        let archive = match target.is_some() || backup::is_state(&file) {
+            true => self.decrypt_state(session, &path, file).await?,
+            false => self.decrypt_age(session, &path, file).await?,
+        };
+        let header = Archive::decode(&archive)
+            .map_err(|why| unusable(&path, why))?
+            .header;
+        Ok(Opened {
+            header,
+            archive,
+            target,
+        })
+    }
+
+    async fn decrypt_state(
+        &self,
+        session: &mut Session,
+        path: &Path,
+        file: Vec<u8>,
+    ) -> Result<Vec<u8>> {
+        if self.identity.is_some() {
+            return Err(unusable(path, OMIT_IDENTITY));
+        }
+        let passphrase =
+            passphrase(session, self.passphrase_file.as_deref(), "Passphrase: ").await?;
+        let name = path.display().to_string();
+        let archive =
+            super::blocking(move || backup::open_state(&name, &file, &passphrase)).await?;
+        archive.map_err(|why| unusable(path, why))
+    }
+
+    async fn decrypt_age(
+        &self,
+        session: &mut Session,
+        path: &Path,
+        file: Vec<u8>,
+    ) -> Result<Vec<u8>> {
         let needs_passphrase =
             backup::needs_passphrase(&file).map_err(|why| unusable(path, why))?;
         let key = match (needs_passphrase, &self.identity) {
@@ -134,14 +185,9 @@ impl OpenFlags {
                 let why = "it is encrypted to a public key: give the private key with --identity";
                 return Err(unusable(path, why));
             }
-            (true, Some(_)) => {
-                let why = "it is encrypted with a passphrase: omit --identity";
-                return Err(unusable(path, why));
-            }
+            (true, Some(_)) => return Err(unusable(path, OMIT_IDENTITY)),
         };
         let archive = super::blocking(move || key.decrypt(&file)).await?;
-        let archive = archive.map_err(|why| unusable(path, why))?;
-        let decoded = Archive::decode(&archive).map_err(|why| unusable(path, why))?;
-        Ok((decoded.header, archive))
+        archive.map_err(|why| unusable(path, why))
     }
 }

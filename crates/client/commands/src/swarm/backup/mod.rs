@@ -5,7 +5,7 @@ mod fetch;
 mod keys;
 pub(super) mod restore;
 pub(super) mod s3;
-pub(super) mod schedule;
+pub(crate) mod schedule;
 mod volumes;
 
 use backup::{Archive, Header};
@@ -13,7 +13,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use client::{Error, Result};
 use console::session::Session;
 use console::template::{Missing, Template, unescape};
-use keys::{OpenFlags, RecipientFlags};
+use keys::{OpenFlags, Opened, RecipientFlags};
 use notation::reason::Code;
 use serde::Serialize;
 use std::fs::File;
@@ -25,6 +25,7 @@ const NOT_INSIDE: &str =
 
 pub(super) const HELP: &str = "\
 A backup has the swarm's services, networks, secrets, configs, nodes and CA. Volumes and images are not in it.
+These commands encrypt with age. 'starling backup set' protects the state and the volumes with one passphrase.
 
 Examples:
   age-keygen -o key.txt
@@ -82,7 +83,7 @@ pub(super) async fn run(session: &mut Session, args: &BackupArgs) -> Result<()> 
         None => interruptible(create(session, args)).await,
         Some(BackupCommand::Schedule { command }) => schedule::run(session, command).await,
         Some(BackupCommand::Inspect { open, format }) => {
-            let (header, _) = interruptible(open.open(session)).await?;
+            let Opened { header, .. } = interruptible(open.open(session, None)).await?;
             let text = format!("{}\nThe backup is intact. {NOT_INSIDE}", describe(&header));
             print(session, format.as_deref(), &header, &text)
         }

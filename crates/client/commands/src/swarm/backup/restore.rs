@@ -1,9 +1,10 @@
 //! `swarm restore`.
 
-use super::keys::OpenFlags;
+use super::keys::{OpenFlags, Opened};
 use super::{NOT_INSIDE, describe, unless_older, volumes};
 use crate::swarm::{DEFAULT_LISTEN_ADDRESS, availability, listen_address, unless_interrupted};
-use api_types::backup::{RestoreStatus, Restored};
+use api_types::backup::{RestoreStatus, Restored, SavedVolume};
+use api_types::volume_backup::Target;
 use clap::Args;
 use client::{Error, Result};
 use console::session::Session;
@@ -33,7 +34,8 @@ command continues it. The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS
 Examples:
   starling swarm restore swarm.age --identity key.txt --dry-run
   starling swarm restore swarm.age --identity key.txt --advertise-addr eth0
-  starling swarm restore s3://backups/swarm --identity key.txt --hosts-lost \\
+  starling swarm restore /mnt/backups --passphrase-file pass.txt --clone --volumes --at 2h
+  starling swarm restore s3://backups/shop --passphrase-file pass.txt --hosts-lost \\
       --s3-endpoint https://s3.example.com";
 
 /// Flags of `swarm restore`.
@@ -50,6 +52,9 @@ pub struct RestoreArgs {
     /// Give the clone the volumes and the pinned images from the original's backups
     #[arg(long, requires = "clone", conflicts_with_all = ["hosts_lost", "node_wait", "detach"])]
     volumes: bool,
+    /// Take the newest state and volumes at or before this time (2026-01-02T15:04:05Z) or this long ago (2h)
+    #[arg(long, value_name = "TIME", value_parser = unix_seconds)]
+    at: Option<i64>,
     /// Check the backup and the addresses, and display what would happen
     #[arg(long)]
     dry_run: bool,
@@ -73,8 +78,18 @@ pub struct RestoreArgs {
     detach: bool,
 }
 
+/// States are named in whole seconds, so volumes are chosen in those too.
+fn unix_seconds(text: &str) -> std::result::Result<i64, String> {
+    let now = api_types::Timestamp::now().unix_nanos();
+    notation::time::point(text, now).map(|(seconds, _)| seconds)
+}
+
 pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> Result<()> {
-    let (header, archive) = super::interruptible(args.open.open(session)).await?;
+    let Opened {
+        header,
+        archive,
+        target,
+    } = super::interruptible(args.open.open(session, args.at)).await?;
     let with_data = args.hosts_lost || args.volumes;
     let mut doing = "restoring";
     if with_data && !args.dry_run {
@@ -82,7 +97,7 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
         let text = "Listing the backups of volumes, and loading the pinned images";
         session.console.line_err(text);
     }
-    let restored = unless_interrupted(send(session, args, archive), doing).await?;
+    let restored = unless_interrupted(send(session, args, archive, target), doing).await?;
     let Restored {
         node_id,
         cluster_id,
@@ -106,6 +121,15 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
         .chain(&general)
     {
         session.console.line(line)?;
+    }
+    let is_too_new = |volume: &SavedVolume| {
+        let times = volume.backed_up_at.zip(args.at);
+        volume.doubt.is_empty() && times.is_some_and(|(made, until)| made.unix_seconds() > until)
+    };
+    if with_data && restored.volumes.iter().any(is_too_new) {
+        let text =
+            "this daemon has ignored --at for the volumes: upgrade it, and repeat this command";
+        return Err(Error::Failed(text.into()));
     }
     if with_data && !restored.hosts_lost {
         return Err(Error::Failed(
@@ -143,7 +167,16 @@ pub(in crate::swarm) async fn run(session: &mut Session, args: &RestoreArgs) -> 
     session.console.line(done)
 }
 
-async fn send(session: &Session, args: &RestoreArgs, archive: Vec<u8>) -> Result<Restored> {
+async fn send(
+    session: &Session,
+    args: &RestoreArgs,
+    mut archive: Vec<u8>,
+    target: Option<Target>,
+) -> Result<Restored> {
+    if let Some(target) = &target {
+        let line = serde_json::to_string(target).map_err(|why| Error::Failed(why.to_string()))?;
+        archive.splice(..0, (line + "\n").into_bytes());
+    }
     let seconds = |nanos: i64| Duration::from_nanos(nanos.unsigned_abs()).as_secs();
     let query = [
         ("clone", Some(args.clone.to_string())),
@@ -152,6 +185,8 @@ async fn send(session: &Session, args: &RestoreArgs, archive: Vec<u8>) -> Result
             "hostsLost",
             Some((args.hosts_lost || args.volumes).to_string()),
         ),
+        ("at", args.at.map(|seconds| seconds.to_string())),
+        ("withTarget", target.map(|_| "true".into())),
         ("listenAddr", Some(args.listen_addr.clone())),
         ("advertiseAddr", args.advertise_addr.clone()),
         ("dataPathAddr", args.data_path_addr.clone()),

@@ -70,9 +70,15 @@ pub(super) async fn run(session: &mut Session, command: &ScheduleCommand) -> Res
                 destination: args.destination.clone(),
                 s3: args.s3.read()?,
             };
+            let replaces_setup = status(session).await?.uses_target;
             let set = session.client.post(PATH, &[], Some(&schedule)).await;
             set.map_err(unless_older)?;
             session.console.line("The schedule is set.")?;
+            if replaces_setup {
+                session.console.line_err(
+                    "WARNING: this replaces the schedule of 'starling backup set', so the state is no longer saved after each deploy.",
+                );
+            }
             report_run(session, None).await
         }
         ScheduleCommand::Run => {
@@ -95,7 +101,7 @@ pub(super) async fn run(session: &mut Session, command: &ScheduleCommand) -> Res
     }
 }
 
-async fn status(session: &Session) -> Result<ScheduleStatus> {
+pub(crate) async fn status(session: &Session) -> Result<ScheduleStatus> {
     session.client.get(PATH, &[]).await.map_err(unless_older)
 }
 
@@ -110,7 +116,7 @@ pub(in crate::swarm) async fn advise_after_rotation(session: &Session) {
 }
 
 /// Waits for the run after `before`, and fails if that does.
-async fn report_run(session: &mut Session, before: Option<Run>) -> Result<()> {
+pub(crate) async fn report_run(session: &mut Session, before: Option<Run>) -> Result<()> {
     let ran = async {
         loop {
             let status = status(session).await?;
@@ -118,13 +124,17 @@ async fn report_run(session: &mut Session, before: Option<Run>) -> Result<()> {
                 _ if status.schedule.is_none() => {
                     return Err(Error::Failed("the schedule was removed meanwhile".into()));
                 }
-                Some(run) if Some(&run) != before.as_ref() => return Ok(run),
+                Some(run) if Some(&run) != before.as_ref() => return Ok((run, status.uses_target)),
                 _ => tokio::time::sleep(POLL).await,
             }
         }
     };
-    let run = unless_interrupted(ran, "the backup").await?;
+    let (run, uses_target) = unless_interrupted(ran, "the backup").await?;
     match run.error.is_empty() {
+        true if uses_target => {
+            let text = format!("The swarm's state was saved and read back by {}.", run.host);
+            session.console.line(text)
+        }
         true => (session.console).line(format!("The backup {}. {NOT_INSIDE}", result(&run))),
         false => Err(Error::Failed(format!("the backup {}", result(&run)))),
     }
@@ -137,7 +147,7 @@ fn result(run: &Run) -> String {
     }
 }
 
-fn describe(status: &ScheduleStatus) -> String {
+pub(crate) fn describe(status: &ScheduleStatus) -> String {
     let time = |at: Timestamp| Timestamp::new(at.unix_seconds(), 0).to_string();
     let mut last_good = status.last_good.map_or("never".into(), time);
     if status.predates_root {
@@ -156,20 +166,26 @@ fn describe(status: &ScheduleStatus) -> String {
         Some(since) => format!("in progress since {}", time(since)),
         None => status.next_run.map_or("paused".into(), time),
     };
-    [
-        (
-            "Destination",
-            schedule.destination.clone() + &server.unwrap_or_default(),
-        ),
-        ("Every", format_duration(schedule.every)),
-        ("Keep", schedule.keep.to_string()),
-        ("Recipients", schedule.recipients.join(", ")),
+    let destination = schedule.destination.clone() + &server.unwrap_or_default();
+    let (mut rows, every) = (
+        vec![("Destination", destination)],
+        format_duration(schedule.every),
+    );
+    match status.uses_target {
+        true => rows.push(("Every", every + ", and after each deploy")),
+        false => rows.extend([
+            ("Every", every),
+            ("Keep", schedule.keep.to_string()),
+            ("Recipients", schedule.recipients.join(", ")),
+        ]),
+    }
+    rows.extend([
         ("Last run", last.unwrap_or("never".into())),
         ("Next run", next),
         ("Last good backup", last_good),
-    ]
-    .map(|(label, value)| format!("{:18}{value}", format!("{label}:")))
-    .join("\n")
+    ]);
+    let line = |(label, value)| format!("{:18}{value}", format!("{label}:"));
+    Vec::from_iter(rows.into_iter().map(line)).join("\n")
 }
 
 #[cfg(test)]

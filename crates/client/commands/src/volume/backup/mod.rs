@@ -3,7 +3,7 @@
 mod create;
 mod list;
 mod read;
-mod target;
+pub(crate) mod target;
 
 pub(super) use list::summary;
 pub(crate) use read::{RestoreArgs, restore_volume};
@@ -117,7 +117,7 @@ fn short(id: &str) -> &str {
     id.get(..SHORT_ID).unwrap_or(id)
 }
 
-fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS)
 }
 

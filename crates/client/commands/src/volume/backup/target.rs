@@ -42,7 +42,7 @@ pub enum TargetCommand {
     },
 }
 
-/// Flags of `volume backup target set`.
+/// Flags of `volume backup target set` and `backup set`.
 #[derive(Debug, Clone, Args)]
 pub struct SetArgs {
     /// An absolute directory that exists on every host, or s3://BUCKET/FOLDER
@@ -58,17 +58,24 @@ pub struct SetArgs {
     s3: S3Flags,
 }
 
+impl SetArgs {
+    /// The body and the query of a request.
+    pub(crate) fn read(&self) -> Result<(Target, Vec<(&'static str, &'static str)>)> {
+        let target = Target {
+            destination: self.destination.clone(),
+            s3: self.s3.read()?,
+            passphrase: read_passphrase(&self.passphrase_file)?.into(),
+            paused: false,
+        };
+        Ok((target, Vec::from_iter(self.force.then_some(("force", "1")))))
+    }
+}
+
 pub(super) async fn run(session: &mut Session, command: &TargetCommand) -> Result<()> {
     let path = format!("{PATH}/target");
     match command {
         TargetCommand::Set(args) => {
-            let target = Target {
-                destination: args.destination.clone(),
-                s3: args.s3.read()?,
-                passphrase: read_passphrase(&args.passphrase_file)?.into(),
-                paused: false,
-            };
-            let query = Vec::from_iter(args.force.then_some(("force", "1")));
+            let (target, query) = args.read()?;
             let set = session.client.post(&path, &query, Some(&target)).await;
             set.map_err(unless_older)?;
             session.console.line(

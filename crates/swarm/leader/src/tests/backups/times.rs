@@ -1,8 +1,9 @@
 //! Clocks that were ahead, and what else makes a backup of the swarm due.
 
 use super::*;
-use model::backup::{BackupChange, Backups, Recovery, Run, S3Access, Schedule};
+use model::backup::{BackupChange, Backups, Recovery, Run, S3Access, Schedule, Setup};
 use model::service::HostWait;
+use model::volume_backup::KeyBytes;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -181,4 +182,53 @@ fn a_bucket_in_the_host_name_is_refused_while_a_node_is_older() {
         let refusal = h.execute(write).unwrap_err().to_string();
         assert!(refusal.contains("{bucket}"), "{refusal}");
     }
+}
+
+fn set_up() -> Write {
+    Write::Backup(BackupChange::SetUp(Box::new(Setup {
+        target: Target::default(),
+        state_key: KeyBytes(vec![1]),
+        every: HOUR,
+    })))
+}
+
+#[test]
+fn one_setup_needs_new_managers_and_replaces_no_schedule_with_keys_of_age() {
+    let refusal = |h: &mut Harness| {
+        let before = h.store.cluster().cloned();
+        let refusal = h.execute(set_up()).unwrap_err().to_string();
+        assert_eq!(h.store.cluster().cloned(), before);
+        refusal
+    };
+    assert!(refusal(&mut harness()).contains("does not know 'starling backup set'"));
+    let mut h = newest();
+    h.schedule_hourly(false);
+    assert!(refusal(&mut h).contains("schedule rm"));
+    h.schedule_hourly(true);
+    h.execute(set_up()).unwrap();
+    let backups = h.of_swarm();
+    assert!(backups.use_target() && backups.running_since(h.now).is_some());
+}
+
+#[test]
+fn a_state_in_the_target_is_due_after_a_deploy_and_ends_with_the_target() {
+    let mut h = newest();
+    h.execute(set_up()).unwrap();
+    let deploy = |h: &mut Harness| {
+        h.advance(SECOND);
+        h.execute(Write::Backup(BackupChange::Deployed)).unwrap();
+        h.of_swarm().due
+    };
+    assert_eq!(
+        h.of_swarm().due,
+        deploy(&mut h),
+        "the run in progress counts"
+    );
+    h.swarm_is_backed_up(h.now);
+    assert_eq!(deploy(&mut h), h.now);
+
+    assert!(h.ask_backups(target("/new", false)).contains("change both"));
+    assert_eq!(h.ask_backups(VolumeBackupChange::RemoveTarget), "");
+    let backups = h.of_swarm();
+    assert_eq!((backups.schedule, backups.predates_target), (None, false));
 }

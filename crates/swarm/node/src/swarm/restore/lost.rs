@@ -46,7 +46,8 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
         let is_own = |swarm: &str| {
             swarm.is_empty() || saved.cluster.iter().any(|it| it.id.as_str() == swarm)
         };
-        if (backup.iter()).any(|it| it.stored.at > saved.time && is_own(&it.stored.swarm)) {
+        let mut in_time = backup.iter().filter(|it| !it.is_too_new);
+        if in_time.any(|it| it.stored.at > saved.time && is_own(&it.stored.swarm)) {
             later.insert(volume.clone(), "(restored)".to_owned());
         }
     }

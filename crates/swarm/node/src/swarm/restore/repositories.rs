@@ -4,11 +4,13 @@ use super::lost;
 use crate::backups::{images, shown};
 use engine::Engine;
 use futures_util::future::join_all;
+use model::Timestamp;
 use model::snapshot::Snapshot;
 use model::validate::is_volume_name;
-use model::volume_backup::{IMAGES_REPOSITORY, Owner, StoredBackup, Target};
+use model::volume_backup::{IMAGES_REPOSITORY, Location, Owner, StoredBackup, Target};
 use repository::{ErrorKind, Inventory};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The repositories that are read at a time. Each takes a process.
@@ -27,6 +29,8 @@ pub(super) struct Backup {
     pub(super) warnings: Vec<String>,
     /// Why the operator has to choose.
     pub(super) doubt: Option<String>,
+    /// Whether it was made after the time that the operator has chosen, as all of the volume's were.
+    pub(super) is_too_new: bool,
 }
 
 /// The newest backup of each volume that has one, or why that is unknown.
@@ -57,6 +61,36 @@ pub(super) fn note_of_target(state: &Snapshot) -> Option<String> {
     ))
 }
 
+/// Makes the swarm use the place where its state was found, if that is a copy of its target, or if the saved credentials have
+/// been replaced. Returns a note if it does. Credentials that work stay, because workers get them, and the operator's
+/// may allow more.
+pub(super) async fn relocate(state: &mut Snapshot, found_at: Option<Location>) -> Option<String> {
+    let (saved, location) = (target(state)?.clone(), found_at?);
+    let has_target = async |location: &Location| {
+        let destination = backup::Destination::at(location).ok()?;
+        let found = backup::has_salt(&destination, &saved.salt);
+        tokio::time::timeout(OFFER_LIMIT, found).await.ok()?.ok()
+    };
+    let place = |location: &Location| {
+        let server = location
+            .s3
+            .as_ref()
+            .map(|s3| s3.endpoint.trim_end_matches('/').to_owned());
+        (
+            location.destination.trim_end_matches('/').to_owned(),
+            server,
+        )
+    };
+    let is_as_saved = place(&location) == place(&saved.location)
+        && has_target(&saved.location).await == Some(true);
+    if is_as_saved || has_target(&location).await != Some(true) {
+        return None;
+    }
+    let cluster = Arc::make_mut(state.cluster.as_mut()?);
+    cluster.volume_backups.target.as_mut()?.location = location;
+    Some("The destination and the credentials of this command replace those in the backup, and workers get them too. `starling backup set` changes them.".into())
+}
+
 /// What has become of the pinned images.
 #[derive(Default)]
 pub(super) struct Images {
@@ -68,14 +102,14 @@ pub(super) struct Images {
 }
 
 /// Reads the swarm's repositories. Unless the result `is_needed`, a slow server does not hold up the restore.
-pub(super) async fn newest(state: &Snapshot, is_needed: bool) -> Newest {
+pub(super) async fn newest(state: &Snapshot, until: Option<Timestamp>, is_needed: bool) -> Newest {
     let Some(target) = target(state) else {
         return Newest(Ok(BTreeMap::new()));
     };
     if is_needed {
-        return Newest(read(state, target).await);
+        return Newest(read(state, target, until).await);
     }
-    let read = tokio::time::timeout(OFFER_LIMIT, read(state, target)).await;
+    let read = tokio::time::timeout(OFFER_LIMIT, read(state, target, until)).await;
     let late = |_| format!("they were not listed within {} s", OFFER_LIMIT.as_secs());
     Newest(read.map_err(late).and_then(|it| it))
 }
@@ -85,6 +119,7 @@ pub(super) fn choose(
     state: &Snapshot,
     volume: &str,
     found: Inventory,
+    until: Option<Timestamp>,
 ) -> Option<Result<Backup, String>> {
     let claim = state.claims.iter().find(|it| it.volume == volume);
     let owner = Owner {
@@ -96,21 +131,28 @@ pub(super) fn choose(
         found.damaged.len(),
     );
     let damaged = (count > 0).then(|| format!("{count} of its snapshot files are damaged"));
-    let Some(mut chosen) = owner.choose(&all, None) else {
+    let in_time = owner.choose(&all, until);
+    let is_too_new = in_time.is_none();
+    let Some(mut chosen) = in_time.or_else(|| owner.choose(&all, None)) else {
         return damaged.map(Err);
     };
+    if is_too_new {
+        chosen.doubt = Some("all its backups were made after the time of --at".into());
+    }
     (chosen.warnings).extend(damaged.map(|it| format!("{it}, and may be newer")));
     Some(Ok(Backup {
         stored: chosen.backup.clone(),
         is_of_claim: owner.continues(chosen.backup),
         warnings: chosen.warnings,
         doubt: chosen.doubt,
+        is_too_new,
     }))
 }
 
 async fn read(
     state: &Snapshot,
     target: &Target,
+    until: Option<Timestamp>,
 ) -> Result<BTreeMap<String, Result<Backup, String>>, String> {
     let names = backup::repositories(&target.location).await;
     let mut names = names.map_err(|error| error.to_string())?;
@@ -129,7 +171,7 @@ async fn read(
         }
         for (name, list) in names.iter().zip(join_all(lists).await) {
             let newest = match list {
-                Ok(inventory) => choose(state, name, inventory),
+                Ok(inventory) => choose(state, name, inventory, until),
                 Err(error) if matches!(error.kind, ErrorKind::NoRepository) => None,
                 Err(error) => Some(Err(error.text)),
             };

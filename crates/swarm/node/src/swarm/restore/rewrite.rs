@@ -2,6 +2,7 @@
 //!
 //! `Snapshot` and `Cluster` are destructured in full, so that new state cannot be restored without a decision.
 
+use crate::swarm::backups::specs_digest;
 use model::backup::{Backups, Recovery};
 use model::cluster::{JoinSecret, RootCa};
 use model::snapshot::Snapshot;
@@ -149,7 +150,7 @@ pub(super) fn rewrite(
     advance(&mut me.meta, epoch);
     nodes.push(Arc::new(me));
     nodes.sort_by(|a, b| a.id.cmp(&b.id));
-    Snapshot {
+    let mut restored = Snapshot {
         index: epoch,
         cluster: Some(Arc::new(cluster)),
         services,
@@ -166,7 +167,13 @@ pub(super) fn rewrite(
         removed,
         time,
         format: wire::log::formats::NEWEST,
+    };
+    // A restore is no deploy: the result of a mistaken one must not become the newest backup at once.
+    let specs = specs_digest(&restored);
+    if let Some(cluster) = &mut restored.cluster {
+        Arc::make_mut(cluster).backups.saved_specs = specs;
     }
+    restored
 }
 
 /// Makes an update fail that a client computed before the restore.
@@ -212,7 +219,8 @@ fn rewrite_cluster(
         token.secret = secret();
     }
     advance(&mut meta, recovery.epoch);
-    let mut schedule = backups.schedule;
+    // With the key of the original's states, a clone could read all of them, also later ones.
+    let mut schedule = (backups.schedule).filter(|it| !(target.clone && it.uses_target()));
     if let Some(schedule) = &mut schedule {
         schedule.paused |= target.clone;
     }
@@ -236,6 +244,7 @@ fn rewrite_cluster(
             // The backup that is being restored has this root and this target.
             predates_root: false,
             predates_target: false,
+            saved_specs: 0,
             recovery: Some(recovery),
         },
         volume_backups,
@@ -321,7 +330,7 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<
         notes.push("A clone orders no certificate and announces no floating address until `starling route resume`.".into());
     }
     if cluster.volume_backups.target.iter().any(|it| it.paused) {
-        notes.push("A clone neither backs up nor prunes volumes until `starling volume backup target set` gives it a target of its own.".into());
+        notes.push("A clone neither backs up nor prunes volumes until `starling backup set` gives it a destination of its own.".into());
     }
     if cluster.receivers.len() < saved.receivers.len() {
         notes.push("A clone sends no notifications or pings until `starling notify add` gives it receivers of its own.".into());
@@ -600,5 +609,48 @@ pub(super) mod tests {
         assert!(cluster.backups.schedule.as_ref().unwrap().paused);
         assert!(cluster.volume_backups.target.as_ref().unwrap().paused);
         assert!(cluster.users.ca.is_none() && cluster.spec.unlock_key.is_none());
+    }
+
+    #[test]
+    fn a_clone_lacks_the_key_of_the_states_and_a_restore_is_no_deploy() {
+        for clone in [false, true] {
+            let mut saved = saved();
+            let cluster = Arc::make_mut(saved.cluster.as_mut().unwrap());
+            cluster.backups.schedule.as_mut().unwrap().state_key.0 = vec![1];
+            let cluster = cluster.clone();
+            let target = Target {
+                clone,
+                cluster: cluster.id.clone(),
+                ca: cluster.ca.clone(),
+                node: node("newer", Role::Manager),
+                key: String::new(),
+                now: Timestamp(2_000_000_000),
+                node_wait: Duration::ZERO,
+                hosts_lost: false,
+            };
+            let store = Store::restore(rewrite(saved, &cluster, target, &mut OsIds));
+            let backups = &store.cluster().unwrap().backups;
+            assert_eq!(backups.schedule.is_none(), clone);
+            assert_eq!(backups.saved_specs, specs_digest(&store.snapshot()));
+        }
+    }
+
+    #[test]
+    fn tasks_nodes_and_backups_are_no_deploy() {
+        let is_deploy = |change: fn(&mut Snapshot)| {
+            let mut state = saved();
+            change(&mut state);
+            specs_digest(&state) != specs_digest(&saved())
+        };
+        assert!(is_deploy(|state| drop(state.services.pop())));
+        assert!(is_deploy(
+            |state| Arc::make_mut(&mut state.services[0]).spec_version += 1
+        ));
+        assert!(!is_deploy(|state| {
+            (state.tasks, state.nodes, state.claims) = Default::default();
+            let cluster = Arc::make_mut(state.cluster.as_mut().unwrap());
+            cluster.backups.note_good(Timestamp(5));
+            cluster.meta.changed += 1;
+        }));
     }
 }

@@ -1,7 +1,10 @@
 //! Strategies for backups and recoveries.
 
 use super::{duration, id, task, text, texts, time};
-use model::backup::{BackupChange, Backups, Recovery, RecoveryChange, Run, S3Access, Schedule};
+use model::backup::{
+    BackupChange, Backups, Recovery, RecoveryChange, Run, S3Access, Schedule, Setup,
+};
+use model::volume_backup::KeyBytes;
 use proptest::collection::{btree_map, btree_set};
 use proptest::option::of;
 use proptest::prelude::*;
@@ -18,29 +21,44 @@ pub fn s3() -> impl Strategy<Value = S3Access> {
     )
 }
 
+fn key() -> impl Strategy<Value = KeyBytes> {
+    text().prop_map(|text| KeyBytes(text.into_bytes()))
+}
+
 fn schedule() -> BoxedStrategy<Schedule> {
-    (duration(), any::<(u32, bool)>(), texts(), text(), of(s3()))
+    (
+        duration(),
+        any::<(u32, bool)>(),
+        texts(),
+        text(),
+        of(s3()),
+        key(),
+    )
         .prop_map(
-            |(every, (keep, paused), recipients, destination, s3)| Schedule {
+            |(every, (keep, paused), recipients, destination, s3, state_key)| Schedule {
                 every,
                 keep,
                 recipients,
                 destination,
                 s3,
                 paused,
+                state_key,
             },
         )
         .boxed()
 }
 
 fn run() -> impl Strategy<Value = Run> {
-    (time(), time(), text(), text(), text()).prop_map(|(due, at, host, file, error)| Run {
-        due,
-        at,
-        host,
-        file,
-        error,
-    })
+    (time(), time(), text(), text(), text(), any::<u64>()).prop_map(
+        |(due, at, host, file, error, specs)| Run {
+            due,
+            at,
+            host,
+            file,
+            error,
+            specs,
+        },
+    )
 }
 
 pub fn backups() -> BoxedStrategy<Backups> {
@@ -62,6 +80,7 @@ pub fn backups() -> BoxedStrategy<Backups> {
             last_run,
             predates_target: last_good.is_some_and(|at| at.0 % 3 == 0),
             predates_root: last_good.is_some_and(|at| at.0 % 2 == 0),
+            saved_specs: due.0.unsigned_abs(),
             last_good,
             recovery,
         },
@@ -70,12 +89,20 @@ pub fn backups() -> BoxedStrategy<Backups> {
 }
 
 pub fn backup_change() -> BoxedStrategy<BackupChange> {
+    let setup = (super::volume_backups::target(), key(), duration());
+    let setup = setup.prop_map(|(target, state_key, every)| Setup {
+        target,
+        state_key,
+        every,
+    });
     prop_oneof![
         schedule().prop_map(|it| BackupChange::SetSchedule(Box::new(it))),
         Just(BackupChange::RemoveSchedule),
         Just(BackupChange::RunNow),
         run().prop_map(BackupChange::Ran),
         Just(BackupChange::Saved),
+        Just(BackupChange::Deployed),
+        setup.prop_map(|it| BackupChange::SetUp(Box::new(it))),
     ]
     .boxed()
 }

@@ -73,7 +73,7 @@ fn location() -> impl Strategy<Value = Location> {
     (text(), of(s3())).prop_map(|(destination, s3)| Location { destination, s3 })
 }
 
-fn target() -> BoxedStrategy<Target> {
+pub fn target() -> BoxedStrategy<Target> {
     let target = (location(), data(), data(), any::<bool>()).prop_map(|it| Target {
         location: it.0,
         salt: it.1,

@@ -2,6 +2,7 @@ use super::super::repositories::choose;
 use super::super::rewrite::tests::{node, restored};
 use super::super::rewrite::{Target, rewrite};
 use super::*;
+use crate::swarm::restore::repositories;
 use model::container::{Mount, MountKind};
 use model::task::Placement;
 use model::{Change, Mode, Role, ServiceSpec, Task, TaskState, TaskStatus};
@@ -85,6 +86,7 @@ fn newest(repositories: impl IntoIterator<Item = (String, Vec<Backup>)>) -> Newe
                 damaged,
                 damage: None,
             },
+            None,
         );
         (volume, chosen.unwrap())
     };
@@ -118,8 +120,55 @@ fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
             damaged,
             damage: None,
         },
+        None,
     );
     assert!(matches!(unread, Some(Err(_))), "damage is not absence");
+}
+
+#[test]
+fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
+    let until = SAVED_AT + 10;
+    let chosen = |volume: &str, times: &[i64]| {
+        let made = |at: &i64| backup(&(at - SAVED_AT).to_string(), "c", "t", *at);
+        let found = Inventory {
+            backups: times.iter().map(made).collect(),
+            damaged: Vec::new(),
+            damage: None,
+        };
+        let chosen = choose(&saved(), volume, found, Some(Timestamp(until)));
+        (volume.to_owned(), chosen.unwrap())
+    };
+    let plan = |times_of_db: &[i64]| {
+        let all = [chosen("db", times_of_db), chosen("later", &[until + 1])];
+        let newest = Newest(Ok(all.into()));
+        let state = without_hosts(false, &newest);
+        assert_eq!(open(&state), ["db"]);
+        volumes(&state.claims, &newest, &[]).remove(0)
+    };
+    let in_time = plan(&[until - 1, until, until + 1]);
+    assert_eq!((&*in_time.backup_id, &*in_time.doubt), ("10", ""));
+    assert!(plan(&[until + 1]).doubt.contains("after the time"));
+}
+
+#[tokio::test]
+async fn only_a_copy_of_the_target_replaces_it() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let [own, copy, other] = [0, 1, 2].map(|number| model::volume_backup::Location {
+        destination: dirs[number].path().display().to_string(),
+        s3: None,
+    });
+    let target = backup::open_target(own.clone(), "passphrase")
+        .await
+        .unwrap();
+    std::fs::write(dirs[1].path().join(".salt"), &target.salt).unwrap();
+    for (found_at, expected) in [(&own, &own), (&other, &own), (&copy, &copy)] {
+        let mut state = saved();
+        let cluster = Arc::make_mut(state.cluster.as_mut().unwrap());
+        cluster.volume_backups.target = Some(target.clone());
+        let note = repositories::relocate(&mut state, Some(found_at.clone())).await;
+        let used = &repositories::target(&state).unwrap().location;
+        assert_eq!((used, note.is_some()), (expected, *expected == copy));
+    }
 }
 
 fn without_hosts(clone: bool, newest: &Newest) -> Snapshot {

@@ -1,0 +1,136 @@
+//! Follows the guides about backups, with a directory as the destination. m1 and w1 are the swarm, and the other hosts
+//! replace them.
+
+use std::fs;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::manual::{Page, Reader};
+use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use test_support::DEADLINE;
+
+use crate::backup::has;
+
+/// The time in the example of `--at`.
+const SHOWN_TIME: &str = "2026-03-01T09:30:00Z";
+
+fn rows_file(host: &Host, volume: &str) -> std::path::PathBuf {
+    host.dir().join(format!("data/volumes/{volume}/_data/rows"))
+}
+
+fn has_rows(host: &Host, volume: &str, expected: &str) -> Result<()> {
+    let rows = fs::read_to_string(rows_file(host, volume))?;
+    ensure!(rows == expected, "{volume} on {} has {rows:?}", host.name());
+    Ok(())
+}
+
+/// Waits until the newest state has these contents, without asking for a backup.
+fn is_saved(reader: &Reader, contents: &str) -> Result<()> {
+    let inspect =
+        "sleep 0.5; starling swarm backup inspect /mnt/backups --passphrase-file passphrase.txt";
+    eventually("the deploy is saved", DEADLINE, || {
+        has(&reader.sh(inspect)?, contents)
+    })
+}
+
+#[test]
+fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
+    let story = Story::begin("the guides about backups");
+    let cluster = Cluster::builder()
+        .managers(4)
+        .workers(1)
+        .without_swarm()
+        .start()?;
+    let [m1, m2, m3, m4, w1] = ["m1", "m2", "m3", "m4", "w1"].map(|name| cluster.host(name));
+    let mut reader = Reader::new(&cluster)?;
+    let destination = cluster.dir().join("backups");
+    fs::create_dir(&destination)?;
+    reader.stand_in("/mnt/backups", destination.display());
+    for (number, host) in (2..).zip([m2, m3, m4]) {
+        reader.stand_in(&format!("192.0.2.{number}"), host.address());
+    }
+    m1.cli_words(
+        "swarm init --availability drain --advertise-addr",
+        &[&m1.address().to_string()],
+    )?;
+    let token = m1.cli_words("swarm join-token -q worker", &[])?;
+    w1.cli_words(
+        "swarm join --token",
+        &[token.trim(), &m1.address().to_string()],
+    )?;
+    let [backup, volumes, restore] = ["backup", "volume-backups", "restore"]
+        .map(|name| Page::read(&format!("docs/guides/{name}.md")));
+    let (backup, volumes, restore) = (backup?, volumes?, restore?);
+
+    story.step("one command, and a deploy is saved unasked", || {
+        reader.follows(&backup, "Set it up")?;
+        fs::write(
+            reader.dir().join("compose.yaml"),
+            volumes.file("Label the service", "yaml")?,
+        )?;
+        reader.follows(&volumes, "Label the service")?;
+        is_saved(&reader, "1 services, 0 secrets")?;
+        reader.follows(&backup, "Check it")?;
+        reader.follows(&backup, "Use keys of age instead")
+    })?;
+    story.step(
+        "a volume is saved, and restored beside itself and in its place",
+        || {
+            fs::write(rows_file(w1, "shop_data"), "good")?;
+            reader.follows(&volumes, "Make a backup now")?;
+            fs::write(rows_file(w1, "shop_data"), "deleted")?;
+            let ids = reader.sh("starling volume backup ls -q shop_data")?;
+            reader.stand_in("4f2a91c3", ids.lines().last().unwrap_or_default());
+            reader.follows(&volumes, "Look at old data")?;
+            has_rows(w1, "before", "good")?;
+            reader.sh("starling volume release before; starling volume rm --node w1 before")?;
+            reader.follows(&volumes, "Go back")?;
+            has_rows(w1, "shop_data", "good")?;
+            reader.follows(&volumes, "Check the backups")
+        },
+    )?;
+    story.step("a clone can neither save nor read states", || {
+        reader.follows(&restore, "Rehearse")?;
+        has_rows(m4, "shop_data", "good")?;
+        has(
+            &m4.cli_refuses("swarm backup schedule run", &[])?,
+            "not found",
+        )?;
+        let passphrase = reader.dir().join("passphrase.txt");
+        let set = format!(
+            "backup set {} --passphrase-file {}",
+            destination.display(),
+            passphrase.display()
+        );
+        has(&m4.cli_refuses(&set, &[])?, "a clone of")?;
+        m4.crash()
+    })?;
+    story.step("the manager is lost", || {
+        m1.crash()?;
+        reader.follows(&restore, "If workers survive")
+    })?;
+    story.step("a bad release is saved too, and all hosts are lost", || {
+        let now = || anyhow::Ok(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
+        let before = now()?;
+        reader.stand_in(SHOWN_TIME, before);
+        eventually("the next second", DEADLINE, || {
+            ensure!(now()? > before);
+            Ok(())
+        })?;
+        fs::write(rows_file(w1, "shop_data"), "bad")?;
+        reader.host = "m2".into();
+        reader.sh(
+            "echo bad | starling secret create bad -; starling volume backup create shop_data",
+        )?;
+        is_saved(&reader, "1 services, 1 secrets")?;
+        m2.crash()?;
+        w1.crash()?;
+        reader.follows(&restore, "If all hosts are lost")?;
+        ensure!(m3.cli_words("secret ls -q", &[])?.trim().is_empty());
+        has_rows(m3, "shop_data", "good")
+    })?;
+    [backup, volumes, restore]
+        .into_iter()
+        .try_for_each(Page::finish)?;
+    cluster.take_down()
+}

@@ -1,0 +1,157 @@
+//! `backup`: one destination and one passphrase for the backups of volumes and of the swarm's state.
+
+use crate::swarm::{print, schedule};
+use crate::volume::backup::target::SetArgs;
+use api_types::backup::{SavedState, Setup};
+use api_types::volume_backup::Overview;
+use clap::Subcommand;
+use client::{BoxedFuture, Error, Result};
+use console::listing::{Format, Layout, row};
+use console::session::Session;
+use notation::reason::Code;
+use notation::units::parse_positive_duration;
+
+const STATES: Layout = Layout {
+    headings: &[
+        ("Time", "TIME"),
+        ("Swarm", "SWARM"),
+        ("Size", "SIZE"),
+        ("File", "FILE"),
+    ],
+    table: r"{{.Time}}\t{{.Swarm}}\t{{.Size}}",
+};
+
+/// The text below the subcommands.
+pub const HELP: &str = "\
+Run this on a manager. The swarm's state has its services, secrets, configs, networks, users and keys.
+'starling volume backup' lists and restores volumes, and 'starling swarm restore' the whole swarm.";
+
+const SET_HELP: &str = "\
+The swarm's state is saved now, regularly, and after each deploy. A volume is saved if its service has the label starling.backup.
+Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups. It needs 16 characters or more.
+The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
+
+Examples:
+  starling backup set /mnt/backups --passphrase-file pass.txt
+  starling backup set s3://backups/shop --passphrase-file pass.txt \\
+      --s3-endpoint https://s3.example.com";
+
+/// The subcommands for backups.
+#[derive(Debug, Clone, Subcommand)]
+pub enum BackupCommand {
+    /// Set the destination for volumes and the swarm's state, and save the state
+    #[command(after_help = SET_HELP)]
+    Set {
+        /// The destination and the passphrase.
+        #[command(flatten)]
+        target: Box<SetArgs>,
+        /// The longest time between two backups of the state
+        #[arg(long, value_name = "DURATION", default_value = "12h", value_parser = parse_positive_duration)]
+        every: i64,
+    },
+    /// Display the destination, and the last and next backup of the state
+    #[command(visible_alias = "inspect")]
+    Show {
+        /// Format the output: 'json', or a Go TEMPLATE such as '{{.LastGood}}'
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<String>,
+    },
+    /// List the saved states, oldest first
+    #[command(visible_alias = "list")]
+    Ls {
+        /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE such as '{{.File}}'
+        #[arg(long, value_name = "FORMAT")]
+        format: Option<String>,
+    },
+    /// End the backups to the destination; those that are stored stay
+    #[command(visible_alias = "remove")]
+    Rm,
+}
+
+/// Runs a subcommand.
+pub fn run<'a>(session: &'a mut Session, command: &'a BackupCommand) -> BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        match command {
+            BackupCommand::Set { target, every } => set(session, target, *every).await,
+            BackupCommand::Show { format } => show(session, format.as_deref()).await,
+            BackupCommand::Ls { format } => list(session, format.clone()).await,
+            BackupCommand::Rm => remove(session).await,
+        }
+    })
+}
+
+/// Explains the answer of a daemon that lacks the route.
+fn unless_older(error: Error) -> Error {
+    match &error {
+        Error::Api {
+            code: Some(Code::NoSuchRoute),
+            ..
+        } => Error::Failed(
+            "'starling backup' needs a daemon with starling 0.5.0 or later: upgrade it".into(),
+        ),
+        _ => error,
+    }
+}
+
+async fn set(session: &mut Session, args: &SetArgs, every: i64) -> Result<()> {
+    let (target, query) = args.read()?;
+    let setup = Setup { target, every };
+    let set = session
+        .client
+        .post("/swarm/backup/setup", &query, Some(&setup));
+    set.await.map_err(unless_older)?;
+    session.console.line(format!(
+        "Backups go to {}. Keep the passphrase elsewhere: a restore needs it.",
+        setup.target.destination
+    ))?;
+    schedule::report_run(session, None).await
+}
+
+async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {
+    let status = schedule::status(session).await?;
+    let mut text = schedule::describe(&status);
+    if !status.uses_target {
+        let overview: Overview = session
+            .client
+            .get("/volume-backups", &[])
+            .await
+            .map_err(unless_older)?;
+        text += &match overview.target {
+            Some(target) if target.paused => format!(
+                "\nThis swarm is a clone, and only reads {}: 'starling backup set' gives it a destination of its own.",
+                target.destination
+            ),
+            Some(target) => format!("\nOnly volumes are saved to {}.", target.destination),
+            None => "\nVolumes have no destination: run 'starling backup set'.".into(),
+        };
+    }
+    print(session, format, &status, &text)
+}
+
+async fn list(session: &mut Session, format: Option<String>) -> Result<()> {
+    let listed = session.client.get("/swarm/backup/states", &[]).await;
+    let states: Vec<SavedState> = listed.map_err(unless_older)?;
+    let describe = |state: SavedState| {
+        row([
+            ("Time", state.time.to_string().into()),
+            ("Swarm", state.swarm.into()),
+            ("Size", crate::volume::backup::size(state.size).into()),
+            ("File", state.file.into()),
+        ])
+    };
+    let format = Format {
+        format,
+        quiet: false,
+    };
+    format.write(session, &STATES, states.into_iter().map(describe).collect())
+}
+
+async fn remove(session: &mut Session) -> Result<()> {
+    let status = schedule::status(session).await?;
+    let removed = session.client.delete("/volume-backups/target", &[]).await;
+    removed.map_err(unless_older)?;
+    session.console.line(match status.schedule.is_some() && !status.uses_target {
+        true => "Volumes are no longer saved, but 'starling swarm backup schedule' goes on. The backups stay.",
+        false => "Volumes and the swarm's state are no longer saved. The backups stay.",
+    })
+}
