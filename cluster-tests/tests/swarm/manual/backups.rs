@@ -46,6 +46,8 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
     let destination = cluster.dir().join("backups");
     fs::create_dir(&destination)?;
     reader.stand_in("/mnt/backups", destination.display());
+    // The image is local, and no registry is asked for it.
+    reader.stand_in("stack deploy -c", "stack deploy --resolve-image never -c");
     for (number, host) in (2..).zip([m2, m3, m4]) {
         reader.stand_in(&format!("192.0.2.{number}"), host.address());
     }
