@@ -181,12 +181,15 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
             ca.join(" "),
             files.path("credentials")
         );
-        let (set, restore) = (
-            format!("backup set {bucket}"),
-            format!("swarm restore --advertise-addr {} {bucket}", host.address()),
-        );
+        let set = format!("backup set {bucket}");
+        // The client reads the bucket, which only the host reaches.
+        let restore = |passphrase: &str| {
+            let (binary, address) = (host.binary()?, host.address());
+            let line = format!("exec {} swarm restore --advertise-addr {address} {bucket} {passphrase} 2>&1", binary.display());
+            anyhow::Ok(String::from_utf8(host.exec(&["sh", "-c", &line])?.stdout)?)
+        };
         has(&host.cli_refuses(&set, &[&windows])?, "schedule rm")?;
-        has(&host.cli_refuses(&restore, &[&windows])?, "has no backup of a swarm's state")?;
+        has(&restore(&windows)?, "has no backup of a swarm's state")?;
         host.cli_words("swarm backup schedule rm", &[])?;
         host.cli_words("swarm update --autolock", &[])?;
         let key = host.cli_words("swarm unlock-key -q", &[])?;

@@ -614,7 +614,7 @@ pub(super) mod tests {
     #[test]
     fn a_clone_lacks_the_key_of_the_states_and_a_restore_is_no_deploy() {
         for clone in [false, true] {
-            let mut saved = saved();
+            let mut saved = restored(false, 1).snapshot();
             let cluster = Arc::make_mut(saved.cluster.as_mut().unwrap());
             cluster.backups.schedule.as_mut().unwrap().state_key.0 = vec![1];
             let cluster = cluster.clone();
@@ -638,9 +638,9 @@ pub(super) mod tests {
     #[test]
     fn tasks_nodes_and_backups_are_no_deploy() {
         let is_deploy = |change: fn(&mut Snapshot)| {
-            let mut state = saved();
+            let mut state = restored(false, 1).snapshot();
             change(&mut state);
-            specs_digest(&state) != specs_digest(&saved())
+            specs_digest(&state) != specs_digest(&restored(false, 1).snapshot())
         };
         assert!(is_deploy(|state| drop(state.services.pop())));
         assert!(is_deploy(
