@@ -68,6 +68,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.S3Access",
             ".starling.objects.ReceiverAccess",
             ".starling.objects.BackupTarget",
+            ".starling.objects.BackupSchedule",
+            ".starling.objects.BackupSetup",
             ".starling.volume_backups.Access",
             ".starling.objects.RootCa",
             ".starling.objects.PrivateKey",

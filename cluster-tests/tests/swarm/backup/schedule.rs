@@ -196,9 +196,9 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         host.cli_words(&set, &[&windows])?;
         host.cli_words("swarm leave --force", &[])?;
         fs::write(&unix, "wrong horse battery staple")?;
-        has(&host.cli_refuses(&restore, &[&unix])?, "the passphrase is wrong")?;
+        has(&restore(&unix)?, "the passphrase is wrong")?;
         fs::write(&unix, "correct horse battery staple")?;
-        let said = host.cli_words(&restore, &[&unix])?;
+        let said = restore(&unix)?;
         ensure!(said.contains("Autolock is on") && !said.contains("replace those"), "{said}");
         ensure!(host.cli_words("swarm unlock-key -q", &[])? == key);
         host.cli_words("swarm backup schedule run", &[])?;

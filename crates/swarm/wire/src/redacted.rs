@@ -116,6 +116,22 @@ impl Debug for objects::S3Access {
     }
 }
 
+impl Debug for objects::BackupSchedule {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("BackupSchedule")
+            .field("every", &self.every)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Debug for objects::BackupSetup {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("BackupSetup")
+            .field("every", &self.every)
+            .finish_non_exhaustive()
+    }
+}
+
 impl Debug for objects::BackupTarget {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("BackupTarget")

@@ -20,6 +20,8 @@ const CARRIERS: [(&str, &str); 21] = [
     ("objects", "SecretOrConfigSpec.data"),
     ("objects", "S3Access.secret_key"),
     ("objects", "BackupTarget.key"),
+    ("objects", "BackupSchedule.state_key"),
+    ("objects", "BackupSetup.state_key"),
     ("objects", "ReceiverAccess.key"),
     ("objects", "AccountBinding.key"),
     ("objects", "RootCa.key_pem"),
@@ -255,6 +257,14 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
     access.key_file = text().into();
     keeps(&access);
     keeps(&target);
+    keeps(&objects::BackupSchedule {
+        state_key: text().into(),
+        ..Default::default()
+    });
+    keeps(&objects::BackupSetup {
+        state_key: text().into(),
+        ..Default::default()
+    });
     keeps(&model::volume_backup::Target::try_from(target).unwrap());
 }
 
