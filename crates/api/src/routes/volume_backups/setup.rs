@@ -24,7 +24,7 @@ const MIN_PASSPHRASE_CHARS: usize = 16;
 pub(crate) async fn set(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: types::Setup = read_json(&call.headers, call.body).await?;
     let every = interval(asked.every)?;
-    // A host that is no manager must refuse before it writes to the location.
+    // A host that is not a manager must refuse before it writes to the location.
     cluster(&call.api).await?;
     apply(&call.api, asked.target, every, call.query.flag("force")).await
 }

@@ -168,7 +168,7 @@ pub(super) fn rewrite(
         time,
         format: wire::log::formats::NEWEST,
     };
-    // A restore is no deploy: the result of a mistaken one must not become the newest backup at once.
+    // A restore is not a deploy: the result of a mistaken one must not become the newest backup at once.
     let specs = specs_digest(&restored);
     if let Some(cluster) = &mut restored.cluster {
         Arc::make_mut(cluster).backups.saved_specs = specs;
@@ -612,7 +612,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_clone_lacks_the_key_of_the_states_and_a_restore_is_no_deploy() {
+    fn a_clone_lacks_the_key_of_the_states_and_a_restore_is_not_a_deploy() {
         for clone in [false, true] {
             let mut saved = restored(false, 1).snapshot();
             let cluster = Arc::make_mut(saved.cluster.as_mut().unwrap());
@@ -636,7 +636,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn tasks_nodes_and_backups_are_no_deploy() {
+    fn tasks_nodes_and_backups_are_not_deploys() {
         let is_deploy = |change: fn(&mut Snapshot)| {
             let mut state = restored(false, 1).snapshot();
             change(&mut state);
