@@ -403,6 +403,7 @@ fn a_late_backup_and_a_frozen_service_are_problems() {
     let (store, service) = with_service(Mode::default());
     let mut cluster = Cluster::clone(store.cluster().unwrap());
     cluster.backups.schedule = Some(model::backup::Schedule {
+        state_key: Default::default(),
         every: HOUR,
         keep: 1,
         recipients: Vec::new(),
