@@ -94,7 +94,10 @@ impl Moves {
         let mut orders = self.link.orders();
         let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
         loop {
-            let model::volume_orders::Orders { index, moves: now, .. } = model::volume_orders::Orders::clone(&orders.borrow_and_update());
+            let (is_from_leader, now) = {
+ let orders = orders.borrow_and_update();
+ (orders.index > 0, orders.moves.clone())
+};
             let keys: Vec<Key> = now.iter().filter_map(key).collect();
             jobs.retain(|key, _| keys.contains(key));
             self.grants.keep_only(&now);
@@ -106,7 +109,7 @@ impl Moves {
                 }
             }
             // Until a leader has sent orders, the moves of an earlier daemon may still resume.
-            if index > 0
+            if is_from_leader
                 && let Err(error) = blocking(&self.engine, Engine::discard_unused_incoming).await
             {
                 tracing::warn!(%error, "cannot delete the temporary copy of a move that has ended");
@@ -116,7 +119,9 @@ impl Moves {
             let removed =
                 async { while events.recv().await.is_ok_and(|it| it.action != "destroy") {} };
             tokio::select! {
-                () = volume_link::changed(&mut orders, |orders| orders.moves == now) => {}
+                () = volume_link::changed(&mut orders, |orders| {
+                    orders.moves == now && (orders.index > 0) == is_from_leader
+                }) => {}
                 () = removed, if !now.is_empty() => {}
                 () = sleep(OBEY_AGAIN), if has_failed => {}
             }
