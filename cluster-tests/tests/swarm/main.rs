@@ -57,3 +57,4 @@ mod volume_claims;
 mod volume_copies;
 mod volume_labels;
 mod volume_retention;
+mod volume_use;

@@ -37,7 +37,12 @@ const CONTAINER_ACCESS: [&str; 6] = [
     "container.export",
 ];
 /// Requests that read or replace the files of a volume. Their handlers may forward them to the volume's node.
-const VOLUME_ACCESS: [&str; 3] = ["volume.export", "volume.import", "volume.restore"];
+const VOLUME_ACCESS: [&str; 4] = [
+    "volume.export",
+    "volume.import",
+    "volume.reinstate",
+    "volume.restore",
+];
 /// Requests that only accompany a recorded one.
 const ACCOMPANYING: [&str; 3] = ["container.resize", "exec.resize", "build.session"];
 /// The query parameters that name the object of a route without a path parameter. None of them can hold a secret.

@@ -6,6 +6,7 @@ use crate::routes::copies;
 use crate::routes::managers;
 use crate::routes::moves;
 use crate::routes::notify;
+use crate::routes::reinstate;
 use crate::routes::stacks;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, maintain, read, restore};
@@ -132,6 +133,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/volumes/prune"       "volume.prune"         Write Volume Client |call| volumes::prune(call).await;
     GET    "/volumes/{name}/export" "volume.export" Read  Volume Tunnel |call, name| volume_archives::export(call, name).await;
     POST   "/volumes/{name}/import" "volume.import" Write Volume Tunnel |call, name| volume_archives::import(call, name).await;
+    POST   "/volumes/{name}/reinstate" "volume.reinstate" Write Volume Tunnel |call, name| reinstate::reinstate(call, name).await;
     GET    "/volumes/{name}"      "volume.inspect"       Read  Volume Client |call, name| volumes::inspect(call, name).await;
     DELETE "/volumes/{name}"      "volume.remove"        Write Volume Tunnel |call, name| volumes::remove(call, name).await;
     POST   "/swarm/claims/{name}/move" "volume.move"        Write Volume Client |call, name| moves::begin(call, name).await;

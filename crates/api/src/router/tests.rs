@@ -74,6 +74,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "GET /exec/{id}/json",
             "GET /volumes/{name}/export",
             "POST /volumes/{name}/import",
+            "POST /volumes/{name}/reinstate",
             "DELETE /volumes/{name}",
             "POST /repositories/{name}/list",
             "POST /repositories/{name}/check",

@@ -7,7 +7,7 @@ use crate::{Api, ApiError};
 use api_types::starling::{RetiredCopy, StarlingVolumeList, VolumeClaim};
 use http::{Response, StatusCode};
 use model::control::{ControlError, Found, Query, Selector, Write};
-use model::{Availability, Claim, Node, NodeState, ServiceId, ServiceSpec};
+use model::{Availability, Claim, Node, NodeState, Service, ServiceId, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The status of a claim whose node no longer exists.
@@ -53,6 +53,19 @@ pub(super) async fn list(api: &Api) -> Result<StarlingVolumeList, ControlError> 
     })
 }
 
+/// The names of the volumes that tie the slots of a service to their claims.
+pub(super) fn mounted_by(service: &Service) -> BTreeSet<String> {
+    let (spec, id) = (&service.spec, &service.id);
+    let total = (spec.completions()).map_or(spec.replicas(), |(_, total)| total);
+    let per_slot = spec.local_volumes(id).iter().any(|it| it.per_slot);
+    let slots = match per_slot && service.held_back().is_none() {
+        true => total.max(spec.stopped.unwrap_or(0)),
+        false => 1,
+    };
+    let volumes = (1..=slots.clamp(1, MAX_SLOTS)).flat_map(|slot| spec.volumes_of_slot(id, slot));
+    volumes.map(|volume| volume.name).collect()
+}
+
 /// Adds the names of the services that mount each volume.
 pub(super) async fn add_services(
     api: &Api,
@@ -61,17 +74,9 @@ pub(super) async fn add_services(
     let found = query_with_timeout(api, Query::Services(Selector::All)).await?;
     let mut mounters: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
     for service in &found.services {
-        let (spec, id) = (&service.spec, &service.id);
-        let total = (spec.completions()).map_or(spec.replicas(), |(_, total)| total);
-        let per_slot = spec.local_volumes(id).iter().any(|it| it.per_slot);
-        let slots = match per_slot && service.held_back().is_none() {
-            true => total.max(spec.stopped.unwrap_or(0)),
-            false => 1,
-        };
-        for slot in 1..=slots.clamp(1, MAX_SLOTS) {
-            for volume in spec.volumes_of_slot(id, slot) {
-                mounters.entry(volume.name).or_default().insert(&spec.name);
-            }
+        for volume in mounted_by(service) {
+            let services = mounters.entry(volume).or_default();
+            services.insert(&service.spec.name);
         }
     }
     for claim in claims {

@@ -7,11 +7,12 @@ use crate::{Api, ApiError};
 use api_types::{Timestamp, starling as json};
 use http::{Response, StatusCode};
 use model::control::{Found, FoundNode, Query, Write};
-use model::copies::{Doubt, VolumeCopy};
+use model::copies::{Doubt, Usage, VolumeCopy};
 use model::problem::Problem;
-use model::{Claim, Feature, Node, TaskId};
+use model::{Claim, Feature, Node, NodeState, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// All copies, each with its node.
 pub(super) fn all(nodes: &[FoundNode]) -> impl Iterator<Item = (&Node, &VolumeCopy)> {
@@ -43,8 +44,10 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
             host: node.hostname().into(),
             status: claims::status(node).into(),
             local: node.id.as_str() == here,
-            size: (copy.usage).map_or(-1, |it| i64::try_from(it.bytes).unwrap_or(i64::MAX)),
-            written_at: (copy.usage).map(|it| Timestamp::from_unix_nanos(it.written_at.0)),
+            relation: (claim_of(found, &copy.volume))
+                .map_or("", |claim| relation(claim, node, copy))
+                .into(),
+            ..measured(copy.usage)
         }
     };
     // These are not retired, and are shown with their claims.
@@ -55,6 +58,71 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
     };
     let copies = all(&found.nodes).filter(|(_, copy)| !is_standby(copy));
     copies.map(show).collect()
+}
+
+/// How a copy relates to the claimed one. The chain alone cannot say that it is older: the copy that a failover leaves
+/// comes earlier in the chain, but may have later writes.
+fn relation(claim: &Claim, node: &Node, copy: &VolumeCopy) -> &'static str {
+    if !copy.is_settled && copy.follows.iter().any(|mark| mark == claim.task.as_str()) {
+        return "newer";
+    }
+    let mut retired = claim.retired.iter();
+    let Some(left) = retired.find(|it| it.node == node.id && it.name(&claim.volume) == copy.name)
+    else {
+        return "";
+    };
+    let Some(failover) = claim.standbys.as_ref().and_then(|it| it.failover.as_ref()) else {
+        return "older";
+    };
+    // Only the last move and the last failover are recorded, so nothing is known of the steps before the last one.
+    let was_moved = claim.moved.as_ref().is_some_and(|it| it.id == left.id);
+    let had_last_round = failover.id == left.id && failover.age == Some(Duration::ZERO);
+    match left.id.as_str() == claim.task.as_str() && (was_moved || had_last_round) {
+        true => "older",
+        false => "",
+    }
+}
+
+/// A volume and its retired copies on a host without a swarm, measured now.
+pub(super) async fn without_swarm(
+    call: &Call,
+    volume: &str,
+) -> Result<json::StarlingVolumeList, ApiError> {
+    let (engine, volume) = (call.engine()?, volume.to_owned());
+    let measure = move || {
+        let mut copies = Vec::new();
+        for own in engine.volumes().into_iter().map(|view| view.volume) {
+            let state = match own.labels.get(json::RETIRED_LABEL) {
+                _ if own.name == volume => "claimed",
+                Some(former) if *former == volume => "retired",
+                _ => continue,
+            };
+            let usage = engine.volume_usage(&own.name);
+            copies.push(json::VolumeCopy {
+                name: own.name,
+                volume: volume.clone(),
+                state: state.into(),
+                status: NodeState::Ready.name().into(),
+                local: true,
+                ..measured(usage)
+            });
+        }
+        copies
+    };
+    let copies = isolation::spawn_blocking(measure).await;
+    Ok(json::StarlingVolumeList {
+        claims: Vec::new(),
+        copies: copies.map_err(|error| ApiError::internal(error.to_string()))?,
+    })
+}
+
+/// A copy with only its size and time.
+fn measured(usage: Option<Usage>) -> json::VolumeCopy {
+    json::VolumeCopy {
+        size: usage.map_or(-1, |it| i64::try_from(it.bytes).unwrap_or(i64::MAX)),
+        written_at: usage.map(|it| Timestamp::from_unix_nanos(it.written_at.0)),
+        ..json::VolumeCopy::default()
+    }
 }
 
 /// A finding for each volume whose tasks cannot start until an operator has chosen a copy.
@@ -112,7 +180,7 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
         (_, None) if node.copies.named.iter().any(|it| it.has_data(volume)) => new_mark(&call.api),
         (_, None) => {
             return Err(ApiError::not_found(format!(
-                "no copy of volume {volume} is known on {}: 'starling volume ls' lists the copies; export and import a retired one",
+                "no copy of volume {volume} is known on {}: choose one from 'starling volume copies {volume}' with 'starling volume use'",
                 node.hostname()
             )));
         }

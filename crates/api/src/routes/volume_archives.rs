@@ -183,6 +183,15 @@ pub(super) struct Import {
 impl Import {
     /// Finds the node, refuses what the claim forbids, and puts the volume's marks into the request's headers.
     pub(super) async fn prepare(call: &mut Call, name: &str) -> Result<Import, ApiError> {
+        Import::begin(call, name, false).await
+    }
+
+    /// The same for files that always get a new claim, and replace none. The caller has checked the present claim.
+    pub(super) async fn with_new_claim(call: &mut Call, name: &str) -> Result<Import, ApiError> {
+        Import::begin(call, name, true).await
+    }
+
+    async fn begin(call: &mut Call, name: &str, replaces_claim: bool) -> Result<Import, ApiError> {
         if !matches!(call.peer, Peer::Manager { .. }) {
             call.headers.remove(MARK_HEADER);
             call.headers.remove(ARRIVES_HEADER);
@@ -199,6 +208,7 @@ impl Import {
         };
         let (api, answer, host) = (&import.api, &mut import.answer, to.node.hostname());
         let is_to_be_claimed = match &to.claim {
+            Some(_) if replaces_claim => true,
             Some(claim) => to.takes_over(api, claim, call.query.flag("force")).await?,
             None if call.query.flag("noClaim") => false,
             None => {
@@ -307,7 +317,7 @@ async fn objection_to_claim(api: &Api, name: &str) -> Result<Option<String>, Api
 }
 
 /// Sends the request to the same route of a node.
-async fn forward(call: Call, node: &Node) -> Result<Response<Body>, ApiError> {
+pub(super) async fn forward(call: Call, node: &Node) -> Result<Response<Body>, ApiError> {
     let host = node.hostname();
     if !node.has(Feature::VolumeArchives) {
         return Err(conflict(format!(

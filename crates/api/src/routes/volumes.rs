@@ -1,5 +1,6 @@
 //! `/volumes`: this host's volumes.
 
+use crate::backend::LocalState;
 use crate::body::{self, Body, json, json_with, malformed, read_json_if_any};
 use crate::convert::own_labels::{self, Labelled};
 use crate::filter::{self, Expressions};
@@ -37,6 +38,7 @@ fn has_labels(filters: &Filters, volume: &Volume) -> bool {
 /// - Query `claims` (`bool`): On a manager, adds `Starling.Claims` and `Starling.Copies`. With a target for backups, also adds
 ///   `StarlingBackups`, there and on a host without a swarm.
 /// - Query `services` (`bool`): With `claims`, adds the services that mount each claimed volume.
+/// - Query `copiesOf` (`String`): On a host without a swarm, measures this volume and its retired copies, as `Starling.Copies`.
 /// - Response 200 (`volume::VolumeList`)
 pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let filters = call.query.filters(&LIST_FILTERS)?;
@@ -94,6 +96,10 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             Ok(backups) => answer.backups = backups,
             Err(error) => answer.warnings = Some(vec![format!("backups are not shown: {error}")]),
         }
+    }
+    let copies_of = call.query.get("copiesOf");
+    if !copies_of.is_empty() && call.api.swarm.local().state == LocalState::Inactive {
+        answer.starling = Some(super::copies::without_swarm(&call, copies_of).await?);
     }
     answer.volumes = Some(volumes);
     Ok(json(&answer))

@@ -20,6 +20,8 @@ pub(crate) fn serves(command: &TopCommand) -> bool {
             VolumeCommand::Ls(args) => args.cluster,
             VolumeCommand::Rm(args) => args.node.is_some(),
             VolumeCommand::Backup { .. }
+            | VolumeCommand::Copies(_)
+            | VolumeCommand::Use(_)
             | VolumeCommand::Move(_)
             | VolumeCommand::Failover(_)
             | VolumeCommand::Claim(_)

@@ -57,6 +57,8 @@ pub const MONITOR_SOCKET_LABEL: &str = "starling.monitor-socket";
 
 /// The service label that keeps a replaced task running, for the duration that is its value.
 pub const STOP_DELAY_LABEL: &str = "starling.stop-delay";
+/// The label of a retired copy. Its value is the name of the volume that it is a copy of.
+pub const RETIRED_LABEL: &str = "starling.retired";
 
 /// The `HostWait` of tasks that wait until their node is back or removed.
 pub const WAIT_FOREVER: i64 = -1;
@@ -242,7 +244,7 @@ go_json! {
         router_constraints: Change<Vec<String>> = "RouterConstraints" omitempty,
     }
 
-    /// Part of the response to `GET /volumes?claims=1` on a manager.
+    /// Part of the response to `GET /volumes?claims=1` on a manager, or with `copiesOf` on a host without a swarm.
     pub struct StarlingVolumeList {
         claims: Vec<VolumeClaim> = "Claims",
         copies: Vec<VolumeCopy> = "Copies" omitempty,
@@ -287,6 +289,8 @@ go_json! {
         size: i64 = "Size",
         /// The latest modification time in it, by its host's clock.
         written_at: Option<crate::Timestamp> = "WrittenAt" omitempty,
+        /// `older` if the claimed copy has got all of its writes, `newer` if it succeeds that copy, and else absent.
+        relation: String = "Relation" omitempty,
     }
 
     /// A move of a claimed volume between two hosts.
@@ -318,6 +322,15 @@ go_json! {
         /// The host on which the volume is now claimed; empty if it has no claim.
         claimed_on: String = "ClaimedOn",
         warnings: Vec<String> = "Warnings",
+    }
+
+    /// The response of `POST /volumes/{name}/reinstate`.
+    pub struct VolumeReinstated {
+        /// The new name of the volume that had the name on that host, if there was one.
+        retired: String = "Retired" omitempty,
+        /// The host on which the volume is now claimed; empty if it has no claim.
+        claimed_on: String = "ClaimedOn",
+        warnings: Vec<String> = "Warnings" omitempty,
     }
 
     /// A named join token; the body (without `Token`) and the response of `POST /swarm/tokens`.

@@ -97,6 +97,8 @@ impl Choice {
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
 /// - Query `node` (`String`): The node that gets the volume. The default is the node of its claim, or else this host.
 /// - Query `force` (`bool`): Replaces the volume's files, and takes the claim from a node that is lost.
+/// - Query `noClaim` (`bool`): Ignores the volume's claim, and makes none.
+/// - Query `label` (`Vec<String>`): More labels for a new volume, each as `KEY=VALUE`.
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     read::check_name(name)?;
@@ -153,6 +155,7 @@ async fn refuse_lost_node(api: &Api, name: &str) -> Result<(), ApiError> {
 /// - Query `at` (`String`): Takes the newest backup at or before this time, instead of the newest of all.
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
 /// - Query `force` (`bool`): Replaces the volume's files.
+/// - Query `label` (`Vec<String>`): More labels for a new volume, each as `KEY=VALUE`.
 /// - Body (`volume_backup::Access`)
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn for_manager(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
@@ -178,7 +181,8 @@ async fn restore_here(
     let parent = access.location.destination.trim_end_matches('/');
     let source = format!("{parent}/{}", access.name);
     let mut how = import_options(&call);
-    how.labels = backup.labels.clone();
+    let asked = std::mem::replace(&mut how.labels, backup.labels.clone());
+    how.labels.extend(asked);
     let (backend, shown, counter) = (backend(&call.api)?, read::shown(backup), reporter.clone());
     // This runs at the engine's first read, which follows its refusals.
     let open = async move {

@@ -1,6 +1,7 @@
 //! Ctrl-C interrupts a wait cleanly.
 
 use super::daemon::{json, start};
+use super::volume_copies::{changes, replicas, swarm};
 use client::Environment;
 use console::Console;
 use std::process::Command;
@@ -24,8 +25,7 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
                 polls += 1;
                 // By now the command has installed its signal handler.
                 if polls == 3 {
-                    let pid = std::process::id().to_string();
-                    Command::new("kill").args(["-INT", &pid]).status().unwrap();
+                    interrupt();
                 }
                 json(tasks)
             }
@@ -53,22 +53,58 @@ fn interrupted(words: &[&str], tasks: &'static str) -> (i32, String, Vec<String>
 const END: &str =
     "Operation continuing in background.\nUse `starling service ps web` to check progress.\n";
 
+/// Runs the test in a process of its own, unless this is that process. The signal would end the waits of other tests.
+fn has_run_alone(test: &str) -> bool {
+    if std::env::var_os(ALONE).is_some() {
+        return false;
+    }
+    let mut alone = Command::new(std::env::current_exe().unwrap());
+    let ran = alone
+        .args(["--exact", &format!("interrupt::{test}")])
+        .env(ALONE, "1")
+        .output()
+        .unwrap();
+    let report = String::from_utf8_lossy(&ran.stdout);
+    assert!(
+        ran.status.success() && report.contains("running 1 test"),
+        "{report}"
+    );
+    true
+}
+
+fn interrupt() {
+    let pid = std::process::id().to_string();
+    Command::new("kill").args(["-INT", &pid]).status().unwrap();
+}
+
+#[test]
+fn an_interrupted_switch_of_a_volume_starts_its_service_again() {
+    if has_run_alone("an_interrupted_switch_of_a_volume_starts_its_service_again") {
+        return;
+    }
+    let mut updates = 0;
+    let daemon = swarm("interrupted-use", move |request| {
+        // The signal comes while the stop is under way.
+        updates += usize::from(request.path.contains("/update"));
+        if updates == 1 && request.method == "POST" {
+            interrupt();
+        }
+        let running = r#"[{"NodeID":"n1","Status":{"State":"running"}}]"#;
+        request.path.starts_with("/tasks").then(|| json(running))
+    });
+    let cmd = super::run(&daemon, &["volume", "use", "data", "w2:ab"]);
+    assert!(
+        cmd.code == 1 && cmd.err.contains("unchanged"),
+        "{}",
+        cmd.err
+    );
+    assert_eq!(changes(&daemon), ["/services/s1/update"; 2]);
+    assert_eq!(replicas(&daemon), 1);
+}
+
 #[test]
 fn an_interrupted_wait_prints_how_to_check_progress() {
-    // The signal goes to the whole process, where it would end the waits of other tests.
-    if std::env::var_os(ALONE).is_none() {
-        let name = "interrupt::an_interrupted_wait_prints_how_to_check_progress";
-        let mut alone = Command::new(std::env::current_exe().unwrap());
-        let ran = alone
-            .args(["--exact", name])
-            .env(ALONE, "1")
-            .output()
-            .unwrap();
-        let report = String::from_utf8_lossy(&ran.stdout);
-        assert!(
-            ran.status.success() && report.contains("running 1 test"),
-            "{report}"
-        );
+    if has_run_alone("an_interrupted_wait_prints_how_to_check_progress") {
         return;
     }
 

@@ -18,6 +18,7 @@ mod services;
 mod slots;
 mod standbys;
 mod volume_backups;
+mod volume_copies;
 mod waits;
 
 use client::Environment;

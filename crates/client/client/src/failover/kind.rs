@@ -39,7 +39,9 @@ pub(super) fn of(method: &Method, uri: &Uri, body: &[u8]) -> (Kind, bool) {
         | ["swarm", "update" | "claims" | "tokens" | "backup", ..]
         | ["volume-backups", "target"]
         | ["volume-backups", _, "run"] => Kind::Replicated,
-        ["volume-backups", _, "restore"] if names_node(uri) => Kind::Once,
+        ["volume-backups", _, "restore"] | ["volumes", _, "reinstate"] if names_node(uri) => {
+            Kind::Once
+        }
         ["networks", "create"] if is_overlay(body) => Kind::Replicated,
         ["networks", id] if is_swarm_id(id) => Kind::Replicated,
         _ => Kind::Local,

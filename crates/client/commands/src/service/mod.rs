@@ -15,7 +15,7 @@ mod promote;
 mod reach;
 mod revisions;
 mod routes;
-mod running;
+pub(crate) mod running;
 mod schedule;
 pub mod spec;
 mod update;

@@ -109,19 +109,12 @@ pub(super) async fn restart(session: &mut Session, args: &RestartArgs) -> Result
 /// Stops all tasks of services. The swarm records the number of replicas.
 pub(super) async fn stop(session: &mut Session, args: &RunArgs) -> Result<()> {
     let write = async |session: &mut Session, name: &str| {
-        let mut service = update::read(session, name).await?;
-        if stopped(&service).is_some() {
+        let Some(id) = set_stopped(session, name, true).await? else {
             session.console.line(format!("{name} is already stopped"))?;
             return Ok(None);
-        }
-        let replicas = match &mut service.spec.mode.replicated {
-            Some(replicated) => replicated.replicas.replace(0).unwrap_or(1),
-            None => 0,
         };
-        service.spec.starling.get_or_insert_default().stopped = Change::Set(Stopped { replicas });
-        update::write(session, &service, &[("registryAuthFrom", "spec")]).await?;
         session.console.line(name)?;
-        Ok(Some((service.id, name.to_owned())))
+        Ok(Some((id, name.to_owned())))
     };
     let wait = async |session: &mut Session, (id, name): (String, String)| {
         progress::wait_until_gone(session, &id, &name, args.wait.quiet).await
@@ -132,24 +125,41 @@ pub(super) async fn stop(session: &mut Session, args: &RunArgs) -> Result<()> {
 /// Starts stopped services with their previous number of replicas.
 pub(super) async fn start(session: &mut Session, args: &RunArgs) -> Result<()> {
     let write = async |session: &mut Session, name: &str| {
-        let mut service = update::read(session, name).await?;
-        let Some(before) = stopped(&service) else {
+        if set_stopped(session, name, false).await?.is_none() {
             session.console.line(format!("{name} is not stopped"))?;
             return Ok(None);
-        };
-        if let Some(replicated) = &mut service.spec.mode.replicated {
-            replicated.replicas = Some(before);
         }
-        service.spec.starling.get_or_insert_default().stopped = Change::Clear;
-        update::write(session, &service, &[("registryAuthFrom", "spec")]).await?;
         session.console.line(name)?;
         Ok(Some(Wait::new(name, args.wait.quiet)))
     };
     each(session, &args.services, &args.wait, write, progress::wait).await
 }
 
+/// Stops or starts a service without waiting. Returns its ID, or `None` if it is in that state already.
+pub(crate) async fn set_stopped(
+    session: &mut Session,
+    name: &str,
+    is_stopped: bool,
+) -> Result<Option<String>> {
+    let mut service = update::read(session, name).await?;
+    let before = stopped(&service);
+    if before.is_some() == is_stopped {
+        return Ok(None);
+    }
+    let replicas = match &mut service.spec.mode.replicated {
+        Some(replicated) => (replicated.replicas.replace(before.unwrap_or(0))).unwrap_or(1),
+        None => 0,
+    };
+    service.spec.starling.get_or_insert_default().stopped = match is_stopped {
+        true => Change::Set(Stopped { replicas }),
+        false => Change::Clear,
+    };
+    update::write(session, &service, &[("registryAuthFrom", "spec")]).await?;
+    Ok(Some(service.id))
+}
+
 /// How many replicas a stopped service had.
-pub(super) fn stopped(service: &Service) -> Option<u64> {
+pub(crate) fn stopped(service: &Service) -> Option<u64> {
     let ours = service.spec.starling.as_ref()?;
     ours.stopped.value().map(|stopped| stopped.replicas)
 }

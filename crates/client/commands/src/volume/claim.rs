@@ -34,10 +34,18 @@ pub struct ReleaseArgs {
 }
 
 pub(crate) async fn claim(session: &mut Session, args: &ClaimArgs) -> Result<()> {
-    let path = object("/swarm/claims", &args.name, "")?;
-    let query = [("node", args.node.as_str())];
-    session.client.post(&path, &query, None::<&()>).await?;
+    give(session, &args.name, &args.node).await?;
     session.console.line(&args.name)
+}
+
+/// Gives the claim to the copy on a node.
+pub(super) async fn give(session: &Session, volume: &str, node: &str) -> Result<()> {
+    let (path, query) = (object("/swarm/claims", volume, "")?, [("node", node)]);
+    session
+        .client
+        .post(&path, &query, None::<&()>)
+        .await
+        .map(drop)
 }
 
 /// What the release of a volume gives up. `claim` is absent if it has none, or the claims could not be read.

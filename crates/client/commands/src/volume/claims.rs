@@ -102,9 +102,19 @@ pub(super) fn retired(ours: &StarlingVolumeList) -> Option<String> {
 
 /// Prints what the table of claims cannot show: data that is split, or that a label fails to protect.
 pub(super) async fn warn_of_unclaimed(session: &mut Session) {
-    // An older manager has no list, and the table is right without it.
-    let list: Option<ProblemList> = session.client.get("/swarm/problems", &[]).await.ok();
-    for it in list.into_iter().flat_map(|list| list.problems) {
+    let list: ProblemList = match session.client.get("/swarm/problems", &[]).await {
+        Ok(list) => list,
+        // An older manager has no list, and the table is right without it.
+        Err(Error::Api {
+            status: 404 | 501, ..
+        }) => return,
+        Err(error) => {
+            return session.console.line_err(format!(
+                "WARNING: cannot tell whether a volume is split or lacks its protection: {error}"
+            ));
+        }
+    };
+    for it in list.problems {
         let kinds = ["volume-split", "backup-label", "standby-label"];
         if kinds.contains(&it.kind.as_str()) && it.severity != "note" {
             (session.console).line_err(format!("WARNING: {}; {}", it.problem, it.remedy));

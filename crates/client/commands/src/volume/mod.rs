@@ -4,6 +4,7 @@ mod archive;
 pub mod backup;
 mod claim;
 pub(crate) mod claims;
+mod copies;
 pub mod moves;
 mod standbys;
 
@@ -78,6 +79,16 @@ pub enum VolumeCommand {
     },
     /// Remove unused local volumes
     Prune(PruneArgs),
+    /// List a volume's current copy, standbys, old copies and backups
+    #[command(
+        after_help = "Run this on a manager, or on a host without a swarm. 'volume use' chooses one.\n\nExample:\n  starling volume copies data"
+    )]
+    Copies(copies::CopiesArgs),
+    /// Make a standby, an old copy or a backup the volume's data; the present data is kept
+    #[command(
+        after_help = "Run this on a manager, or on a host without a swarm. It says what will be lost,\nstops and starts the volume's services if it must, and waits until they run.\nThe replaced data stays as an old copy, so you can go back.\n\nExamples:\n  starling volume use --dry-run data backup:4f2a91c3\n  starling volume use --force data w2:standby"
+    )]
+    Use(copies::UseArgs),
     /// Move a claimed volume and its tasks to another node
     #[command(
         after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
@@ -212,6 +223,8 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
                     .await
             }
             VolumeCommand::Prune(args) => prune(session, args).await,
+            VolumeCommand::Copies(args) => copies::list(session, args).await,
+            VolumeCommand::Use(args) => copies::use_copy(session, args).await,
             VolumeCommand::Move(args) => moves::run(session, args).await,
             VolumeCommand::Failover(args) => standbys::fail_over(session, args).await,
             VolumeCommand::Claim(args) => claim::claim(session, args).await,

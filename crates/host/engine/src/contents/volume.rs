@@ -186,7 +186,7 @@ impl Engine {
     }
 
     /// The names of the running containers that mount a volume.
-    fn running_with(&self, name: &str) -> Vec<String> {
+    pub(crate) fn running_with(&self, name: &str) -> Vec<String> {
         let ids = self.0.volumes.mounted_for(name).into_iter();
         let records = ids.filter_map(|id| Some(self.0.find(&id).ok()?.record()));
         records.map(|record| record.config.name.clone()).collect()

@@ -1,6 +1,7 @@
 //! All volumes of this host, and the containers that use them.
 
 mod moves;
+mod reinstate;
 mod replace;
 mod vacate;
 

@@ -204,6 +204,51 @@ async fn the_sealed_copy_of_a_forgotten_move_is_retired_by_a_managers_import() {
 }
 
 #[tokio::test]
+async fn only_an_intact_retired_copy_of_a_volume_takes_its_place_and_both_are_kept() {
+    let mut host = Host::new().await;
+    let retired = ("starling.retired", "data");
+    for (name, labels) in [
+        ("data", vec![]),
+        ("plain", vec![]),
+        ("foreign", vec![("starling.retired", "other")]),
+        ("damaged", vec![retired, ("starling.damaged", "cut")]),
+        ("old", vec![retired]),
+    ] {
+        let labels = labels
+            .into_iter()
+            .map(|(key, value)| (key.into(), value.into()));
+        let request = VolumeRequest {
+            name: name.into(),
+            labels: labels.collect(),
+            ..request()
+        };
+        let view = host.engine().create_volume(request).await.unwrap();
+        std::fs::write(view.volume.mountpoint.join("rows"), name).unwrap();
+    }
+    host.engine().mark_volume("data", "first").unwrap();
+    let how = VolumeImport {
+        mark: Some("second".into()),
+        follows: vec!["first".into()],
+        ..VolumeImport::default()
+    };
+    for copy in ["data", "missing", "plain", "foreign", "damaged"] {
+        let refused = host.engine().reinstate_volume("data", copy, how.clone());
+        assert!(refused.await.is_err(), "{copy}");
+    }
+    let kept = host.engine().reinstate_volume("data", "old", how).await;
+    let kept = kept.unwrap().unwrap();
+    restart(&mut host).await;
+    for (name, rows, marks) in [("data", "old", "second first"), (&kept, "data", "first")] {
+        let volume = host.engine().volume(name).unwrap().volume;
+        let copy = host.engine().as_copy(&volume).unwrap().unwrap();
+        let found = std::fs::read_to_string(volume.mountpoint.join("rows")).unwrap();
+        let chain = Vec::from_iter(copy.marks().cloned()).join(" ");
+        assert_eq!((&*found, &*chain, &*copy.volume), (rows, marks, "data"));
+    }
+    assert!(host.engine().volume("old").is_err());
+}
+
+#[tokio::test]
 async fn a_copy_is_listed_if_it_is_anonymous_or_its_record_is_damaged() {
     let mut host = Host::new().await;
     let anonymous = VolumeRequest {

@@ -59,10 +59,8 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
         quiet: args.quiet,
     };
     if let Some(volume) = &args.volume {
-        let mut query = vec![("damaged", "1")];
-        query.extend(args.node.as_deref().map(|node| ("node", node)));
-        let listed = session.client.get(&path(volume, "list")?, &query).await;
-        let mut backups: Vec<Backup> = listed.map_err(unless_older)?;
+        let listed = stored(session, volume, args.node.as_deref()).await;
+        let mut backups = listed.map_err(unless_older)?;
         for damaged in backups.extract_if(.., |it| it.damaged) {
             session.console.line_err(format!(
                 "WARNING: the backup {} cannot be read: run 'starling volume backup repair {volume}'",
@@ -90,6 +88,17 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
         // The list is incomplete.
         false => Err(Error::Failed(all.warnings.join("\n"))),
     }
+}
+
+/// The backups in a volume's repository, also those that cannot be read.
+pub(in crate::volume) async fn stored(
+    session: &Session,
+    volume: &str,
+    node: Option<&str>,
+) -> Result<Vec<Backup>> {
+    let mut query = vec![("damaged", "1")];
+    query.extend(node.map(|node| ("node", node)));
+    session.client.get(&path(volume, "list")?, &query).await
 }
 
 fn backup_row(backup: &Backup) -> Row {

@@ -5,7 +5,8 @@ mod list;
 mod read;
 mod target;
 
-pub(super) use list::summary;
+pub(super) use list::{stored, summary};
+pub(super) use read::restore_as_retired;
 pub(crate) use read::{RestoreArgs, restore_volume};
 
 use api_types::Timestamp;
@@ -113,15 +114,15 @@ fn unless_older(error: Error) -> Error {
     }
 }
 
-fn short(id: &str) -> &str {
+pub(super) fn short(id: &str) -> &str {
     id.get(..SHORT_ID).unwrap_or(id)
 }
 
-fn size(bytes: u64) -> String {
+pub(super) fn size(bytes: u64) -> String {
     human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS)
 }
 
 /// A time in whole seconds, as `--at` takes it.
-fn time(at: Timestamp) -> String {
+pub(super) fn time(at: Timestamp) -> String {
     Timestamp::new(at.unix_seconds(), 0).to_string()
 }

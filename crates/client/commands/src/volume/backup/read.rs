@@ -4,6 +4,7 @@ use super::{path, short, size, time, unless_older};
 use crate::volume::archive::report_import;
 use crate::volume::moves::bytes_of;
 use api_types::Timestamp;
+use api_types::starling::RETIRED_LABEL;
 use api_types::volume_backup::{Backup, Progress};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -127,6 +128,27 @@ pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) ->
     query.extend(args.force.then_some(("force", "1")));
     let end = follow(session, name, "restore", &query, "restoring").await?;
     report_import(session, name, &end.imported.unwrap_or_default())
+}
+
+/// Restores a backup of `volume` as its retired copy `name`, which no task gets.
+pub(in crate::volume) async fn restore_as_retired(
+    session: &mut Session,
+    volume: &str,
+    id: &str,
+    name: &str,
+    node: Option<&str>,
+) -> Result<()> {
+    let label = format!("{RETIRED_LABEL}={volume}");
+    let mut query = vec![
+        ("id", id),
+        ("from", volume),
+        ("noClaim", "1"),
+        ("label", &label),
+    ];
+    query.extend(node.map(|node| ("node", node)));
+    follow(session, name, "restore", &query, "restoring")
+        .await
+        .map(drop)
 }
 
 /// Starts the `action` and shows its progress. Returns its last message, if that reports success.

@@ -28,7 +28,7 @@ const LEAVING: &str = "leaving";
 const PARTIAL: &str = ".partial-";
 
 /// Renames durably, and never over something that exists.
-fn rename(from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     rustix::fs::renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE)?;
     disk::sync_parent(to)?;
     disk::sync_parent(from)

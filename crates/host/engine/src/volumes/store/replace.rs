@@ -182,7 +182,7 @@ fn no_upload(index: &Index, name: &str) -> Result<(), FilesError> {
     }
 }
 
-fn in_use(name: &str, by: &str) -> FilesError {
+pub(super) fn in_use(name: &str, by: &str) -> FilesError {
     FilesError::Conflict(format!(
         "volume {name} is in use by {by}: stop the container or its service first"
     ))

@@ -16,7 +16,7 @@ impl Engine {
     pub fn check_can_vacate(&self, name: &str) -> io::Result<()> {
         let entry = lock(&self.0.volumes.index).entries.get(name).cloned();
         match entry {
-            Some(entry) => self.mark_to_retire(&entry).map(drop),
+            Some(entry) => self.mark_to_retire(&entry, false).map(drop),
             None => self.0.volumes.check_vacant(name),
         }
     }
@@ -26,22 +26,33 @@ impl Engine {
     /// # Errors
     /// When something uses that volume, its files are on a device or a share, or on an I/O error.
     pub fn make_vacant(&self, name: &str) -> io::Result<()> {
+        self.vacate(name, false).map(drop)
+    }
+
+    /// Also returns the name of the retired volume. `is_same_volume` says that other data of this volume takes its place,
+    /// which its stopped containers are to get.
+    pub(super) fn vacate(&self, name: &str, is_same_volume: bool) -> io::Result<Option<String>> {
         let store = &self.0.volumes;
         let entry = lock(&store.index).entries.get(name).cloned();
+        let mut retired = None;
         if let Some(entry) = entry {
             // First without the lock, which the mount of a share may hold forever.
-            self.mark_to_retire(&entry)?;
+            self.mark_to_retire(&entry, is_same_volume)?;
             let _busy = lock(&entry.busy);
-            match self.mark_to_retire(&entry)? {
-                Some(mark) => drop(self.retire_volume(name, &mark, &retired_name(name, &mark))?),
+            retired = match self.mark_to_retire(&entry, is_same_volume)? {
+                Some(mark) => {
+                    let retired = retired_name(name, &mark);
+                    self.retire_volume(name, &mark, &retired)?
+                        .then_some(retired)
+                }
                 None => self.retire_unclaimed(&entry)?,
-            }
+            };
         }
-        store.check_vacant(name)
+        store.check_vacant(name).map(|()| retired)
     }
 
     /// The mark of a volume that may be retired; `None` if it never had a claim.
-    fn mark_to_retire(&self, entry: &Entry) -> io::Result<Option<String>> {
+    fn mark_to_retire(&self, entry: &Entry, is_same_volume: bool) -> io::Result<Option<String>> {
         let name = &entry.volume.name;
         let refuse = |why: String| Err(io::Error::other(why));
         if !entry.volume.options.is_empty() {
@@ -57,6 +68,9 @@ impl Engine {
         if let VolumeMark::Marked(mark) = self.volume_mark(name)? {
             return Ok(Some(mark));
         }
+        if is_same_volume {
+            return Ok(None);
+        }
         // At its next start, such a container would get the claimed volume instead of its own. A task runs only once.
         let users = self.0.volumes.get(name).map_err(io::Error::other)?.users;
         let mut users = users.iter().filter_map(|id| self.0.get(id));
@@ -69,20 +83,21 @@ impl Engine {
         }
     }
 
-    fn retire_unclaimed(&self, entry: &Entry) -> io::Result<()> {
+    fn retire_unclaimed(&self, entry: &Entry) -> io::Result<Option<String>> {
         let (store, name) = (&self.0.volumes, &entry.volume.name);
         let retired = retired_name(name, &crate::create::new_id()?);
         let mut index = lock(&store.index);
         let current = index.entries.get(name).map(std::sync::Arc::as_ptr);
         if current != Some(std::ptr::from_ref(entry)) {
-            return Ok(());
+            return Ok(None);
         }
         let volume = store.rename_retired(&mut index, name, &retired)?;
         tracing::warn!(
             volume = name,
             retired,
-            "renamed this host's own volume, because the claimed one of that name comes here"
+            "renamed this host's own volume, because other data takes its name"
         );
-        super::moves::rewrite_record(&store.directory(&retired)?, &volume, META)
+        super::moves::rewrite_record(&store.directory(&retired)?, &volume, META)?;
+        Ok(Some(retired))
     }
 }

@@ -1,0 +1,139 @@
+//! `volume copies` lists all that holds a volume's data, and `volume use` switches between those without deleting any. Needs root.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::{Cluster, Host, Story, eventually};
+use test_support::DEADLINE;
+
+use crate::backup::has;
+use crate::volume_claims::{create, has_started, volume};
+
+fn rows(host: &Host) -> PathBuf {
+    volume(host).join("_data/rows")
+}
+
+fn set_target(cluster: &Cluster) -> Result<()> {
+    let [target, passphrase] = ["target", "passphrase"].map(|name| cluster.dir().join(name));
+    fs::create_dir(&target)?;
+    fs::write(&passphrase, "correct horse battery staple")?;
+    let (target, passphrase) = (target.display(), passphrase.display());
+    let set = format!("volume backup target set {target} --passphrase-file {passphrase}");
+    cluster.host("m1").cli_words(&set, &[]).map(drop)
+}
+
+/// Waits for a measured row of `volume copies` whose kind, host and note begin like this. Returns its name.
+fn listed(manager: &Host, words: &str) -> Result<String> {
+    eventually(words, DEADLINE, || {
+        let format = "{{if .Size}}{{.ID}} {{.Kind}} on {{.Host}}: {{.Note}}{{end}}";
+        let list = manager.cli_words("volume copies data --format", &[format])?;
+        let mut rows = list.lines().filter_map(|row| row.split_once(' '));
+        let row = rows.find(|(_, rest)| rest.starts_with(words));
+        row.map(|(name, _)| name.to_owned()).context(list.clone())
+    })
+}
+
+/// Uses a copy, after which `host` must have these rows. Returns the copy that the command names for going back.
+fn switch(manager: &Host, copy: &str, host: &Host, expected: &str) -> Result<String> {
+    let said = manager.cli_words(&format!("volume use data {copy}"), &[])?;
+    let found = fs::read_to_string(rows(host))?;
+    ensure!(found == expected, "{found:?} after: {said}");
+    let back = said.split_once("to go back: starling volume use data ");
+    Ok(back.map_or("", |(_, copy)| copy.trim()).to_owned())
+}
+
+#[test]
+fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result<()> {
+    let story = Story::begin("volume use");
+    let cluster = Cluster::builder().workers(1).start()?;
+    let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
+    let backup = story.step("a database on w1 has a backup and a standby", || {
+        m1.cli_words("node update --availability pause m1", &[])?;
+        let flags = "--mount source=data,target=/data --label starling.standby=every=1s";
+        create(m1, "db", flags)?;
+        has_started(w1, 1)?;
+        m1.cli_words("node activate m1", &[])?;
+        set_target(&cluster)?;
+        fs::write(rows(w1), "saved")?;
+        m1.cli_words("volume backup create data", &[])?;
+        listed(m1, "backup on w1")
+    })?;
+    story.step("the standby gets it with the last write", || {
+        let standby = listed(m1, "standby on m1")?;
+        fs::write(rows(w1), "moved")?;
+        switch(m1, &standby, m1, "moved")?;
+        has_started(m1, 2)
+    })?;
+    story.step("the copy that the move has retired, and back", || {
+        fs::write(rows(m1), "latest")?;
+        let old = listed(m1, "old copy on w1: older")?;
+        let back = switch(m1, &old, w1, "moved")?;
+        has_started(w1, 2)?;
+        ensure!(
+            listed(m1, "current on w1")? == "w1" && back == "m1",
+            "{back}"
+        );
+        switch(m1, &back, m1, "latest")?;
+        has_started(m1, 3)
+    })?;
+    story.step("a backup keeps the files that it replaces", || {
+        let back = switch(m1, &backup, m1, "saved")?;
+        has_started(m1, 2)?;
+        eventually("they are listed", DEADLINE, || {
+            has(&m1.cli_words("volume copies -q data", &[])?, &back)
+        })?;
+        switch(m1, &back, m1, "latest")?;
+        has_started(m1, 4)
+    })?;
+    story.step(
+        "another host restores a backup, and keeps its own copy",
+        || {
+            switch(m1, &format!("{backup} --node w1"), w1, "saved")?;
+            has_started(w1, 2)?;
+            let volumes = fs::read_dir(volume(w1).join(".."))?.flatten();
+            let mut kept =
+                volumes.filter_map(|it| fs::read_to_string(it.path().join("_data/rows")).ok());
+            ensure!(kept.any(|rows| rows == "moved"));
+            Ok(())
+        },
+    )?;
+    story.step("a lost host needs --force, and no other is named", || {
+        w1.crash()?;
+        listed(m1, "current on w1: may have later writes")?;
+        eventually("the refusal", DEADLINE, || {
+            let refusal = m1.cli_refuses(&format!("volume use data {backup}"), &[])?;
+            has(&refusal, "make sure that it is off")
+        })?;
+        ensure!(switch(m1, &format!("{backup} --force"), m1, "saved")? == "w1");
+        has_started(m1, 2)
+    })?;
+    Ok(())
+}
+
+#[test]
+fn a_host_without_a_swarm_switches_to_a_backup_and_back() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    set_target(&cluster)?;
+    let image = cluster_tests::hosts::IMAGE;
+    host.cli_words(
+        &format!("run -d -v data:/data --name db {image} sleep 1000000"),
+        &[],
+    )?;
+    fs::write(rows(host), "saved")?;
+    host.cli_words("volume backup create data", &[])?;
+    fs::write(rows(host), "latest")?;
+    let backup = listed(host, "backup")?;
+    let refusal = host.cli_refuses(&format!("volume use data {backup}"), &[])?;
+    has(&refusal, "in use by db")?;
+    host.cli_words("stop -t 0 db", &[])?;
+    let back = eventually("the container has let go", DEADLINE, || {
+        switch(host, &backup, host, "saved")
+    })?;
+    ensure!(listed(host, "old copy on local")? == back, "{back}");
+    switch(host, &back, host, "latest")?;
+    host.cli_words("start db", &[])?;
+    ensure!(host.cli_words("exec db cat /data/rows", &[])?.trim() == "latest");
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! `/volumes/{name}/reinstate`: an old copy becomes the volume. It is renamed on its node, so no data is copied.
+
+use super::volume_archives::{Import, forward, import_options, loss};
+use super::{copies, nodes};
+use crate::backend::LocalState;
+use crate::body::{self, Body};
+use crate::router::Call;
+use crate::{Api, ApiError, Peer};
+use api_types::starling::VolumeReinstated;
+use http::{Response, StatusCode};
+use http_body_util::{BodyExt, Limited};
+use model::control::{Query, Selector};
+use model::feature::{Outdated, Release};
+use model::validate::is_volume_name;
+use model::{Node, constraint};
+
+/// The bytes that are read of a node's answer, which has one volume's name.
+const MAX_ANSWER_BYTES: usize = 4096;
+
+/// Route `volume.reinstate`: Gives a retired copy the volume's name and, in a swarm, its claim. A volume of that name on
+/// the same host is retired. One on another host stays as a released copy.
+/// - Query `copy` (`Required<String>`): The name of the retired volume.
+/// - Query `node` (`String`): The node that has it; required in a swarm.
+/// - Query `force` (`bool`): Takes the claim from a node that is lost.
+/// - Query `dryRun` (`bool`): Only checks that the node can take the volume. The copy need not exist yet, and a swarm's
+///   tasks may still run.
+/// - Response 200 (`starling::VolumeReinstated`)
+pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let copy = call.query.get("copy").to_owned();
+    if !is_volume_name(name) || !is_volume_name(&copy) {
+        return Err(ApiError::bad_request(
+            "name a volume, and its old copy in the parameter copy",
+        ));
+    }
+    let is_dry_run = call.query.boolean("dryRun")?;
+    let is_forwarded = matches!(call.peer, Peer::Manager { .. });
+    if !is_forwarded && call.api.swarm.local().state != LocalState::Inactive {
+        admit(&call, name, copy != name).await?;
+    } else if is_dry_run {
+        call.engine()?.check_volume_idle(name)?;
+    }
+    if is_dry_run {
+        return Ok(body::json(&VolumeReinstated::default()));
+    }
+    let import = Import::with_new_claim(&mut call, name).await?;
+    let retired = match import.remote_node() {
+        Some(node) => {
+            let response = forward(call, node).await?;
+            if !response.status().is_success() {
+                return Ok(response);
+            }
+            retired_by(response.into_body()).await
+        }
+        None => {
+            let how = import_options(&call);
+            call.engine()?.reinstate_volume(name, &copy, how).await?
+        }
+    };
+    let claimed = import.finish().await?;
+    Ok(body::json(&VolumeReinstated {
+        retired: retired.unwrap_or_default(),
+        claimed_on: claimed.claimed_on,
+        warnings: claimed.warnings,
+    }))
+}
+
+/// The volume that a node has retired. Its status has said that the copy is in place, so the claim follows in any case.
+async fn retired_by(answer: Body) -> Option<String> {
+    let bytes = Limited::new(answer, MAX_ANSWER_BYTES)
+        .collect()
+        .await
+        .ok()?;
+    let answer: VolumeReinstated = api_types::from_json(&bytes.to_bytes()).ok()?;
+    Some(answer.retired).filter(|name| is_volume_name(name))
+}
+
+/// Refuses what would fail only after the node has renamed its volumes, or would leave the tasks without a node.
+async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError> {
+    let refuse = |why: String| Err(ApiError::new(StatusCode::CONFLICT, why));
+    let named = call.query.get("node");
+    if named.is_empty() || call.query.flag("noClaim") {
+        return Err(ApiError::bad_request(
+            "in a swarm, name the node that has the copy, which also gets the claim",
+        ));
+    }
+    let node = nodes::find(&call.api, named).await?.node;
+    let host = node.hostname();
+    if is_renamed && !node.features().has_all(Release::V0_5.features()) {
+        return refuse(Outdated::Node(host).refusal("how to keep the data that a copy replaces"));
+    }
+    let found = call.api.swarm.query(Query::Claims).await?;
+    let claim = copies::claim_of(&found, name);
+    if let Some(claim) = claim {
+        if let Some(why) = claim.moving().and(claim.objection_of_move()) {
+            return refuse(why);
+        }
+        if claim.is_paused() {
+            return refuse(format!(
+                "the tasks of volume {name} are stopped for a backup: try again in a moment"
+            ));
+        }
+        if let Some(lost) = loss(&found, claim).filter(|_| !call.query.flag("force")) {
+            return refuse(format!(
+                "volume {name} is claimed on {}, which {lost} and may still be writing: make sure that it is off, and use --force",
+                claim.host
+            ));
+        }
+    }
+    match misplaced_service(&call.api, name, &node).await? {
+        Some(service) => refuse(format!(
+            "the constraints of service {service} exclude {host}: change them, or choose another copy or node"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// A service that mounts the volume, and whose constraints exclude the node.
+async fn misplaced_service(
+    api: &Api,
+    volume: &str,
+    node: &Node,
+) -> Result<Option<String>, ApiError> {
+    let found = api.swarm.query(Query::Services(Selector::All)).await?;
+    let misplaced = found.services.iter().find(|service| {
+        let placement = service.spec.task.placement.as_ref();
+        placement.is_some_and(|it| !constraint::all_match(&it.constraints, node))
+            && super::claims::mounted_by(service).contains(volume)
+    });
+    Ok(misplaced.map(|service| service.spec.name.clone()))
+}

@@ -1,0 +1,168 @@
+//! `volume copies`, which lists all that holds a volume's data, and `volume use`, which chooses among those.
+
+mod inventory;
+mod plan;
+mod services;
+mod switch;
+#[cfg(test)]
+mod tests;
+
+pub(super) use switch::{UseArgs, use_copy};
+
+use super::backup;
+use super::claims::WITH_CLAIMS;
+use api_types::Timestamp;
+use api_types::volume::VolumeList;
+use clap::Args;
+use client::{Error, Result};
+use console::listing::{Format, Layout, Row, row};
+use console::session::Session;
+use inventory::{Entry, Inventory, Kind};
+use notation::units::human_duration;
+
+const LAYOUT: Layout = Layout {
+    headings: &[
+        ("ID", "COPY"),
+        ("Kind", "KIND"),
+        ("Host", "HOST"),
+        ("Reachable", "REACHABLE"),
+        ("Time", "TIME"),
+        ("Age", "AGE"),
+        ("Size", "SIZE"),
+        ("Note", "NOTE"),
+        ("Name", "VOLUME NAME"),
+    ],
+    table: r"{{.ID}}\t{{.Kind}}\t{{.Host}}\t{{.Reachable}}\t{{.Time}}\t{{.Age}}\t{{.Size}}\t{{.Note}}",
+};
+
+/// Flags of `volume copies`.
+#[derive(Debug, Clone, Args)]
+pub struct CopiesArgs {
+    /// Volume name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// Format the output: 'table', 'table TEMPLATE', 'json', or a Go TEMPLATE with the fields ID, Kind, Host, Reachable,
+    /// Time, Age, Size, Note and Name
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+    /// Only display the names of the copies
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+/// A part of the list that could not be read.
+struct Gap {
+    text: String,
+    /// The user's role may not read it, so nothing is wrong.
+    is_denied: bool,
+}
+
+pub(super) async fn list(session: &mut Session, args: &CopiesArgs) -> Result<()> {
+    let (mut inventory, gap) = read_copies(session, &args.volume).await?;
+    let gaps = Vec::from_iter(
+        gap.into_iter()
+            .chain(add_backups(session, &mut inventory).await),
+    );
+    if inventory.entries.is_empty() && gaps.is_empty() {
+        return Err(Error::Failed(format!(
+            "no copy or backup of volume {} is known: see 'starling volume ls'",
+            args.volume
+        )));
+    }
+    let format = Format {
+        format: args.format.clone(),
+        quiet: args.quiet,
+    };
+    let rows = inventory.entries.iter();
+    let rows = rows.map(|entry| entry_row(&inventory, entry)).collect();
+    format.write(session, &LAYOUT, rows)?;
+    for gap in &gaps {
+        session.console.line_err(format!("WARNING: {}", gap.text));
+    }
+    match gaps.iter().all(|gap| gap.is_denied) {
+        true => Ok(()),
+        false => Err(Error::Silent),
+    }
+}
+
+/// Reads the copies on hosts.
+async fn read_copies(session: &Session, volume: &str) -> Result<(Inventory, Option<Gap>)> {
+    let query = [WITH_CLAIMS, ("services", "1"), ("copiesOf", volume)];
+    let answer: VolumeList = session.client.get("/volumes", &query).await?;
+    let gap = answer.starling.is_none().then(|| {
+        let why = answer.warnings.into_iter().flatten().next();
+        let why = why.unwrap_or_else(|| {
+            "run the command on a manager, or on a host without a swarm that runs 0.5.0 or later".into()
+        });
+        Gap {
+            text: format!("the copies on hosts cannot be listed: {why}"),
+            is_denied: false,
+        }
+    });
+    let listed = answer.starling.unwrap_or_default();
+    Ok((Inventory::new(volume, listed, Timestamp::now()), gap))
+}
+
+/// Adds the backups in the volume's repository. If that cannot be read, the claim still knows the last one.
+async fn add_backups(session: &Session, inventory: &mut Inventory) -> Option<Gap> {
+    let error = match backup::stored(session, &inventory.volume, None).await {
+        Ok(backups) => {
+            inventory.add_backups(backups);
+            return None;
+        }
+        Err(error) => error,
+    };
+    let last = inventory.last_backup();
+    // There is no repository, or no target.
+    if last.is_none()
+        && matches!(
+            error,
+            Error::Api {
+                status: 404 | 409,
+                ..
+            }
+        )
+    {
+        return None;
+    }
+    let shown = last
+        .as_ref()
+        .map_or("", |_| ", so only the last one is shown");
+    inventory.add_backups(last);
+    Some(Gap {
+        text: format!("the backups cannot be listed{shown}: {error}"),
+        is_denied: matches!(error, Error::Api { status: 403, .. }),
+    })
+}
+
+fn entry_row(inventory: &Inventory, entry: &Entry) -> Row {
+    let (kind, name) = match &entry.kind {
+        Kind::Current => ("current", inventory.volume.as_str()),
+        Kind::Standby => ("standby", ""),
+        Kind::Old { name } => ("old copy", name.as_str()),
+        Kind::Backup { .. } => ("backup", ""),
+    };
+    let reachable = match entry.is_reachable {
+        Some(true) => "yes",
+        Some(false) => "no",
+        None => "",
+    };
+    let age = match entry.time {
+        None => "unknown".into(),
+        Some(_) if entry.kind == Kind::Current && entry.is_reachable == Some(true) => "now".into(),
+        Some(time) => human_duration(inventory.now.since(time)),
+    };
+    let time = entry.time.map(backup::time);
+    let size = entry.size.map(backup::size);
+    row([
+        ("ID", entry.id.as_str().into()),
+        ("Kind", kind.into()),
+        ("Host", entry.host.as_str().into()),
+        ("Reachable", reachable.into()),
+        ("Time", time.unwrap_or_default().into()),
+        ("Age", age.into()),
+        ("Size", size.unwrap_or_default().into()),
+        ("Note", entry.note.into()),
+        ("Name", name.into()),
+    ])
+}

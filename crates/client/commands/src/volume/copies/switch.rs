@@ -1,0 +1,381 @@
+//! `volume use`: checks a plan, carries it out, and waits for the tasks.
+
+use super::inventory::{BACKUP, Entry, Inventory, Kind, LOCAL, RETIRED, retired_id};
+use super::plan::{self, Operation, Place, Plan, refusal};
+use super::{add_backups, read_copies, services};
+use crate::service::progress::wait_for_all;
+use crate::volume::{backup, claim, moves, standbys};
+use api_types::service::Service;
+use api_types::starling::{VolumeClaim, VolumeReinstated};
+use api_types::swarm::Node;
+use api_types::system::Info;
+use clap::Args;
+use client::{DRY_RUN, Error, Result};
+use console::confirm::confirmed;
+use console::session::{Session, object};
+use console::wait::poll;
+use notation::reason::Code;
+use std::io::IsTerminal;
+
+/// The nodes that are tried for a backup before the user is asked for one. Each takes a request.
+const MAX_TRIED_NODES: usize = 50;
+/// The characters of a volume's name that are in the name of a restored backup, which leaves room for its suffix.
+const NAME_PREFIX: usize = 200;
+
+/// Flags of `volume use`.
+#[derive(Debug, Clone, Args)]
+pub struct UseArgs {
+    /// Volume name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// A name from 'volume copies'
+    #[arg(value_name = "COPY")]
+    copy: String,
+    /// Restore a backup on this node (default: the volume's own, or else one that fits its services)
+    #[arg(long, value_name = "NODE", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    node: Option<String>,
+    /// Only show what would be lost and kept
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not prompt for confirmation on a terminal
+    #[arg(short, long)]
+    yes: bool,
+    /// Confirm that the volume's host is off, if it is down; if it still runs, both hosts accept writes. Implies --yes
+    #[arg(short, long)]
+    force: bool,
+}
+
+pub(in crate::volume) async fn use_copy(session: &mut Session, args: &UseArgs) -> Result<()> {
+    let inventory = read(session, args).await?;
+    let entry = plan::find(&inventory, &args.copy)?;
+    let operation = plan::operation(&inventory, entry, args.force)?;
+    let info: Info = session.client.get("/info", &[]).await?;
+    let in_swarm = info.swarm.local_node_state != "inactive";
+    let mut mounting = match in_swarm {
+        true => services::mounting(session, &inventory).await?,
+        false => Vec::new(),
+    };
+    let companions = services::companions(&inventory, &mounting);
+    mounting.retain(services::is_active);
+    let place = match operation {
+        Operation::Restore { .. } if in_swarm || args.node.is_some() => {
+            place_backup(session, args, &inventory, entry, &companions).await?
+        }
+        _ => place_copy(session, args, entry, &operation).await?,
+    };
+    let plan = Plan {
+        inventory: &inventory,
+        entry,
+        operation,
+        place,
+        services: mounting.iter().map(|it| it.spec.name.clone()).collect(),
+        companions,
+    };
+    for line in plan.describe() {
+        session.console.line(line)?;
+    }
+    if args.dry_run {
+        return session.console.line("Nothing was changed.");
+    }
+    let is_sure = args.yes || args.force || plan.operation == Operation::Keep;
+    let asks = !is_sure && session.console.terminal && std::io::stdin().is_terminal();
+    if asks && !confirmed(session, "")? {
+        return Err(Error::Failed("nothing was changed".into()));
+    }
+    let outcome = carry_out(session, args, &plan, &mounting).await?;
+    let observed = observe(session, &plan, outcome.as_ref()).await;
+    // This matters most if the tasks do not run with the new data.
+    if let Some(former) = outcome.and_then(|it| former_data(&plan, &it)) {
+        let volume = &args.volume;
+        (session.console).line(format!("to go back: starling volume use {volume} {former}"))?;
+    }
+    observed
+}
+
+/// Reads the copies, and the backups only if one is wanted: a target that does not answer must not delay a failover.
+async fn read(session: &Session, args: &UseArgs) -> Result<Inventory> {
+    let is_backup = args.copy.starts_with(BACKUP);
+    if args.node.is_some() && !is_backup {
+        return Err(Error::usage(
+            "--node is only for a backup: a copy is used on its own host",
+        ));
+    }
+    let (mut inventory, mut gap) = read_copies(session, &args.volume).await?;
+    if is_backup && gap.is_none() {
+        gap = add_backups(session, &mut inventory).await;
+        gap.take_if(|_| plan::find(&inventory, &args.copy).is_ok());
+    }
+    gap.map_or(Ok(inventory), |gap| Err(Error::Failed(gap.text)))
+}
+
+async fn node(session: &Session, entry: &Entry, reference: &str) -> Result<Node> {
+    let node: Node = session
+        .client
+        .get(&object("/nodes", reference, "")?, &[])
+        .await?;
+    let host = &node.description.hostname;
+    match plan::takes_tasks(&node) {
+        true => Ok(node),
+        false => Err(refusal(
+            entry,
+            format!(
+                "{host} starts no tasks: it must be ready, and active ('starling node activate {host}')"
+            ),
+        )),
+    }
+}
+
+fn place_of(node: Node) -> Place {
+    Place {
+        node: node.id,
+        host: node.description.hostname,
+    }
+}
+
+/// The host of a copy, if it can take the volume. The swarm checks that itself for a move or a failover.
+async fn place_copy(
+    session: &Session,
+    args: &UseArgs,
+    entry: &Entry,
+    operation: &Operation,
+) -> Result<Place> {
+    let mut place = Place {
+        node: entry.node.clone(),
+        host: entry.host.clone(),
+    };
+    let name = match operation {
+        Operation::Keep | Operation::Move | Operation::FailOver => return Ok(place),
+        Operation::Claim => &args.volume,
+        Operation::Reinstate { name } => name,
+        Operation::Restore { id } => {
+            place.host = LOCAL.into();
+            id
+        }
+    };
+    // A node of 0.3.0 is known only by its host's name.
+    let is_unreported = entry.is_reachable.is_none() && matches!(entry.kind, Kind::Old { .. });
+    let reference = if is_unreported {
+        &entry.host
+    } else {
+        &entry.node
+    };
+    if !reference.is_empty() {
+        place = place_of(node(session, entry, reference).await?);
+    }
+    match reinstate(session, args, name, &place, true).await {
+        // An older manager can claim, but not check that in advance.
+        Err(error) if *operation == Operation::Claim && is_unknown_route(&error) => Ok(place),
+        checked => checked
+            .map(|_| place)
+            .map_err(|error| explain(entry, error)),
+    }
+}
+
+/// The first of the possible nodes that the daemon accepts. Fails with the reason against the best one.
+async fn place_backup(
+    session: &Session,
+    args: &UseArgs,
+    inventory: &Inventory,
+    entry: &Entry,
+    companions: &[&VolumeClaim],
+) -> Result<Place> {
+    let nodes = match &args.node {
+        Some(named) => vec![node(session, entry, named).await?],
+        None => {
+            let all = session.client.get("/nodes", &[]).await?;
+            plan::hosts_for_backup(inventory, companions, all)
+        }
+    };
+    let (name, mut first) = (restored_name(inventory, entry), None);
+    for place in nodes.into_iter().take(MAX_TRIED_NODES).map(place_of) {
+        let is_own = inventory.claim().is_some_and(|it| it.node_id == place.node);
+        match reinstate(session, args, &name, &place, true).await {
+            Ok(_) => return Ok(place),
+            // A volume does not leave a working host unasked.
+            Err(error @ Error::Api { status: 409, .. }) if !is_own => first = first.or(Some(error)),
+            Err(error) => return Err(explain(entry, error)),
+        }
+    }
+    Err(first.map_or_else(
+        || refusal(entry, "no node is ready and active: see 'starling node ls'"),
+        |error| explain(entry, error),
+    ))
+}
+
+fn is_unknown_route(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Api {
+            code: Some(Code::NoSuchRoute),
+            ..
+        } | Error::Api { status: 501, .. }
+    )
+}
+
+fn explain(entry: &Entry, error: Error) -> Error {
+    match error {
+        _ if is_unknown_route(&error) => refusal(
+            entry,
+            "the daemon cannot keep the data that this replaces: upgrade it to 0.5.0 or later",
+        ),
+        Error::Api {
+            status: 409,
+            message,
+            ..
+        } => refusal(entry, message),
+        error => error,
+    }
+}
+
+/// A name that no old copy has, for the volume into which a backup is restored.
+fn restored_name(inventory: &Inventory, entry: &Entry) -> String {
+    let volume = String::from_iter(inventory.volume.chars().take(NAME_PREFIX));
+    let id = entry.id.trim_start_matches(BACKUP);
+    let is_free = |name: &String| {
+        let taken = Kind::Old { name: name.clone() };
+        inventory.entries.iter().all(|entry| entry.kind != taken)
+    };
+    let mut names = (1..=inventory.entries.len() + 1).map(|n| format!("{volume}{RETIRED}{id}-{n}"));
+    names.find(is_free).unwrap_or_default()
+}
+
+async fn reinstate(
+    session: &Session,
+    args: &UseArgs,
+    name: &str,
+    place: &Place,
+    is_dry_run: bool,
+) -> Result<VolumeReinstated> {
+    let path = object("/volumes", &args.volume, "/reinstate")?;
+    let mut query = vec![("copy", name)];
+    query.extend((!place.node.is_empty()).then_some(("node", place.node.as_str())));
+    query.extend(args.force.then_some(("force", "1")));
+    query.extend(is_dry_run.then_some(DRY_RUN));
+    session.client.post_json(&path, &query, None::<&()>).await
+}
+
+/// Returns what a switch has done, or `None` if the swarm has done the work or there was none.
+async fn carry_out(
+    session: &mut Session,
+    args: &UseArgs,
+    plan: &Plan<'_>,
+    services: &[Service],
+) -> Result<Option<VolumeReinstated>> {
+    let (volume, place) = (args.volume.clone(), &plan.place);
+    let node = Some(place.node.clone()).filter(|node| !node.is_empty());
+    let retired = match &plan.operation {
+        Operation::Keep => {
+            let waits = |it: &Service| it.service_status.iter().any(|it| it.running_tasks == 0);
+            // The claim ends a doubt, and opens a copy that an interrupted move or switch has left.
+            if plan.inventory.is_in_doubt || services.iter().any(waits) {
+                claim::give(session, &volume, &place.node).await?;
+            }
+            return Ok(None);
+        }
+        Operation::Move => {
+            let how = moves::MoveArgs {
+                name: volume,
+                node,
+                ..Default::default()
+            };
+            return moves::run(session, &how).await.map(|()| None);
+        }
+        Operation::FailOver => {
+            let how = standbys::FailoverArgs {
+                name: volume,
+                node,
+                force: args.force,
+            };
+            return standbys::fail_over(session, &how).await.map(|()| None);
+        }
+        Operation::Claim => None,
+        Operation::Reinstate { name } => Some(name.clone()),
+        // The services run meanwhile, and a restore that fails changes nothing.
+        Operation::Restore { id } => {
+            let name = restored_name(plan.inventory, plan.entry);
+            backup::restore_as_retired(session, &volume, id, &name, node.as_deref()).await?;
+            Some(name)
+        }
+    };
+    let switch = async |session: &mut Session| match &retired {
+        Some(name) => reinstate(session, args, name, place, false).await,
+        None => {
+            let claimed = claim::give(session, &volume, &place.node).await;
+            claimed.map(|()| VolumeReinstated {
+                claimed_on: place.host.clone(),
+                ..VolumeReinstated::default()
+            })
+        }
+    };
+    let mut nodes = vec![place.node.as_str()];
+    nodes.extend(plan.inventory.claim().map(|claim| claim.node_id.as_str()));
+    let switched = services::while_stopped(session, plan.to_stop(), &nodes, switch).await;
+    if switched.is_err() && matches!(plan.operation, Operation::Restore { .. }) {
+        session.console.line_err(format!(
+            "the restored files stay on {}: see 'starling volume copies {volume}'",
+            place.host
+        ));
+    }
+    switched
+        .map(Some)
+        .map_err(|error| explain(plan.entry, error))
+}
+
+/// Waits until the claim is in its place and the tasks run, and says so.
+async fn observe(
+    session: &mut Session,
+    plan: &Plan<'_>,
+    switched: Option<&VolumeReinstated>,
+) -> Result<()> {
+    let (volume, place) = (&plan.inventory.volume, &plan.place);
+    let is_on = format!("volume {volume} is on {}", place.host);
+    for warning in switched.iter().flat_map(|it| &it.warnings) {
+        session.console.line_err(format!("WARNING: {warning}"));
+    }
+    if !place.node.is_empty() && switched.is_none_or(|it| !it.claimed_on.is_empty()) {
+        let claims = poll(session, async |session: &mut Session| {
+            moves::claims(session).await.map(Some)
+        });
+        let claims = claims.await?.ok_or(Error::Detached)?;
+        if !claims
+            .iter()
+            .any(|it| it.volume == *volume && it.node_id == place.node)
+        {
+            return Err(Error::Failed(format!(
+                "the claim of volume {volume} is not on {}: see 'starling volume copies {volume}'",
+                place.host
+            )));
+        }
+    }
+    if plan.services.is_empty() {
+        return session.console.line(is_on);
+    }
+    if let Some(why) = plan.obstacle() {
+        return Err(Error::Failed(format!("{is_on}, but {why}")));
+    }
+    let aside = session.console.aside(false);
+    let console = std::mem::replace(&mut session.console, aside);
+    let names = plan.services.iter().map(|name| (name.as_str(), false));
+    let waited = wait_for_all(session, names.collect(), false).await;
+    session.console = console;
+    waited.map_err(|error| match error {
+        Error::Failed(why) => Error::Failed(format!("{is_on}, but its tasks do not run\n{why}")),
+        error => error,
+    })?;
+    let verb = if plan.services.len() == 1 {
+        "runs"
+    } else {
+        "run"
+    };
+    (session.console).line(format!("{is_on}, and {} {verb}", plan.services.join(", ")))
+}
+
+/// The name that the replaced data has in the list.
+fn former_data(plan: &Plan<'_>, switched: &VolumeReinstated) -> Option<String> {
+    let former = plan.inventory.current()?;
+    match former.node == plan.place.node {
+        true if switched.retired.is_empty() => None,
+        true => Some(retired_id(&former.id, &switched.retired)),
+        false => Some(former.id.clone()),
+    }
+}
