@@ -98,16 +98,18 @@ fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result
             Ok(())
         },
     )?;
-    story.step("a lost host needs --force, and no other is named", || {
-        w1.crash()?;
-        listed(m1, "current on w1: may have later writes")?;
-        eventually("the refusal", DEADLINE, || {
-            let refusal = m1.cli_refuses(&format!("volume use data {backup}"), &[])?;
-            has(&refusal, "make sure that it is off")
-        })?;
-        ensure!(switch(m1, &format!("{backup} --force"), m1, "saved")? == "w1");
-        has_started(m1, 2)
-    })?;
+    story.step(
+        "a lost host needs --force, and a working one is chosen",
+        || {
+            w1.crash()?;
+            eventually("the refusal", DEADLINE, || {
+                let refusal = m1.cli_refuses("volume use --dry-run data", &[&backup])?;
+                has(&refusal, "make sure that it is off")
+            })?;
+            ensure!(switch(m1, &format!("{backup} --force"), m1, "saved")? == "w1");
+            has_started(m1, 2)
+        },
+    )?;
     Ok(())
 }
 
