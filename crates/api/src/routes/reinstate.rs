@@ -22,6 +22,7 @@ const MAX_ANSWER_BYTES: usize = 4096;
 /// - Query `copy` (`Required<String>`): The name of the retired volume.
 /// - Query `node` (`String`): The node that has it; required in a swarm.
 /// - Query `force` (`bool`): Takes the claim from a node that is lost.
+/// - Query `noClaim` (`bool`): Is refused in a swarm, where the copy always gets the claim.
 /// - Query `dryRun` (`bool`): Only checks that the node can take the volume. The copy need not exist yet, and a swarm's
 ///   tasks may still run.
 /// - Response 200 (`starling::VolumeReinstated`)

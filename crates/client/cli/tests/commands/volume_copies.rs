@@ -112,7 +112,7 @@ fn copies_and_backups_are_one_list() {
 
 #[test]
 fn a_part_that_cannot_be_read_is_not_shown_as_absent() {
-    // A deployer may not list backups, which is no failure.
+    // A deployer may not list backups, and the command succeeds.
     for (status, code) in [(500, 1), (404, 1), (403, 0)] {
         let daemon = swarm("unread", failing(LIST, status));
         let cmd = volume(&daemon, "copies -q data");
@@ -202,7 +202,7 @@ fn the_service_starts_again_after_a_failure_and_is_not_stopped_for_a_refusal() {
 }
 
 #[test]
-fn a_claim_that_is_elsewhere_is_no_success() {
+fn a_claim_that_is_elsewhere_fails_the_command() {
     let daemon = swarm("use-elsewhere", |request| {
         (request.path.starts_with(REINSTATE)).then(|| json(r#"{"ClaimedOn":"w2"}"#))
     });

@@ -28,17 +28,17 @@ pub(super) enum Operation {
 
 /// The host that gets the volume. Its node is empty without a swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct VolumeHost {
     pub(super) node: String,
     pub(super) host: String,
 }
 
 /// What `volume use` is about to do.
-pub(super) struct Plan<'a> {
+pub(super) struct UsePlan<'a> {
     pub(super) inventory: &'a Inventory,
     pub(super) entry: &'a Entry,
     pub(super) operation: Operation,
-    pub(super) place: Place,
+    pub(super) place: VolumeHost,
     /// The services that mount the volume and are meant to run.
     pub(super) services: Vec<String>,
     /// The claims of the other volumes that the volume's services need on the same host.
@@ -147,7 +147,7 @@ pub(super) fn hosts_for_backup(
     nodes
 }
 
-impl Plan<'_> {
+impl UsePlan<'_> {
     /// Whether the client changes the claim itself. The swarm does in a move or a failover.
     fn is_switch(&self) -> bool {
         use Operation::{Claim, Reinstate, Restore};

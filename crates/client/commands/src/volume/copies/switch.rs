@@ -1,7 +1,7 @@
 //! `volume use`: checks a plan, carries it out, and waits for the tasks.
 
 use super::inventory::{BACKUP, Entry, Inventory, Kind, LOCAL, RETIRED, retired_id};
-use super::plan::{self, Operation, Place, Plan, refusal};
+use super::plan::{self, Operation, UsePlan, VolumeHost, refusal};
 use super::{add_backups, read_copies, services};
 use crate::service::progress::wait_for_all;
 use crate::volume::{backup, claim, moves, standbys};
@@ -63,7 +63,7 @@ pub(in crate::volume) async fn use_copy(session: &mut Session, args: &UseArgs) -
         }
         _ => place_copy(session, args, entry, &operation).await?,
     };
-    let plan = Plan {
+    let plan = UsePlan {
         inventory: &inventory,
         entry,
         operation,
@@ -125,8 +125,8 @@ async fn node(session: &Session, entry: &Entry, reference: &str) -> Result<Node>
     }
 }
 
-fn place_of(node: Node) -> Place {
-    Place {
+fn place_of(node: Node) -> VolumeHost {
+    VolumeHost {
         node: node.id,
         host: node.description.hostname,
     }
@@ -138,8 +138,8 @@ async fn place_copy(
     args: &UseArgs,
     entry: &Entry,
     operation: &Operation,
-) -> Result<Place> {
-    let mut place = Place {
+) -> Result<VolumeHost> {
+    let mut place = VolumeHost {
         node: entry.node.clone(),
         host: entry.host.clone(),
     };
@@ -178,7 +178,7 @@ async fn place_backup(
     inventory: &Inventory,
     entry: &Entry,
     companions: &[&VolumeClaim],
-) -> Result<Place> {
+) -> Result<VolumeHost> {
     let nodes = match &args.node {
         Some(named) => vec![node(session, entry, named).await?],
         None => {
@@ -243,7 +243,7 @@ async fn reinstate(
     session: &Session,
     args: &UseArgs,
     name: &str,
-    place: &Place,
+    place: &VolumeHost,
     is_dry_run: bool,
 ) -> Result<VolumeReinstated> {
     let path = object("/volumes", &args.volume, "/reinstate")?;
@@ -258,7 +258,7 @@ async fn reinstate(
 async fn carry_out(
     session: &mut Session,
     args: &UseArgs,
-    plan: &Plan<'_>,
+    plan: &UsePlan<'_>,
     services: &[Service],
 ) -> Result<Option<VolumeReinstated>> {
     let (volume, place) = (args.volume.clone(), &plan.place);
@@ -324,7 +324,7 @@ async fn carry_out(
 /// Waits until the claim is in its place and the tasks run, and says so.
 async fn observe(
     session: &mut Session,
-    plan: &Plan<'_>,
+    plan: &UsePlan<'_>,
     switched: Option<&VolumeReinstated>,
 ) -> Result<()> {
     let (volume, place) = (&plan.inventory.volume, &plan.place);
@@ -371,7 +371,7 @@ async fn observe(
 }
 
 /// The name that the replaced data has in the list.
-fn former_data(plan: &Plan<'_>, switched: &VolumeReinstated) -> Option<String> {
+fn former_data(plan: &UsePlan<'_>, switched: &VolumeReinstated) -> Option<String> {
     let former = plan.inventory.current()?;
     match former.node == plan.place.node {
         true if switched.retired.is_empty() => None,

@@ -1,5 +1,5 @@
 use super::inventory::Inventory;
-use super::plan::{self, Operation, Place, Plan};
+use super::plan::{self, Operation, UsePlan, VolumeHost};
 use api_types::Timestamp;
 use serde_json::{Value, json};
 
@@ -173,11 +173,11 @@ fn the_plan_names_the_loss_the_stops_and_the_other_volumes() {
     let describe = |status: &str, id: &str| {
         let inventory = inventory(status, |_| {});
         let entry = plan::find(&inventory, id).unwrap();
-        let plan = Plan {
+        let plan = UsePlan {
             inventory: &inventory,
             entry,
             operation: plan::operation(&inventory, entry, true).unwrap(),
-            place: Place {
+            place: VolumeHost {
                 node: entry.node.clone(),
                 host: entry.host.clone(),
             },
