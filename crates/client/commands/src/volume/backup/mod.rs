@@ -5,7 +5,8 @@ mod list;
 mod read;
 pub(crate) mod target;
 
-pub(super) use list::summary;
+pub(super) use list::{stored, summary};
+pub(super) use read::restore_as_retired;
 pub(crate) use read::{RestoreArgs, restore_volume};
 
 use api_types::Timestamp;
@@ -113,7 +114,7 @@ fn unless_older(error: Error) -> Error {
     }
 }
 
-fn short(id: &str) -> &str {
+pub(super) fn short(id: &str) -> &str {
     id.get(..SHORT_ID).unwrap_or(id)
 }
 
@@ -122,6 +123,6 @@ pub(crate) fn size(bytes: u64) -> String {
 }
 
 /// A time in whole seconds, as `--at` takes it.
-fn time(at: Timestamp) -> String {
+pub(super) fn time(at: Timestamp) -> String {
     Timestamp::new(at.unix_seconds(), 0).to_string()
 }
