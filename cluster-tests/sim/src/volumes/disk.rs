@@ -130,7 +130,7 @@ impl Disk {
         if self.is_dead {
             return false;
         }
-        let (volume, mark) = (&claim.volume, claim.task.as_str());
+        let (volume, mark) = (&claim.volume, claim.mark.as_str());
         self.install(volume, mark, &claim.follows);
         if claim.state == ClaimState::New && !self.is_arriving(volume) {
             self.volumes.entry(volume.clone()).or_default();

@@ -20,7 +20,7 @@ use model::moves::{self, Move};
 use model::standby::lease::LEASE;
 use model::standby::{Failover, Snapshot, Standbys};
 use model::volume_backup::{Phase, VolumeBackupChange};
-use model::{BackupRunId, Change, Claim, MoveId, NodeId, StandbyId, TaskId, Timestamp};
+use model::{BackupRunId, Change, Claim, Mark, MoveId, NodeId, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -39,9 +39,9 @@ pub(super) struct History {
     /// The failovers that an operator has requested, knowing the age of the copy.
     pub(super) requested: BTreeSet<MoveId>,
     /// The marks that moves have given to claims.
-    pub(super) switched: BTreeSet<TaskId>,
+    pub(super) switched: BTreeSet<Mark>,
     /// The volumes and marks that moves have left behind.
-    pub(super) outdated: BTreeSet<(String, TaskId)>,
+    pub(super) outdated: BTreeSet<(String, Mark)>,
 }
 
 impl Hosts {
@@ -123,7 +123,7 @@ impl Hosts {
     /// Checks a committed change of a claim.
     pub(super) fn check_claim(&mut self, old: &Claim, new: &Claim) {
         if let Some(moved) = old.moving() {
-            if moved.id.as_str() == new.task.as_str() {
+            if moved.id.as_str() == new.mark.as_str() {
                 self.check_switch(old, moved);
             } else if new.moving().is_none() && old.is_paused() {
                 self.note("move failed in its pause", new.moved.as_ref());
@@ -144,7 +144,7 @@ impl Hosts {
     fn check_switch(&mut self, old: &Claim, moved: &Move) {
         let (volume, mark) = (&old.volume, moved.id.as_str());
         self.history.switched.insert(mark.into());
-        (self.history.outdated).insert((volume.clone(), old.task.clone()));
+        (self.history.outdated).insert((volume.clone(), old.mark.clone()));
         let (Some(source), Some(target)) = (self.host_of(&old.node), self.host_of(&moved.target))
         else {
             return;

@@ -234,7 +234,9 @@ impl World {
         let (rng, view) = (&mut self.volumes.hosts.rng, &self.checker.reference);
         let volumes = Vec::from_iter(view.claims().map(|claim| claim.volume.clone()));
         let is_active = leader::backups::active_target(view).is_some();
-        let is_idle = !view.claims().any(|claim| claim.is_paused_for_backup());
+        let is_idle = !view
+            .claims()
+            .any(|claim| matches!(claim.paused_for(), Some(model::Operation::Backup(_))));
         let change = match rng.below(200) {
             // No schedule may stop tasks just before the end. A pause must have ended by itself before.
             _ if self.calm && is_active && is_idle => VolumeBackupChange::RemoveTarget,
@@ -266,20 +268,20 @@ impl World {
         let disk = &mut hosts.all[host].disk;
         let claim = task.claims.first();
         let lacks = claim.is_none_or(|claim| !disk.check(claim));
-        let current = claim.filter(|it| view.claim(&volume).is_some_and(|now| now.task == it.task));
+        let current = claim.filter(|it| view.claim(&volume).is_some_and(|now| now.mark == it.mark));
         // This executor refuses no task: it creates what is missing.
         if lacks && !disk.is_arriving(&volume) {
             let files = disk.volumes.entry(volume.clone()).or_default();
             if let Some(claim) = current {
-                (files.mark, files.is_leaving) = (claim.task.to_string(), false);
+                (files.mark, files.is_leaving) = (claim.mark.to_string(), false);
             }
         }
         let history = &hosts.history;
-        if (lacks && current.is_some_and(|it| history.switched.contains(&it.task)))
+        if (lacks && current.is_some_and(|it| history.switched.contains(&it.mark)))
             || claim.is_some_and(|it| {
                 history
                     .outdated
-                    .contains(&(volume.clone(), it.task.clone()))
+                    .contains(&(volume.clone(), it.mark.clone()))
             })
         {
             hosts.fail(format!(

@@ -9,7 +9,7 @@ use http::{Response, StatusCode};
 use model::control::{Found, FoundNode, Query, Write};
 use model::copies::{Doubt, Usage, VolumeCopy};
 use model::problem::Problem;
-use model::{Claim, Feature, Node, NodeState, TaskId};
+use model::{Claim, Feature, Mark, Node, NodeState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
             _ if copy.is_retired() => "retired",
             _ if !copy.is_settled => "unclaimed",
             Some(claim) if claim.node == node.id => "claimed",
-            Some(claim) if claim.task.as_str() == copy.mark => "unclaimed",
+            Some(claim) if claim.mark.as_str() == copy.mark => "unclaimed",
             _ => "released",
         };
         json::VolumeCopy {
@@ -63,7 +63,7 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
 /// How a copy relates to the claimed one. The chain alone cannot say that it is older: the copy that a failover leaves
 /// comes earlier in the chain, but may have later writes.
 fn relation(claim: &Claim, node: &Node, copy: &VolumeCopy) -> &'static str {
-    if !copy.is_settled && copy.follows.iter().any(|mark| mark == claim.task.as_str()) {
+    if !copy.is_settled && copy.follows.iter().any(|mark| mark == claim.mark.as_str()) {
         return "newer";
     }
     let mut retired = claim.retired.iter();
@@ -77,7 +77,7 @@ fn relation(claim: &Claim, node: &Node, copy: &VolumeCopy) -> &'static str {
     // Only the last move and the last failover are recorded, so nothing is known of the steps before the last one.
     let was_moved = claim.moved.as_ref().is_some_and(|it| it.id == left.id);
     let had_last_round = failover.id == left.id && failover.age == Some(Duration::ZERO);
-    match left.id.as_str() == claim.task.as_str() && (was_moved || had_last_round) {
+    match left.id.as_str() == claim.mark.as_str() && (was_moved || had_last_round) {
         true => "older",
         false => "",
     }
@@ -155,7 +155,7 @@ pub(super) async fn warnings(api: &Api, nodes: &[FoundNode]) -> Vec<String> {
 }
 
 /// The mark of a new claim.
-pub(super) fn new_mark(api: &Api) -> TaskId {
+pub(super) fn new_mark(api: &Api) -> Mark {
     format!("{:032x}", api.host.random()).into()
 }
 
@@ -173,9 +173,9 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let copy = copies.find(|copy| copy.name == volume && !copy.is_retired());
     let mark = match (claim, copy) {
         // A claim that stays needs no new mark, so its tasks may keep running.
-        (Some(claim), Some(copy)) if claim.task.as_str() == copy.mark => claim.task.clone(),
-        (Some(claim), _) if claim.state == model::ClaimState::Adopted => claim.task.clone(),
-        (Some(claim), None) if !node.has(Feature::Copies) => claim.task.clone(),
+        (Some(claim), Some(copy)) if claim.mark.as_str() == copy.mark => claim.mark.clone(),
+        (Some(claim), _) if claim.state == model::ClaimState::Adopted => claim.mark.clone(),
+        (Some(claim), None) if !node.has(Feature::Copies) => claim.mark.clone(),
         (_, Some(_)) => new_mark(&call.api),
         (_, None) if node.copies.named.iter().any(|it| it.has_data(volume)) => new_mark(&call.api),
         (_, None) => {
@@ -185,7 +185,7 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
             )));
         }
     };
-    let write = |mark: TaskId| Write::ClaimVolume {
+    let write = |mark: Mark| Write::ClaimVolume {
         volume: volume.into(),
         node: node.id.clone(),
         mark,
@@ -195,7 +195,7 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
     // end, that is what the operator is asking for. The leader refuses a new mark while a task runs, and the choice then
     // holds without it.
     let is_in_doubt = all(&found.nodes).any(|(_, it)| it.volume == volume && !it.is_settled);
-    let is_kept = claim.is_some_and(|it| it.task == mark);
+    let is_kept = claim.is_some_and(|it| it.mark == mark);
     let is_behind = all(&found.nodes)
         .any(|(_, it)| it.volume == volume && it.follows.iter().any(|old| old == mark.as_str()));
     if is_behind || (is_kept && copy.is_some() && !is_in_doubt) {

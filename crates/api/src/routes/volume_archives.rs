@@ -12,7 +12,7 @@ use http_body_util::BodyExt;
 use model::control::{Found, Query, Selector, Write};
 use model::copies::{VolumeCopy, chain, chain_after};
 use model::volume_backup::MAX_PAUSE;
-use model::{Claim, Feature, Node, NodeState, TaskId, restore};
+use model::{Claim, Feature, Mark, Node, NodeState, restore};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::io::{StreamReader, SyncIoBridge};
@@ -176,7 +176,7 @@ pub(super) struct Import {
     name: String,
     to: Option<Destination>,
     /// The mark of the claim that is made afterwards.
-    new_mark: Option<TaskId>,
+    new_mark: Option<Mark>,
     answer: VolumeImported,
 }
 
@@ -229,7 +229,7 @@ impl Import {
         import.new_mark = is_to_be_claimed.then(|| copies::new_mark(api));
         let marks = match (&import.new_mark, &to.claim) {
             (Some(mark), _) => Some((mark, to.chain(name, mark.as_str()))),
-            (None, claim) => claim.as_ref().map(|it| (&it.task, it.follows.clone())),
+            (None, claim) => claim.as_ref().map(|it| (&it.mark, it.follows.clone())),
         };
         if let Some((mark, follows)) = marks {
             for (header, text) in [

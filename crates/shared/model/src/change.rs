@@ -319,8 +319,8 @@ pub enum Change {
     MarkClaim {
         /// The volume.
         volume: String,
-        /// Refused unless the claim was created for this task.
-        task: TaskId,
+        /// Refused unless the claim has this mark.
+        mark: crate::Mark,
     },
     /// A step of a move of claimed volumes.
     Move(crate::moves::MoveChange),

@@ -15,7 +15,7 @@
 use crate::container::{Mount, MountKind};
 use crate::moves::{Leftover, Move};
 use crate::network::PublishMode;
-use crate::{Labels, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task, TaskId};
+use crate::{Labels, Mark, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceSpec, Task};
 use notation::template::{Budget, Value, service};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -30,14 +30,14 @@ pub struct Claim {
     pub volume: String,
     /// Written by the store.
     pub meta: Meta,
-    /// The node that has the volume. Written at creation and by the switch of a move, like `host` and `task`.
+    /// The node that has the volume. Written at creation and by the switch of a move, like `host` and `mark`.
     pub node: NodeId,
     /// The node's host name at that time, kept in case the node is removed.
     pub host: String,
     /// The name of the service that the claim was created for. Written once.
     pub service: String,
-    /// The volume's mark: the ID of the task that the claim was created for, or of the last move that switched it.
-    pub task: TaskId,
+    /// The mark that the volume on that node must have.
+    pub mark: Mark,
     /// The marks of the copies that the volume succeeds; see [`crate::copies`]. Completed by the store with each mark.
     pub follows: Vec<String>,
     /// Those of them that were released before the volume was created again. Written by the store.
@@ -70,13 +70,19 @@ pub enum ClaimState {
 impl Claim {
     /// A claim of `volume` on `node`, for `task`.
     pub fn new(volume: String, task: &Task, node: &Node, state: ClaimState) -> Claim {
-        Claim::with_mark(volume, task.id.clone(), &task.service_name, node, state)
+        Claim::with_mark(
+            volume,
+            task.id.as_str().into(),
+            &task.service_name,
+            node,
+            state,
+        )
     }
 
     /// A claim of `volume` on `node` with this mark, for the service with this name.
     pub fn with_mark(
         volume: String,
-        mark: TaskId,
+        mark: Mark,
         service: &str,
         node: &Node,
         state: ClaimState,
@@ -87,7 +93,7 @@ impl Claim {
             node: node.id.clone(),
             host: node.hostname().into(),
             service: service.into(),
-            task: mark,
+            mark,
             follows: Vec::new(),
             unrelated: Vec::new(),
             state,

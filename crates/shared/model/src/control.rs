@@ -188,8 +188,8 @@ pub enum Write {
         volume: String,
         /// The node that has it.
         node: NodeId,
-        /// A random ID, for [`crate::Claim::task`].
-        mark: crate::TaskId,
+        /// A random ID, for [`crate::Claim::mark`].
+        mark: crate::Mark,
         /// Whether a claim with another mark gives way.
         replace: bool,
     },

@@ -88,8 +88,8 @@ impl VolumeCopy {
         VolumeCopy {
             name: claim.volume.clone(),
             volume: claim.volume.clone(),
-            mark: claim.task.to_string(),
-            follows: chain(claim.task.as_str(), claim.follows.iter().chain(retired)),
+            mark: claim.mark.to_string(),
+            follows: chain(claim.mark.as_str(), claim.follows.iter().chain(retired)),
             usage: None,
             is_settled: true,
         }

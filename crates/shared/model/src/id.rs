@@ -125,6 +125,9 @@ ids! {
     BackupRunId;
     /// A standby copy of claimed volumes.
     StandbyId;
+    /// What identifies the current copy of a claimed volume. It is the ID of the task, move or failover that made the
+    /// copy, or a new one after an import.
+    Mark;
 }
 
 /// The empty ID, which names no run.

@@ -63,7 +63,7 @@ pub use cluster::{Cluster, ClusterSpec};
 pub use container::ContainerSpec;
 pub use feature::{Feature, Features};
 pub use id::{
-    BackupRunId, ClusterId, IdSource, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
+    BackupRunId, ClusterId, IdSource, Mark, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
     StandbyId, TaskId,
 };
 pub use network::{Network, NetworkSpec};

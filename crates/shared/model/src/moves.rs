@@ -407,6 +407,7 @@ mod tests {
             since: Timestamp(4_000_000_000),
             stopped_at: Some(Timestamp(1_000_000_000)),
             error: String::new(),
+            fault: None,
         }
     }
 

@@ -116,27 +116,12 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Timestamp;
     use crate::moves::Progress;
     use crate::standby::Member;
-    use crate::{ClaimState, Meta, Timestamp};
 
     fn claim(moving: Option<Phase>, fails_over: bool, backup_stops: Option<bool>) -> Claim {
-        let mut claim = Claim {
-            volume: "data".into(),
-            meta: Meta::default(),
-            node: "a".into(),
-            host: "a".into(),
-            service: "db".into(),
-            task: "mark".into(),
-            follows: Vec::new(),
-            unrelated: Vec::new(),
-            state: ClaimState::Marked,
-            moved: None,
-            retired: Vec::new(),
-            discarded: Vec::new(),
-            backups: None,
-            standbys: None,
-        };
+        let mut claim = crate::claim::tests::claim();
         let (since, error) = (Timestamp(0), String::new);
         claim.moved = moving.map(|phase| {
             Box::new(Move {

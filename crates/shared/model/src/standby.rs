@@ -19,7 +19,7 @@ pub use orders::{
 };
 pub use policy::{Policy, STANDBY_LABEL};
 
-use crate::{Claim, MoveId, NodeId, StandbyId, TaskId, Timestamp};
+use crate::{Claim, Mark, MoveId, NodeId, StandbyId, Timestamp};
 use std::time::Duration;
 
 /// How long an automatic failover waits for a host that has shut down without a last round. It outlasts the reboot of a
@@ -128,7 +128,7 @@ pub enum StandbyChange {
         /// The claim's volume.
         volume: String,
         /// The mark that the claim must have.
-        mark: TaskId,
+        mark: Mark,
         /// The new state.
         standbys: Box<Standbys>,
     },

@@ -155,7 +155,7 @@ impl Foreign {
             let key = is_foreign.then(|| folded(name));
             key.filter(|key| !key.is_empty())
         };
-        let services = view.services().map(|it| (&it.spec.name, &it.spec.labels));
+        let services = view.services().map(|it| (&it.spec.name, &*it.spec.labels));
         let networks = view.networks().map(|it| (&it.spec.name, &it.spec.labels));
         Foreign {
             services: services.filter_map(key).collect(),

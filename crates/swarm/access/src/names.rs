@@ -36,7 +36,7 @@ pub(crate) fn prefixed(stack: &str, name: &str) -> Verdict {
 /// Checks a name that is about to be taken. Stacks `a` and `a_b` can both form `a_b_c`; the longer one gets it.
 pub(crate) fn new(view: &Store, grant: &Grant, stack: &str, name: &str) -> Verdict {
     prefixed(stack, name)?;
-    let services = view.services().map(|it| &it.spec.labels);
+    let services = view.services().map(|it| &*it.spec.labels);
     let networks = view.networks().map(|it| &it.spec.labels);
     let kinds = [SecretOrConfigKind::Secret, SecretOrConfigKind::Config];
     let files = kinds

@@ -33,7 +33,7 @@ pub(crate) async fn secure(
         let checked = isolation::spawn_blocking(move || {
             let failed = |error: io::Error| ExecError::transient(error.to_string());
             // The task may bring the news of a failed move before the leader's order. A claim from a backup lists none.
-            let mark = claim.task.as_str();
+            let mark = claim.mark.as_str();
             if claim.discarded.iter().any(|copy| copy.mark == mark) {
                 engine.cancel_leaving(&claim.volume, mark).map_err(failed)?;
             }
@@ -62,9 +62,9 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
     let volume = &claim.volume;
     let failed =
         |error| ExecError::transient(format!("cannot check the claimed volume {volume}: {error}"));
-    let installed = engine.install_copy(claim.task.as_str(), volume);
+    let installed = engine.install_copy(claim.mark.as_str(), volume);
     installed.map_err(failed)?;
-    let mark = claim.task.as_str();
+    let mark = claim.mark.as_str();
     let record_chain = || engine.record_chain(volume, mark, &claim.follows);
     let found = engine.volume_mark(volume).map_err(failed)?;
     // An operator has chosen this copy, whatever has become of its move.

@@ -169,7 +169,7 @@ pub fn copies_of_tasks(
         // Both claims are from one log, in which a volume has one at a time.
         match view.claim(&claim.volume) {
             Some(saved) if saved.meta.version >= claim.meta.version => continue,
-            Some(saved) => copy.follows.insert(0, saved.task.to_string()),
+            Some(saved) => copy.follows.insert(0, saved.mark.to_string()),
             None => {}
         }
         copies.insert(copy.name.clone(), copy);
@@ -206,17 +206,17 @@ pub fn take_place(
     for claim in view.claims().filter(|claim| claim.node == old.id) {
         let Claim {
             volume,
-            task,
+            mark,
             service,
             state,
             ..
         } = claim.as_ref();
         // An adopted volume has no mark to be recognized by.
         let is_adopted = *state == ClaimState::Adopted && volumes.contains(volume);
-        if is_adopted || held.contains(&(volume.as_str(), task.as_str())) {
+        if is_adopted || held.contains(&(volume.as_str(), mark.as_str())) {
             let own = Claim {
                 follows: VolumeCopy::of(claim).follows,
-                ..Claim::with_mark(volume.clone(), task.clone(), service, new, *state)
+                ..Claim::with_mark(volume.clone(), mark.clone(), service, new, *state)
             };
             let volume = volume.clone();
             changes.push(Change::RemoveClaim { volume });

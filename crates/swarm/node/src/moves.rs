@@ -95,9 +95,9 @@ impl Moves {
         let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
         loop {
             let (is_from_leader, now) = {
- let orders = orders.borrow_and_update();
- (orders.index > 0, orders.moves.clone())
-};
+                let orders = orders.borrow_and_update();
+                (orders.index > 0, orders.moves.clone())
+            };
             let keys: Vec<Key> = now.iter().filter_map(key).collect();
             jobs.retain(|key, _| keys.contains(key));
             self.grants.keep_only(&now);

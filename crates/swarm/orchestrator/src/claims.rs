@@ -27,7 +27,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
             {
                 changes.push(Change::MarkClaim {
                     volume: claim.volume.clone(),
-                    task: claim.task.clone(),
+                    mark: claim.mark.clone(),
                 });
             }
         }
@@ -84,7 +84,7 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
 /// Whether the node received the claim with the task and has created the task's container.
 fn has_marked(task: &Task, claim: &Claim) -> bool {
     let was_sent = task.meta.version > claim.meta.version
-        || (claim.state == ClaimState::New && claim.task == task.id);
+        || (claim.state == ClaimState::New && claim.mark.as_str() == task.id.as_str());
     let prepared = (TaskState::Ready..=TaskState::Running).contains(&task.status.state)
         || task.status.container.is_some();
     claim.state != ClaimState::Marked && was_sent && prepared
@@ -96,7 +96,7 @@ fn is_reported(view: &Store, claim: &Claim) -> bool {
     let node = view.node(&claim.node).filter(|it| it.copies.is_reported);
     let mut copies = node.iter().flat_map(|it| it.copies.list.iter());
     claim.state == ClaimState::Adopted
-        && copies.any(|it| it.name == claim.volume && it.mark == claim.task.as_str())
+        && copies.any(|it| it.name == claim.volume && it.mark == claim.mark.as_str())
 }
 
 /// The claims that are missing for a task that has used its volumes.

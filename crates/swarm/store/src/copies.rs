@@ -80,7 +80,7 @@ impl Tables {
                 return copy;
             }
             let is_claimed = (self.claims.get(&copy.name))
-                .is_some_and(|claim| claim.node == node.id && claim.task.as_str() == copy.mark);
+                .is_some_and(|claim| claim.node == node.id && claim.mark.as_str() == copy.mark);
             // A later report cannot have news of a claim, so it starts no doubt. Retiring a copy ends none.
             let may_be_newer = (is_first && (is_restored || !copy.is_settled))
                 || unsettled.contains(&(&reported.volume, &reported.mark));

@@ -46,9 +46,9 @@ impl Store {
         // A volume keeps its labels through moves and failovers, whose target may not have reported yet.
         let mut copies = self.copies_of(&claim.volume);
         copies.retain(|(_, it)| {
-            it.mark == claim.task.as_str() || claim.follows.first() == Some(&it.mark)
+            it.mark == claim.mark.as_str() || claim.follows.first() == Some(&it.mark)
         });
-        copies.sort_by_key(|(_, copy)| copy.mark != claim.task.as_str());
+        copies.sort_by_key(|(_, copy)| copy.mark != claim.mark.as_str());
         let unmarked = node.filter(|_| claim.state != ClaimState::Marked);
         let reported = (unmarked.and_then(|node| owner(node, &claim.volume))).or_else(|| {
             copies

@@ -245,7 +245,7 @@ impl World {
                         ClaimState::Marked => "claimed a report",
                         ClaimState::New | ClaimState::Adopted => "claimed",
                     };
-                    self.hosts.note(kind, (&new.host, &new.task, &new.follows));
+                    self.hosts.note(kind, (&new.host, &new.mark, &new.follows));
                 }
                 (_, None) => {}
             }

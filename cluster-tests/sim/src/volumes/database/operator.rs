@@ -12,7 +12,7 @@ use model::restore::Import;
 use model::standby::STANDBY_LABEL;
 use model::volume_backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
 use model::{
-    Availability, Change, Claim, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec, TaskId,
+    Availability, Change, Claim, Mark, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl World {
             }
             90..93 => {
                 self.hosts
-                    .note("saved", self.store.claim(VOLUME).map(|it| it.task.clone()));
+                    .note("saved", self.store.claim(VOLUME).map(|it| it.mark.clone()));
                 self.backup = self.store.snapshot();
             }
             93..97 => self.restore(),
@@ -138,7 +138,7 @@ impl World {
         })
     }
 
-    fn claim(&mut self, host: usize, mark: TaskId) -> Result<(), String> {
+    fn claim(&mut self, host: usize, mark: Mark) -> Result<(), String> {
         let old = self.store.claim(VOLUME).cloned();
         self.ask(Write::ClaimVolume {
             volume: VOLUME.into(),
@@ -147,7 +147,7 @@ impl World {
             replace: true,
         })?;
         self.hosts.overrule();
-        if old.is_some_and(|it| it.task != mark && it.failing_over().is_some()) {
+        if old.is_some_and(|it| it.mark != mark && it.failing_over().is_some()) {
             self.hosts.note("ended a failover", host);
         }
         Ok(())
@@ -200,7 +200,7 @@ impl World {
             return Err("the volume is being moved".into());
         }
         let kept = claim.as_ref().filter(|_| !replaces_claim);
-        let mark = kept.map_or_else(|| TaskId::generate(&mut self.ids), |it| it.task.clone());
+        let mark = kept.map_or_else(|| Mark::generate(&mut self.ids), |it| it.mark.clone());
         let claimed = claim.as_deref().map(VolumeCopy::of);
         let known = self.store.copies_of(VOLUME).into_iter().map(|(_, it)| it);
         let follows = chain_after(mark.as_str(), claimed.iter().chain(known));
@@ -243,12 +243,12 @@ impl World {
         let own = (copies.iter()).find(|(at, it)| at.id == *node && !it.is_retired());
         let (_, copy) = own.ok_or("no copy is known there")?;
         let kept = self.store.claim(VOLUME);
-        let kept = kept.filter(|it| it.node == *node && it.task.as_str() == copy.mark);
-        let mark = kept.map_or_else(|| TaskId::generate(&mut self.ids), |it| it.task.clone());
+        let kept = kept.filter(|it| it.node == *node && it.mark.as_str() == copy.mark);
+        let mark = kept.map_or_else(|| Mark::generate(&mut self.ids), |it| it.mark.clone());
         let is_behind =
             (copies.iter()).any(|(_, it)| it.follows.iter().any(|old| old == mark.as_str()));
         let is_asked = kept.is_some() && !self.store.is_in_doubt(VOLUME);
-        let renewed = (is_behind || is_asked).then(|| TaskId::generate(&mut self.ids));
+        let renewed = (is_behind || is_asked).then(|| Mark::generate(&mut self.ids));
         if renewed.is_none_or(|it| self.claim(host, it).is_err()) {
             self.claim(host, mark)?;
         }

@@ -105,7 +105,7 @@ impl World {
         let claimed = self.primary().zip(self.store.claim(VOLUME));
         !self.store.is_in_doubt(VOLUME)
             && claimed.is_some_and(|(host, claim)| {
-                self.hosts[host].disk.has_mark(VOLUME, claim.task.as_str())
+                self.hosts[host].disk.has_mark(VOLUME, claim.mark.as_str())
             })
     }
 
@@ -145,7 +145,7 @@ impl World {
         }));
         all.dedup();
         for command in all {
-            let mark = self.store.claim(VOLUME).map(|it| it.task.clone());
+            let mark = self.store.claim(VOLUME).map(|it| it.mark.clone());
             let attempt = format!("{command} with {mark:?}");
             if done.contains(&attempt) {
                 continue;

@@ -218,11 +218,11 @@ fn specs_are_validated_without_labels() {
     };
     refused(with(on_host), "host's network");
     assert_eq!(
-        with(|it| it.labels = labels(&[(UNHEALTHY_LABEL, RESTART)])),
+        with(|it| it.labels = labels(&[(UNHEALTHY_LABEL, RESTART)]).into()),
         Ok(())
     );
     refused(
-        with(|it| it.labels = labels(&[(UNHEALTHY_LABEL, "x")])),
+        with(|it| it.labels = labels(&[(UNHEALTHY_LABEL, "x")]).into()),
         "unready or restart",
     );
 }

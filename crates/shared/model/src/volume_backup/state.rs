@@ -173,7 +173,7 @@ impl Claim {
             .follows
             .iter()
             .filter(|it| !self.unrelated.contains(it));
-        let own = std::iter::once(self.task.to_string());
+        let own = std::iter::once(self.mark.to_string());
         own.chain(earlier.cloned()).collect()
     }
 

@@ -57,7 +57,7 @@ fn deployer() -> Actor {
 fn service(stack: &str, name: &str, edit: impl FnOnce(&mut ServiceSpec)) -> Arc<ServiceSpec> {
     let mut spec = ServiceSpec {
         name: format!("{stack}_{name}"),
-        labels: of_stack(stack),
+        labels: of_stack(stack).into(),
         ..ServiceSpec::default()
     };
     container(&mut spec).image = "registry.example/app:1".into();

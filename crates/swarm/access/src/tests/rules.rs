@@ -146,7 +146,7 @@ fn a_secret_with_a_driver_and_a_move_between_own_stacks_are_refused() {
 
     let mut actor = deployer();
     actor.grant.stacks.insert("blog".into());
-    let spec = web(|s| s.labels = of_stack("blog"));
+    let spec = web(|s| s.labels = of_stack("blog").into());
     let moved = Write::UpdateService {
         id: "id-shop_web".into(),
         version: 0,
@@ -177,7 +177,7 @@ fn only_a_volume_that_another_stack_may_create_is_taken() {
 fn a_name_may_equal_that_of_an_own_service_or_of_one_without_a_stack() {
     let world = World::with([
         service("shop", "db", |_| {}),
-        service("plain", "db", |s| s.labels.clear()),
+        service("plain", "db", |s| s.labels.edit(model::Labels::clear)),
         service("pr1x", "web", |_| {}),
         service("pr12", "12", |_| {}),
     ]);

@@ -212,11 +212,13 @@ fn stack_label_that_is_missing_foreign_or_changed() {
     refused(world.create(web(|s| s.labels.clear())), STACK_LABEL);
     refused(world.create(service("bank", "web", |_| {})), STACK_LABEL);
     refused(
-        world.update(web(|s| s.labels = of_stack("bank"))),
+        world.update(web(|s| s.labels = of_stack("bank").into())),
         STACK_LABEL,
     );
     refused(
-        world.update(service("bank", "db", |s| s.labels = of_stack("shop"))),
+        world.update(service("bank", "db", |s| {
+            s.labels = of_stack("shop").into()
+        })),
         "not in one of your stacks",
     );
     let relabel = |id: &str, labels| {
@@ -501,7 +503,7 @@ fn rollback_to_a_volume_that_no_node_checks() {
 fn exec_into_a_task_whose_service_was_moved() {
     let mut world = World::with([web(|_| {})]);
     world.exec("shop_web").unwrap();
-    world.put(web(|s| s.labels = of_stack("bank")));
+    world.put(web(|s| s.labels = of_stack("bank").into()));
     refused(world.exec("shop_web"), "no longer in one of your stacks");
 }
 

@@ -118,7 +118,7 @@ fn claim() -> Claim {
         node: "node1".into(),
         host: "box".into(),
         service: "web".into(),
-        task: "mark".into(),
+        mark: "mark".into(),
         follows: vec!["older".into()],
         state: ClaimState::Marked,
         moved: None,

@@ -51,7 +51,7 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
         // has stopped the tasks can tell whether that copy has become the volume.
         let is_leaving = matches!(claim.paused_for(), Some(Operation::Move(_)));
         if !is_leaving && !epoch.is_some_and(|it| claim.is_unproven(it)) {
-            let (volume, mark) = (volume(), claim.task.to_string());
+            let (volume, mark) = (volume(), claim.mark.to_string());
             let follows = claim.follows.clone();
             add(
                 &claim.node,

@@ -6,7 +6,7 @@ use crate::recovery::dismiss;
 use model::control::Written;
 use model::copies::{VolumeCopy, chain};
 use model::standby::StandbyChange;
-use model::{Change, Claim, ClaimState, Feature, Intent, NodeId, Task, TaskId, TaskState};
+use model::{Change, Claim, ClaimState, Feature, Intent, Mark, NodeId, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -58,7 +58,7 @@ pub(super) fn create(
     view: &Store,
     volume: String,
     node: &NodeId,
-    mark: TaskId,
+    mark: Mark,
     replace: bool,
 ) -> Planned {
     if !model::validate::is_volume_name(&volume) {
@@ -71,7 +71,7 @@ pub(super) fn create(
     let mut new = Claim::with_mark(volume, mark, "(imported)", node, ClaimState::Adopted);
     if let Some(old) = view.claim(&new.volume) {
         let volume = new.volume.clone();
-        if old.node == node.id && (old.task == new.task || !replace) {
+        if old.node == node.id && (old.mark == new.mark || !replace) {
             return Ok((changes, Written::Done));
         }
         if !replace {
@@ -85,7 +85,7 @@ pub(super) fn create(
             let chosen = node.copies.list.iter().find(|copy| copy.name == volume);
             let replaced = VolumeCopy::of(old);
             let nearest = [&replaced].into_iter().chain(chosen).map(|copy| &copy.mark);
-            new.follows = chain(new.task.as_str(), nearest.chain(&replaced.follows));
+            new.follows = chain(new.mark.as_str(), nearest.chain(&replaced.follows));
         }
     }
     changes.push(Change::CreateClaim(Box::new(new)));

@@ -49,7 +49,7 @@ impl Coordinator {
         now: Duration,
         orders: &mut Orders,
     ) {
-        let marks = BTreeSet::from_iter(view.claims().map(|it| it.task.as_str()));
+        let marks = BTreeSet::from_iter(view.claims().map(|it| it.mark.as_str()));
         // The volumes of one copy may be in several groups by now.
         let mut dropped_by = BTreeMap::<_, Vec<_>>::new();
         for group in groups {

@@ -166,7 +166,7 @@ impl Coordinator {
         notes.intact = None;
         let set = |claim: &&Claim| StandbyChange::Set {
             volume: claim.volume.clone(),
-            mark: claim.task.clone(),
+            mark: claim.mark.clone(),
             standbys: Box::new(new.clone()),
         };
         claims.iter().map(set).map(Change::Standbys).collect()

@@ -29,7 +29,7 @@ fn peer(view: &Store, ports: &Ports, copy: &StandbyId, node: &NodeId) -> Peer {
 fn primary(view: &Store, ports: &Ports, group: &Group<'_>) -> Primary {
     let volume = |claim: &&Claim| Volume {
         name: claim.volume.clone(),
-        mark: (claim.state == ClaimState::Marked).then(|| claim.task.to_string()),
+        mark: (claim.state == ClaimState::Marked).then(|| claim.mark.to_string()),
     };
     let state = group.state;
     Primary {

@@ -458,6 +458,6 @@ fn a_claim_on_the_same_node_gets_another_mark_only_if_that_is_asked_for() {
             replace,
         })
         .unwrap();
-        assert_eq!(h.store.claim("data").unwrap().task.as_str(), kept);
+        assert_eq!(h.store.claim("data").unwrap().mark.as_str(), kept);
     }
 }

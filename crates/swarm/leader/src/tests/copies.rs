@@ -167,7 +167,7 @@ fn a_volume_that_was_claimed_after_the_backup_keeps_its_node() {
     let (old, new) = (copy("z", &[]), copy("m", &["z"]));
     h.all_report(&lost, &[("a", &old), ("c", &new)]);
     let id = h.start(db(1));
-    assert_eq!((&*h.placements(&id), h.data().task.as_str()), ("c:1", "m"));
+    assert_eq!((&*h.placements(&id), h.data().mark.as_str()), ("c:1", "m"));
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn no_task_starts_while_the_newest_copy_is_uncertain_or_absent() {
 fn a_newer_copy_that_comes_late_holds_up_the_next_task_and_takes_no_claim() {
     let (mut h, id) = harness_with_db();
     h.enable_copies();
-    let (mark, running) = (h.data().task.to_string(), h.running(&id));
+    let (mark, running) = (h.data().mark.to_string(), h.running(&id));
     h.has("b", &[copy("newer", &[&mark])]);
     assert_eq!(h.running(&id), running);
     h.cut_off("b");
@@ -278,7 +278,7 @@ fn nothing_about_copies_is_written_while_older_managers_remain() {
 fn a_move_extends_the_chain() {
     let (mut h, _, first) = reported();
     h.move_data_to("b");
-    let second = h.data().task.to_string();
+    let second = h.data().mark.to_string();
     h.move_data_to("c");
     assert_eq!(h.data().follows, [second, first.mark]);
 }
@@ -330,7 +330,7 @@ fn a_task_that_has_not_started_is_not_adopted_with_its_claim() {
 fn a_move_fails_when_a_newer_copy_is_reported_and_retiring_that_one_settles_nothing() {
     let (mut h, _) = harness_with_db();
     h.enable_copies();
-    let newer = copy("newer", &[h.data().task.as_str()]);
+    let newer = copy("newer", &[h.data().mark.as_str()]);
     assert_eq!(h.ask_move("data", Some("b")), "");
     h.has("b", std::slice::from_ref(&newer));
     assert_eq!(h.data().moving(), None);
@@ -343,7 +343,7 @@ fn a_move_fails_when_a_newer_copy_is_reported_and_retiring_that_one_settles_noth
 fn an_older_copy_that_is_chosen_with_a_new_mark_succeeds_the_rejected_one() {
     let (mut h, id) = harness_with_db();
     h.enable_copies();
-    let mark = h.data().task.to_string();
+    let mark = h.data().mark.to_string();
     h.has("b", &[copy("newer", &[&mark])]);
     h.scale(&id, 0);
     h.choose("a", "chosen").unwrap();

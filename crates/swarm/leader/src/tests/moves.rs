@@ -81,7 +81,7 @@ fn the_task_runs_during_the_first_copy_and_starts_on_the_target_after_the_switch
     let (mut h, id) = harness_with_db();
     let (before, mark) = (
         h.running(&id),
-        h.store.claim("data").unwrap().task.to_string(),
+        h.store.claim("data").unwrap().mark.to_string(),
     );
     h.move_until(Phase::Copying, "b");
     h.advance(PAUSE_LIMIT * 2);
@@ -136,7 +136,7 @@ fn the_task_runs_during_the_first_copy_and_starts_on_the_target_after_the_switch
 #[test]
 fn a_volume_moves_back_with_another_mark_and_retired_copies_are_listed_until_they_are_gone() {
     let (mut h, id) = harness_with_db();
-    let mark = h.store.claim("data").unwrap().task.clone();
+    let mark = h.store.claim("data").unwrap().mark.clone();
     h.move_data_to("b");
     h.move_data_to("a");
     let claim = Claim::clone(h.store.claim("data").unwrap());
@@ -144,7 +144,7 @@ fn a_volume_moves_back_with_another_mark_and_retired_copies_are_listed_until_the
         (h.placements(&id).as_str(), claim.retired.len()),
         ("a:1", 2)
     );
-    assert_ne!(claim.task, mark);
+    assert_ne!(claim.mark, mark);
     assert_eq!(h.change_for("a", "data", News::Gone), None);
     h.tell("b", "data", News::Gone);
     assert_eq!(h.store.claim("data").unwrap().retired, claim.retired[..1]);

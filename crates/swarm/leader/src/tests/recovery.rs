@@ -243,6 +243,6 @@ fn a_claim_follows_a_volume_that_has_moved_since_the_backup() {
         h.come_back(&lost, node);
     }
     let (claim, moved) = (h.store.claim("data").unwrap(), lost.claim("data").unwrap());
-    assert_eq!((&claim.node, &claim.task), (&moved.node, &moved.task));
+    assert_eq!((&claim.node, &claim.mark), (&moved.node, &moved.mark));
     assert_eq!(h.running(&id), before);
 }

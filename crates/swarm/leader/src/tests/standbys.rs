@@ -221,7 +221,7 @@ fn a_standby_takes_over_after_the_lease_and_the_old_copy_is_retired() {
     );
     assert!(matches!(s.h.orders_of("a")[..], [Order::Retire { .. }]));
     assert!(matches!(s.h.orders_of("b")[..], [Order::Own { .. }]));
-    let reserved_for = Some(s.claim().task.as_str().into());
+    let reserved_for = Some(s.claim().mark.as_str().into());
     assert_eq!(
         s.fate(CopyReport {
             reserved_for,

@@ -12,7 +12,7 @@ pub(super) fn on_node(view: &Store, node: &NodeId) -> VolumeNames {
     let (own, others): (Vec<_>, Vec<_>) = view.claims().partition(|claim| claim.node == *node);
     VolumeNames {
         names: own.iter().map(|claim| claim.volume.clone()).collect(),
-        marks: others.iter().map(|claim| claim.task.to_string()).collect(),
+        marks: others.iter().map(|claim| claim.mark.to_string()).collect(),
     }
 }
 

@@ -6,7 +6,6 @@ use crate::mailboxes;
 use futures_util::future::join_all;
 use leader::backups::active_target;
 use leader::backups::images::Next;
-use model::standby::STANDBY_LABEL;
 use model::{NodeId, Timestamp};
 use pki::random::OsIds;
 use std::time::{Duration, Instant};
@@ -101,7 +100,7 @@ async fn keep_deciding(here: &LocalControl) {
                     || it
                         .new
                         .as_ref()
-                        .is_some_and(|it| it.spec.labels.contains_key(STANDBY_LABEL))
+                        .is_some_and(|it| it.spec.labels.volumes().has_standby)
             }
             Event::Claim(_) | Event::Node(_) => is_used,
             _ => false,

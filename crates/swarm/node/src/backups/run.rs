@@ -38,7 +38,7 @@ impl Identity {
         let mark = engine.volume_mark(name).map_err(failed)?;
         if let Identity::Claimed(claim) = self {
             // The check would create an empty volume for a new claim.
-            if claim.state == ClaimState::New && mark != VolumeMark::Marked(claim.task.to_string())
+            if claim.state == ClaimState::New && mark != VolumeMark::Marked(claim.mark.to_string())
             {
                 return Err(format!(
                     "no task has used the volume {name} yet: let one start first"

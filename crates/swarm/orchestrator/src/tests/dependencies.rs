@@ -139,7 +139,7 @@ fn a_held_revision_is_not_a_rollback_target() {
     let mut world = after_a_failed_migration();
     world.update(|s| image(s, "v3"));
     world.update_as("migrate", |s| image(s, "short"));
-    world.update(|s| drop(s.labels.insert("in".into(), "between".into())));
+    world.update(|s| s.labels.insert("in".into(), "between".into()));
     let target = crate::fallback::of(&world.service().clone()).unwrap();
     assert_eq!(target.task.container.image, "good");
     let numbers: Vec<_> = world.service().history.iter().map(|r| r.number).collect();

@@ -31,10 +31,10 @@ impl Run<'_> {
                 new.meta = self.new_meta();
                 self.put(new);
             }
-            Change::MarkClaim { volume, task } => {
+            Change::MarkClaim { volume, mark } => {
                 let mut new = self.known_claim(volume)?;
                 ensure(
-                    new.task == *task,
+                    new.mark == *mark,
                     "the volume was marked for a claim that has since been released",
                 )?;
                 new.state = ClaimState::Marked;
@@ -64,8 +64,8 @@ impl Run<'_> {
                 copy.mark = copy.source().unwrap_or(&copy.mark).to_owned();
             }
         }
-        let others = chain_after(claim.task.as_str(), &settled);
-        claim.follows = chain(claim.task.as_str(), claim.follows.iter().chain(&others));
+        let others = chain_after(claim.mark.as_str(), &settled);
+        claim.follows = chain(claim.mark.as_str(), claim.follows.iter().chain(&others));
     }
 
     /// Keeps the volume of a claim that ends as a copy, if its node has not reported it: the next claim must succeed it.

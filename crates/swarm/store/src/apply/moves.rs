@@ -163,7 +163,7 @@ impl Run<'_> {
         let former = VolumeCopy::of(claim);
         claim.retired.push(leftover(claim, id, &claim.node, from));
         (claim.node, claim.host) = (node.clone(), host.into());
-        (claim.task, claim.state) = (id.as_str().into(), ClaimState::Marked);
+        (claim.mark, claim.state) = (id.as_str().into(), ClaimState::Marked);
         if Feature::Copies.is_in(self.format) {
             claim.follows = former.marks().cloned().collect();
             self.complete_chain(claim);
@@ -184,6 +184,6 @@ fn leftover(claim: &Claim, id: &MoveId, node: &NodeId, host: &str) -> Leftover {
         id: id.clone(),
         node: node.clone(),
         host: host.into(),
-        mark: claim.task.to_string(),
+        mark: claim.mark.to_string(),
     }
 }

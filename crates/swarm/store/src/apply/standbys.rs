@@ -21,7 +21,7 @@ impl Run<'_> {
                 standbys,
             } => {
                 let (mut claim, mut new) = (self.known_claim(volume)?, standbys.clone());
-                ensure(claim.task == *mark, "the volume has another claim by now")?;
+                ensure(claim.mark == *mark, "the volume has another claim by now")?;
                 ensure_idle(&claim)?;
                 new.failover = claim.standbys.and_then(|it| it.failover);
                 claim.standbys = Some(new);

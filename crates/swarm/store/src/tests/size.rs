@@ -109,7 +109,7 @@ fn every_kind_of_object_counts_with_its_text_and_growth_predicts_it() {
     let mut big_node = node("n3");
     big_node.spec.labels = labels.clone();
     let mut big_spec = replicas("db", 0);
-    Arc::make_mut(&mut big_spec).labels = labels.clone();
+    Arc::make_mut(&mut big_spec).labels = labels.clone().into();
     let mut failed = status(TaskState::Failed);
     (failed.message, failed.error) = (text.clone(), text.clone());
     failed.container = Some(ContainerStatus {

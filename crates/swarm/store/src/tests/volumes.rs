@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The service `s` mounts the volume `data`.
 fn fixture(format: u32, is_restored: bool) -> Fixture {
     let mut spec = spec("web");
-    let task = Arc::make_mut(&mut Arc::make_mut(&mut spec).task);
+    let task = Arc::make_mut(&mut Arc::make_mut(&mut spec).mark);
     task.container.mounts.push(Mount {
         kind: MountKind::Volume(None),
         source: "data".into(),
@@ -129,7 +129,7 @@ fn a_volume_has_one_claim_which_only_its_own_task_marks() {
     let mark = |task: &str| {
         [Change::MarkClaim {
             volume: "data".into(),
-            task: task.into(),
+            mark: task.into(),
         }]
     };
     f.assert_refused(mark("m"), "claim of volume data not found");
@@ -252,7 +252,7 @@ fn a_claim_changes_nodes_only_after_a_last_copy_without_a_writer() {
 
     f.must_apply(enter(Phase::Starting));
     let moved = data(&f);
-    assert_eq!((moved.node.as_str(), moved.task.as_str()), ("n2", "move"));
+    assert_eq!((moved.node.as_str(), moved.mark.as_str()), ("n2", "move"));
     assert_eq!(moved.follows, ["m"]);
     f.assert_refused(enter(Phase::Failed), too_early);
     f.must_apply(enter(Phase::Done));

@@ -8,7 +8,7 @@ use model::named_volumes::{NamedVolume, NamedVolumes};
 
 messages! {
     Claim = pb::Claim {
-        volume, meta: Required("the metadata of a claim"), node, host, service, task, follows, state, moved, retired,
+        volume, meta: Required("the metadata of a claim"), node, host, service, mark = task, follows, state, moved, retired,
         discarded, unrelated, backups, standbys,
     }
     Copies = pb::VolumeCopies { is_reported, list, named }

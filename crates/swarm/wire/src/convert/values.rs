@@ -8,7 +8,7 @@ use model::service::RegistryAuth;
 use model::site_certificate::PrivateKey;
 use model::volume_backup::KeyBytes;
 use model::{
-    BackupRunId, ClusterId, Labels, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
+    BackupRunId, ClusterId, Labels, Mark, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
     StandbyId, TaskId, Timestamp,
 };
 use prost::bytes::Bytes;
@@ -48,7 +48,7 @@ infallible! {
     Vec<u8> = Bytes: |data| Bytes::copy_from_slice(data), |bytes| bytes.into();
     JoinSecret, UnlockKey, RegistryAuth, PrivateKey = String: |secret| secret.0.clone(), |text| Self(text);
     KeyBytes = Bytes: |key| Bytes::copy_from_slice(&key.0), |bytes| Self(bytes.into());
-    BackupRunId, ClusterId, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, StandbyId, TaskId = String:
+    BackupRunId, ClusterId, Mark, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId, StandbyId, TaskId = String:
         |id| id.as_str().into(), |text| text.into();
 }
 

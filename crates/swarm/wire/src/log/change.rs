@@ -65,7 +65,7 @@ oneof! {
         }
         RemoveStandaloneContainer = RemoveStandaloneContainer(pb::RemoveStandaloneContainer) { network, container }
 
-        MarkClaim = MarkClaim(pb::MarkClaim) { volume, task }
+        MarkClaim = MarkClaim(pb::MarkClaim) { volume, mark = task }
         SettleCopies = SettleCopies(pb::SettleCopies) { volume, copies }
     }
     values {

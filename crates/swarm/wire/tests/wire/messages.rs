@@ -58,7 +58,7 @@ fn change() -> BoxedStrategy<Change> {
         id().prop_map(|id| Change::RemoveNetwork { id }),
         claim().prop_map(|claim| Change::CreateClaim(Box::new(claim))),
         audit_record().prop_map(Change::Audit),
-        (text(), id()).prop_map(|(volume, task)| Change::MarkClaim { volume, task }),
+        (text(), id()).prop_map(|(volume, mark)| Change::MarkClaim { volume, mark }),
         text().prop_map(|volume| Change::RemoveClaim { volume }),
         (id(), copies()).prop_map(|(id, copies)| Change::SetNodeCopies { id, copies }),
         (text(), vec((id(), text()), 0..3))

@@ -3,7 +3,7 @@
 use super::moves::{rename, rewrite_record};
 use super::replace::in_use;
 use super::{COPY, Entry, META, lock};
-use crate::contents::{FilesError, VolumeImport, blocking, refuse_device};
+use crate::contents::{FilesError, VolumeImport, refuse_device};
 use crate::engine::Engine;
 use crate::volumes::copies::{DAMAGED_LABEL, RETIRED_LABEL, write_chain};
 use crate::volumes::mark::MARK;
@@ -35,7 +35,7 @@ impl Engine {
             };
             // If it is still in use then, the next step says by whom.
             let _ = tokio::time::timeout(RELEASE_WAIT, released).await;
-            blocking(move || engine.reinstate(&name, &copy, &how)).await
+            isolation::blocking::<_, FilesError>(move || engine.reinstate(&name, &copy, &how)).await
         })
     }
 

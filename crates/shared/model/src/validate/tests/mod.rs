@@ -382,7 +382,10 @@ fn clusters_nodes_and_tokens() {
 #[test]
 fn only_new_or_changed_labels_for_backups_are_validated() {
     let with = |labels: &[(&str, &str)]| ServiceSpec {
-        labels: Labels::from_iter(labels.iter().map(|(k, v)| ((*k).into(), (*v).into()))),
+        labels: labels
+            .iter()
+            .map(|(k, v)| ((*k).into(), (*v).into()))
+            .collect(),
         ..good()
     };
     let old = ("starling.backup", "nightly");

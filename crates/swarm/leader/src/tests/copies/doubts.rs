@@ -40,7 +40,7 @@ fn an_unrelated_copy_gives_way_to_a_running_task_and_stops_one_that_has_not_star
         let mut h = unreported();
         h.agents.get_mut("a").unwrap().silent = !is_running;
         h.start(db(1));
-        let task = h.data().task.clone();
+        let task = h.data().mark.clone();
         h.has("b", &[copy("other", &[])]);
         assert_eq!(h.store.is_in_doubt("data"), !is_running);
         assert_eq!(h.store.task(&task).unwrap().is_wanted(), is_running);
@@ -73,7 +73,7 @@ fn no_task_creates_a_volume_that_a_standby_has_a_copy_of() {
     h.agents.get_mut("a").unwrap().silent = true;
     h.start(db(1));
     assert_eq!(h.data().state, model::ClaimState::New);
-    let standby = VolumeCopy::of_standby("data", "s", &[h.data().task.to_string()]);
+    let standby = VolumeCopy::of_standby("data", "s", &[h.data().mark.to_string()]);
     h.has("b", &[standby.unwrap()]);
     assert!(h.store.is_in_doubt("data"));
 }

@@ -33,7 +33,7 @@ impl Swarm {
 
     /// The copy on `b`, if its source had these marks before that of the claim.
     fn standby_after(&self, later: &[&str]) -> VolumeCopy {
-        let marks = later.iter().copied().chain([self.claim().task.as_str()]);
+        let marks = later.iter().copied().chain([self.claim().mark.as_str()]);
         let marks = Vec::from_iter(marks.map(String::from));
         VolumeCopy::of_standby("data", self.state().members[0].id.as_str(), &marks).unwrap()
     }

@@ -9,8 +9,8 @@ use api_types::backup::SavedVolume;
 use model::assignment::Inventory;
 use model::snapshot::Snapshot;
 use model::{
-    Availability, Claim, ClaimState, IdSource, Meta, Node, NodeId, NodeState, Proposal, Service,
-    ServiceSpec, TaskId, Timestamp, constraint,
+    Availability, Claim, ClaimState, IdSource, Mark, Meta, Node, NodeId, NodeState, Proposal,
+    Service, ServiceSpec, Timestamp, constraint,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +74,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
             node: nowhere.clone(),
             host: made.map_or("a lost host", |it| it.host.as_str()).into(),
             service,
-            task: mark.map_or_else(|| TaskId::generate(ids), |it| it.as_str().into()),
+            mark: mark.map_or_else(|| Mark::generate(ids), |it| it.as_str().into()),
             follows: Vec::new(),
             state: ClaimState::Marked,
             moved: None,
@@ -142,7 +142,7 @@ pub(super) fn volumes(claims: &[Arc<Claim>], newest: &Newest, here: &[String]) -
                 let made = &backup.stored;
                 volume.backup_id.clone_from(&made.id);
                 volume.backed_up_at = Some(api_types::Timestamp::from_unix_nanos(made.at.0));
-                volume.other_lineage = !backup.is_of_claim && claim.task.as_str() != made.lineage;
+                volume.other_lineage = !backup.is_of_claim && claim.mark.as_str() != made.lineage;
                 volume.warnings.clone_from(&backup.warnings);
                 volume.doubt = backup.doubt.clone().unwrap_or_default();
             }
@@ -168,7 +168,7 @@ pub(super) fn unclaimed(claims: &[Arc<Claim>], newest: &Newest) -> Option<String
 
 /// The IDs of the images that nodes keep copies of: those that services run, and those of a rollback.
 pub(super) fn pinned_images(state: &Snapshot) -> BTreeSet<String> {
-    let ids = specs_with_history(state).filter_map(|it| it.task.pinned_id());
+    let ids = specs_with_history(state).filter_map(|it| it.mark.pinned_id());
     ids.map(str::to_owned).collect()
 }
 
@@ -180,9 +180,9 @@ fn specs_with_history(state: &Snapshot) -> impl Iterator<Item = &ServiceSpec> {
 /// The names of the services that have an earlier revision with one of the `missing` images.
 pub(super) fn without_rollback(state: &Snapshot, missing: &[String]) -> Vec<String> {
     let in_use = state.services.iter().flat_map(|it| it.specs_in_use());
-    let in_use = BTreeSet::from_iter(in_use.filter_map(|it| it.task.pinned_id()));
+    let in_use = BTreeSet::from_iter(in_use.filter_map(|it| it.mark.pinned_id()));
     let is_missing = |id: &str| !in_use.contains(id) && missing.iter().any(|it| it == id);
-    let specs = specs_with_history(state).filter(|it| it.task.pinned_id().is_some_and(is_missing));
+    let specs = specs_with_history(state).filter(|it| it.mark.pinned_id().is_some_and(is_missing));
     Vec::from_iter(BTreeSet::from_iter(specs.map(|it| it.name.clone())))
 }
 

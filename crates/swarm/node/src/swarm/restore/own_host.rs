@@ -30,7 +30,7 @@ fn former_node(view: &Store, me: &NodeId, host: &OwnHost, addr: IpAddr) -> Optio
     let named = Vec::from_iter(named);
     let claims = host.copies.iter().filter_map(|copy| {
         let claim = view.claim(&copy.name)?;
-        (claim.task.as_str() == copy.mark).then_some(&claim.node)
+        (claim.mark.as_str() == copy.mark).then_some(&claim.node)
     });
     let holders = BTreeSet::from_iter(claims);
     let is_this = |it: &&Arc<Node>| it.status.addr == addr.to_string() || holders.contains(&it.id);

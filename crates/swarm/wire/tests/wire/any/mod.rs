@@ -285,7 +285,7 @@ pub fn service_spec() -> BoxedStrategy<ServiceSpec> {
         .prop_map(|(a, b, settings)| ServiceSpec {
             labels_of: b.1.map(|_| a.0.clone()),
             name: a.0,
-            labels: a.1,
+            labels: a.1.into(),
             task: Arc::new(a.2),
             mode: a.3,
             update: a.4,
@@ -537,7 +537,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         node: c.2,
         host: c.3,
         service: c.4,
-        task: c.5,
+        mark: c.5,
         state: c.6,
         moved: c.7.0,
         retired: c.7.1,

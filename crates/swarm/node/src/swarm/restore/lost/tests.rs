@@ -217,7 +217,7 @@ fn volumes_that_may_have_been_claimed_later_wait_for_their_restore() {
     for clone in [false, true] {
         let state = without_hosts(clone, &newest);
         assert_eq!(open(&state), ["db", "late", "newer"]);
-        assert_eq!(state.claims[1].task.as_str(), "mark-late");
+        assert_eq!(state.claims[1].mark.as_str(), "mark-late");
         let plan = volumes(&state.claims, &newest, &["newer".into()]);
         let plan = plan.iter().map(|it| (&*it.backup_id, it.exists_here));
         let expected = [("", false), ("id-late", false), ("id-newer", true)];
