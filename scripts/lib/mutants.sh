@@ -1,4 +1,4 @@
-# Mutation testing for scripts/soak: sourced, not run.
+# Mutation testing for scripts/slow mutants: sourced, not run.
 
 MUTANTS_VERSION=27.1.0
 MUTATED_CRATES="store access orchestrator scheduler leader model"

@@ -8,7 +8,7 @@ use api_types::events::Event;
 use http::Response;
 use http_body_util::BodyExt;
 use model::actor::{Actor, UserRole};
-use model::volume_backup::BEFORE_LABEL;
+use model::volume::backup::BEFORE_LABEL;
 use serde_json::Value;
 use std::sync::Arc;
 

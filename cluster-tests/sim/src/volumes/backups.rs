@@ -1,7 +1,7 @@
 //! A host's part in backups.
 
 use super::{Hosts, VOLUME, exchange};
-use model::volume_backup::{
+use model::volume::backup::{
     Location, News, Order, Phase, Progress, Report, Saved, Target, VolumeBackupChange,
 };
 use store::Store;

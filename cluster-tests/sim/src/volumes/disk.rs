@@ -1,8 +1,8 @@
 //! A host's disk: its volumes, the sealed copies of moves, and its standby copies.
 
 use super::VOLUME;
-use model::copies::{Copies, VolumeCopy};
-use model::moves::retired_name;
+use model::volume::copies::{Copies, VolumeCopy};
+use model::volume::moves::retired_name;
 use model::{Claim, ClaimState, MoveId, StandbyId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;

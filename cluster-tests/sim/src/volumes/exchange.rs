@@ -1,9 +1,9 @@
 //! The only place where the hosts meet the leader's code: a report goes in, and orders come out.
 
-use leader::standbys::Coordinator;
-use model::copies::Copies;
-use model::volume_backup::{self, Phase};
-use model::{BackupRunId, Change, NodeId, Timestamp, moves, standby};
+use leader::volumes::standbys::Coordinator;
+use model::volume::backup::{self as volume_backup, Phase};
+use model::volume::copies::Copies;
+use model::{BackupRunId, Change, NodeId, Timestamp, volume::moves, volume::standby};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -47,17 +47,19 @@ pub(super) fn exchange(
     report: Report,
 ) -> Answer {
     let (node, ports) = (&report.node, BTreeMap::new());
-    let copies = (report.copies).and_then(|it| leader::copies::report(view, node, &it));
+    let copies = (report.copies).and_then(|it| leader::volumes::copies::report(view, node, &it));
     let (mut proposals, mut may_prune) = (vec![Vec::from_iter(copies)], Vec::new());
     for news in report.news {
         match news {
             News::Move(news) => {
-                proposals.push(Vec::from_iter(leader::moves::report(view, node, news)));
+                proposals.push(Vec::from_iter(leader::volumes::moves::report(
+                    view, node, news,
+                )));
             }
             News::Backup(news) => {
                 let prunes = matches!(news.news, volume_backup::News::Progress(Phase::Pruning, _));
                 let run = prunes.then(|| news.id.clone());
-                if let Ok(changes) = leader::backups::report(view, now, node, news) {
+                if let Ok(changes) = leader::volumes::backups::report(view, now, node, news) {
                     may_prune.extend(run);
                     proposals.push(changes);
                 }
@@ -66,9 +68,11 @@ pub(super) fn exchange(
     }
     proposals.retain(|changes| !changes.is_empty());
     let orders = Orders {
-        moves: Some((leader::moves::orders(view, &ports).remove(node)).unwrap_or_default()),
+        moves: Some(
+            (leader::volumes::moves::orders(view, &ports).remove(node)).unwrap_or_default(),
+        ),
         standbys: coordinator.exchange(view, &ports, node, report.standbys, in_office),
-        backups: (leader::backups::orders(view).remove(node)).unwrap_or_default(),
+        backups: (leader::volumes::backups::orders(view).remove(node)).unwrap_or_default(),
     };
     Answer {
         orders,

@@ -3,7 +3,7 @@
 use super::disk::DEAD_DISK;
 use super::host::Host;
 use super::{Hosts, exchange};
-use model::moves::{News, Order, Pass, Progress, Report};
+use model::volume::moves::{News, Order, Pass, Progress, Report};
 use model::{MoveId, NodeId};
 
 impl Host {

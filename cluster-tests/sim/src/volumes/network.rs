@@ -3,7 +3,7 @@
 use super::Hosts;
 use super::disk::StandbyCopy;
 use super::exchange::{Orders, Report};
-use model::standby::Job;
+use model::volume::standby::Job;
 use model::{StandbyId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;

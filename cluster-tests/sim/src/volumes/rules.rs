@@ -16,10 +16,10 @@ use super::disk::Directory;
 use super::exchange::Answer;
 use super::network::Message;
 use super::{Hosts, VOLUME};
-use model::moves::{self, Move};
-use model::standby::lease::LEASE;
-use model::standby::{Failover, Snapshot, Standbys};
-use model::volume_backup::{Phase, VolumeBackupChange};
+use model::volume::backup::{Phase, VolumeBackupChange};
+use model::volume::moves::{self, Move};
+use model::volume::standby::lease::LEASE;
+use model::volume::standby::{Failover, Snapshot, Standbys};
 use model::{BackupRunId, Change, Claim, Mark, MoveId, NodeId, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -232,7 +232,9 @@ impl Hosts {
 
     /// Checks what a manager with the state `view` answers to `node`.
     pub(super) fn check_answer(&mut self, view: &Store, node: &NodeId, answer: &Answer) {
-        if leader::backups::active_target(view).is_none() && !answer.orders.backups.is_empty() {
+        if leader::volumes::backups::active_target(view).is_none()
+            && !answer.orders.backups.is_empty()
+        {
             self.fail(format!("a clone has orders: {:?}", answer.orders.backups));
         }
         for run in &answer.may_prune {

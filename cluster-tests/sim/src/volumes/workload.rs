@@ -9,12 +9,12 @@ use super::network::{Call, LEADER, Message};
 use crate::events::{Event, Id};
 use crate::world::World;
 use crate::{HOSTS, MANAGERS};
-use leader::standbys::Coordinator;
+use leader::volumes::standbys::Coordinator;
 use model::assignment::AssignedTask;
 use model::container::{Mount, MountKind};
 use model::control::Write;
 use model::service::HostWait;
-use model::volume_backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
 use model::{Claim, Feature, Mode, NodeId, Proposal, ServiceSpec, TaskId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -233,7 +233,7 @@ impl World {
     fn operate_backups(&mut self) {
         let (rng, view) = (&mut self.volumes.hosts.rng, &self.checker.reference);
         let volumes = Vec::from_iter(view.claims().map(|claim| claim.volume.clone()));
-        let is_active = leader::backups::active_target(view).is_some();
+        let is_active = leader::volumes::backups::active_target(view).is_some();
         let is_idle = !view
             .claims()
             .any(|claim| matches!(claim.paused_for(), Some(model::Operation::Backup(_))));

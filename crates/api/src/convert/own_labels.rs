@@ -2,15 +2,15 @@
 
 use super::invalid;
 use crate::ApiError;
-use model::claim::CLAIM_LABEL;
 use model::container::{MONITOR_SOCKET_LABEL, MountKind};
 use model::image::SHARE_LABEL;
 use model::route::{ROUTE_LABEL, UNHEALTHY_LABEL, is_route_label};
 use model::service::STOP_DELAY_LABEL;
 use model::stack::SHARED_LABEL;
-use model::standby::STANDBY_LABEL;
-use model::volume_backup::BACKUP_LABEL;
-use model::volume_labels::is_volume_label;
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::claim::CLAIM_LABEL;
+use model::volume::labels::is_volume_label;
+use model::volume::standby::STANDBY_LABEL;
 use model::{Labels, ServiceSpec};
 
 /// What carries a label.

@@ -1,7 +1,7 @@
 //! Generates the manual's lists of labels and of problems, and tests that the committed pages have them.
 
 use super::own_labels::OWN;
-use model::volume_backup::{BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL};
+use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL};
 
 const REGENERATE: &str = "STARLING_REWRITE=1 scripts/check api reference";
 
@@ -17,8 +17,8 @@ const DESCRIBED: &[(&str, &str, &str)] = &[
     (BACKUP_LABEL, "every=1h,keep-last=24", "[Backs up](volume-backups.md#labels) the volumes that it writes to."),
     (SNAPSHOT_LABEL, "mode=freeze,max-pause=5s", "Says how writers are held during a [snapshot](volume-backups.md#snapshots)."),
     (BEFORE_LABEL, "pg_dump -f /data/dump.sql", "Runs this command in a task before the snapshot of each backup."),
-    (model::standby::STANDBY_LABEL, "every=1m,failover=auto", "Keeps [copies of its volumes](standbys.md) on other nodes."),
-    (model::claim::CLAIM_LABEL, "false", "The volume gets no [claim](../concepts/volumes.md#claims), so each host has its own."),
+    (model::volume::standby::STANDBY_LABEL, "every=1m,failover=auto", "Keeps [copies of its volumes](standbys.md) on other nodes."),
+    (model::volume::claim::CLAIM_LABEL, "false", "The volume gets no [claim](../concepts/volumes.md#claims), so each host has its own."),
     (model::image::SHARE_LABEL, "false", "The image is neither [pinned](../concepts/images.md#pins) nor copied between nodes."),
     (model::stack::SHARED_LABEL, "shop", "Lets [deployers](roles.md#deployers) of these stacks use the object."),
     (model::container::MONITOR_SOCKET_LABEL, "/var/run/docker.sock", "Gives the task a [socket for reading the swarm](roles.md#the-monitor-socket) at that path."),

@@ -2,7 +2,7 @@
 
 use super::{nanos, timestamp};
 use api_types::standby::{StandbyMember, VolumeFailover, VolumeStandbys};
-use model::standby::{Failover, Member, Standbys, Status};
+use model::volume::standby::{Failover, Member, Standbys, Status};
 
 /// Returns `None` if the volume neither has nor wants a standby, and has never failed over.
 pub(crate) fn standbys(it: &Standbys, status: Option<&Status>) -> Option<VolumeStandbys> {

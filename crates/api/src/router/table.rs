@@ -21,7 +21,7 @@ use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
 use model::backup::BackupChange::{RemoveSchedule, RunNow, Saved};
-use model::volume_backup::VolumeBackupChange::{Cancel, Request};
+use model::volume::backup::VolumeBackupChange::{Cancel, Request};
 
 macro_rules! routes {
     ($($method:ident $path:literal $name:literal $action:ident $resource:ident $access:ident

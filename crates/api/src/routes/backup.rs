@@ -12,7 +12,7 @@ use futures_util::{StreamExt, stream};
 use http::{Response, StatusCode};
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::{FoundNode, Query, Selector, Write};
-use model::volume_backup::Location;
+use model::volume::backup::Location;
 use model::{Cluster, Timestamp};
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use crate::router::Call;
 use api_types::IdResponse;
 use http::{Response, StatusCode};
 use model::control::{ControlError, Found, Query, Write};
-use model::standby::{Member, STANDBY_LABEL};
+use model::volume::standby::{Member, STANDBY_LABEL};
 use model::{Claim, NodeId};
 use notation::units::human_duration;
 use std::time::Duration;
@@ -91,6 +91,6 @@ fn choose<'a>(
         .min_by_key(|it| it.age);
     youngest.map(|it| (&it.member, it.age)).ok_or_else(|| {
         let place = node.map_or("", |_| " on that node");
-        format!("no reachable standby{place} has reported a complete copy of volume {volume}: see 'starling volume ls' and try again, or {}", model::restore::advice(volume))
+        format!("no reachable standby{place} has reported a complete copy of volume {volume}: see 'starling volume ls' and try again, or {}", model::volume::restore::advice(volume))
     })
 }

@@ -8,7 +8,7 @@ use api_types::IdResponse;
 use api_types::starling::VolumeMove;
 use http::{Response, StatusCode};
 use model::control::{Query, Write};
-use model::moves::Move;
+use model::volume::moves::Move;
 
 /// Route `volume.move`: Starts to move a claimed volume. Follow it in the claim's `Move` in `GET /volumes?claims=1`.
 /// - Query `node` (`String`): The target. Without it, the scheduler chooses one.

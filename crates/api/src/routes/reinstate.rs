@@ -92,7 +92,7 @@ async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError
     let found = call.api.swarm.query(Query::Claims).await?;
     let claim = copies::claim_of(&found, name);
     if let Some(claim) = claim {
-        if let Some(why) = claim.moving().and(claim.objection_of_move()) {
+        if let Some(why) = claim.objection(model::Intent::Choose) {
             return refuse(why);
         }
         if claim.is_paused() {

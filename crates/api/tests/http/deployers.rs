@@ -188,11 +188,16 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
     let tasks = fake.state().tasks.clone();
     for task in tasks.iter().map(|found| &found.task) {
         let volume = format!("{}_claimed", task.id);
-        let mut claim = model::Claim::new(volume, task, &node, model::claim::ClaimState::Marked);
+        let mut claim = model::Claim::new(
+            volume,
+            task,
+            &node,
+            model::volume::claim::ClaimState::Marked,
+        );
         let standbys = claim.standbys.get_or_insert_default();
         standbys.policy.copies = 1;
         standbys.volumes = vec!["bank_claimed".into(), "shop_claimed".into()];
-        fake.state().standbys = vec![model::standby::Status {
+        fake.state().standbys = vec![model::volume::standby::Status {
             volumes: standbys.volumes.clone(),
             shortage: "no node can run bank_x".into(),
             ..Default::default()
@@ -200,10 +205,12 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
         fake.state().claims.push(Arc::new(claim));
     }
     let claims = fake.state().claims.clone();
-    let retired = claims.iter().map(|claim| model::copies::VolumeCopy {
-        name: format!("{}.retired", claim.volume),
-        ..model::copies::VolumeCopy::of(claim)
-    });
+    let retired = claims
+        .iter()
+        .map(|claim| model::volume::copies::VolumeCopy {
+            name: format!("{}.retired", claim.volume),
+            ..model::volume::copies::VolumeCopy::of(claim)
+        });
     let mut other = fake.state().nodes[0].clone();
     let node = Arc::make_mut(&mut other.node);
     (node.id, node.copies.list) = ("other".into(), retired.collect());

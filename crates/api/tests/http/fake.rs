@@ -54,7 +54,7 @@ pub(crate) struct FakeState {
     pub(crate) secrets_and_configs: Vec<Arc<SecretOrConfig>>,
     pub(crate) networks: Vec<Arc<Network>>,
     pub(crate) claims: Vec<Arc<model::Claim>>,
-    pub(crate) standbys: Vec<model::standby::Status>,
+    pub(crate) standbys: Vec<model::volume::standby::Status>,
     /// The body with which a node answers every request. Without it, the nodes are down.
     pub(crate) node_answer: Option<String>,
     pub(crate) writes: Vec<Write>,

@@ -3,7 +3,7 @@
 use crate::client::Server;
 use crate::fake::{self, Fake, FakeState, NOW};
 use model::control::{ControlError, Write, Written};
-use model::standby::{CopyStatus, Failover, Member, Standbys, Status};
+use model::volume::standby::{CopyStatus, Failover, Member, Standbys, Status};
 use model::{Claim, ClaimState, NodeId, NodeState, Role, Timestamp};
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -8,7 +8,7 @@ use futures_util::stream;
 use http::StatusCode;
 use model::actor::UserRole;
 use model::control::Write;
-use model::volume_backup::{
+use model::volume::backup::{
     Access, ClaimBackups, Failure, KeyBytes, Location, Progress, StoredBackup, Target,
     VolumeBackupChange,
 };

@@ -118,6 +118,12 @@ impl Error {
     }
 }
 
+impl From<isolation::Unfinished> for Error {
+    fn from(why: isolation::Unfinished) -> Self {
+        Error::Failed(why.to_string())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

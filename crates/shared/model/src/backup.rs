@@ -1,6 +1,6 @@
 //! The schedule of backups, and the state of a cluster that was restored from one.
 
-use crate::volume_backup::{KeyBytes, Target};
+use crate::volume::backup::{KeyBytes, Target};
 use crate::{NodeId, ServiceId, Task, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

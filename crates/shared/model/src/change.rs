@@ -323,19 +323,19 @@ pub enum Change {
         mark: crate::Mark,
     },
     /// A step of a move of claimed volumes.
-    Move(crate::moves::MoveChange),
+    Move(crate::volume::moves::MoveChange),
     /// Changes the target, a policy or a run of the backups of volumes.
-    VolumeBackups(crate::volume_backup::VolumeBackupChange),
+    VolumeBackups(crate::volume::backup::VolumeBackupChange),
     /// Changes the receivers of notifications.
     Receivers(Box<crate::notify::ReceiverChange>),
     /// A change of the standbys of volumes, or a step of a failover.
-    Standbys(crate::standby::StandbyChange),
+    Standbys(crate::volume::standby::StandbyChange),
     /// Replaces the list of a node's copies of volumes. What was decided about a copy stays.
     SetNodeCopies {
         /// Which node.
         id: NodeId,
         /// Its report.
-        copies: crate::copies::Copies,
+        copies: crate::volume::copies::Copies,
     },
     /// Records that copies no longer keep tasks from starting.
     SettleCopies {

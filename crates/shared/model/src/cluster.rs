@@ -28,7 +28,7 @@ pub struct Cluster {
     /// The schedule of backups, and the state of a recovery.
     pub backups: crate::backup::Backups,
     /// The target of the backups of volumes, and the images that it has.
-    pub volume_backups: crate::volume_backup::VolumeBackups,
+    pub volume_backups: crate::volume::backup::VolumeBackups,
     /// Where notifications go, and what has been sent.
     pub receivers: Vec<std::sync::Arc<crate::notify::Receiver>>,
     /// The floating addresses, and what issues the certificates of routes.
@@ -88,7 +88,7 @@ pub struct ClusterSpec {
     pub node_cert_expiry: Duration,
     /// Address pools and the tunnel port for networks. Written at `swarm init`, and never changed.
     pub networks: NetworkDefaults,
-    /// Whether tasks stay with their local volumes; see [`crate::claim`]. `swarm init` enables it, and disabling it
+    /// Whether tasks stay with their local volumes; see [`crate::volume::claim`]. `swarm init` enables it, and disabling it
     /// releases all claims.
     pub volume_claims: bool,
     /// The settings of routers and of ACME.

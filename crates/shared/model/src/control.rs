@@ -218,7 +218,7 @@ pub enum Write {
         is_impaired: bool,
     },
     /// Changes the target of the backups of volumes, or requests or cancels one. Answers [`Written::Done`].
-    VolumeBackups(crate::volume_backup::VolumeBackupChange),
+    VolumeBackups(crate::volume::backup::VolumeBackupChange),
     /// Changes floating addresses or certificates. Answers [`Written::Done`].
     Routing(Box<crate::routing::RoutingWrite>),
 }
@@ -331,7 +331,7 @@ pub struct Found {
     /// Claims, by volume.
     pub claims: Vec<Arc<Claim>>,
     /// With the claims: what the leader has heard about their standbys.
-    pub standbys: Vec<crate::standby::Status>,
+    pub standbys: Vec<crate::volume::standby::Status>,
     /// Images, with their holders.
     pub images: Vec<crate::image::HeldImage>,
     /// The result of a dry run.

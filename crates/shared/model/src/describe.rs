@@ -6,7 +6,7 @@ use crate::notify::ReceiverChange;
 use crate::routing::RoutingWrite;
 use crate::stack::StackAction;
 use crate::user::UserAction;
-use crate::volume_backup::VolumeBackupChange;
+use crate::volume::backup::VolumeBackupChange;
 use crate::{Feature, NetworkId, NodeId, SecretOrConfigId, ServiceId, TaskId};
 use std::net::IpAddr;
 use std::slice::from_ref;

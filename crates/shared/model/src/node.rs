@@ -27,7 +27,7 @@ pub struct Node {
     /// Set while it is a member of the Raft group. Written by the leader when membership changes.
     pub manager: Option<ManagerStatus>,
     /// Its copies of claimed volumes. Written by the store, from the node's reports and the decisions about them.
-    pub copies: crate::copies::Copies,
+    pub copies: crate::volume::copies::Copies,
 }
 
 impl Node {

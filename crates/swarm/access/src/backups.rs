@@ -4,8 +4,8 @@
 
 use crate::{Verdict, references, require, service, volumes};
 use model::actor::Grant;
-use model::volume_backup::BEFORE_LABEL;
-use model::volume_labels::is_volume_label;
+use model::volume::backup::BEFORE_LABEL;
+use model::volume::labels::is_volume_label;
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
 use store::Store;

@@ -152,7 +152,7 @@ pub struct Restore {
     /// Volumes get their newest backups up to this time, instead of the newest of all.
     pub until: Option<model::Timestamp>,
     /// Where the client has found the backup, if that is a target of volumes' backups.
-    pub found_at: Option<model::volume_backup::Location>,
+    pub found_at: Option<model::volume::backup::Location>,
 }
 
 /// The options of `swarm join`.

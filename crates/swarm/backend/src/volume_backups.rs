@@ -3,7 +3,7 @@
 use crate::Error;
 use api_types::backup::SavedState;
 use async_trait::async_trait;
-use model::volume_backup::{
+use model::volume::backup::{
     Access, ClaimBackups, KeyBytes, Location, Progress, StoredBackup, Target, VolumeBackupChange,
 };
 use std::collections::BTreeMap;

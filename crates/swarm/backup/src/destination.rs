@@ -4,7 +4,7 @@ mod tree;
 
 use crate::s3::{S3Folder, S3Settings};
 use crate::{Archive, BackupFile, Lock, retention};
-use model::volume_backup::Location;
+use model::volume::backup::Location;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -26,11 +26,10 @@ pub struct DestinationError(pub(crate) String);
 
 type Result<T> = std::result::Result<T, DestinationError>;
 
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T> {
-    let done = isolation::plain::spawn_blocking(work).await;
-    done.map_err(|error| DestinationError(error.to_string()))
+impl From<tokio::task::JoinError> for DestinationError {
+    fn from(error: tokio::task::JoinError) -> Self {
+        DestinationError(isolation::Unfinished::from(error).to_string())
+    }
 }
 
 async fn on_disk<T: Send + 'static>(
@@ -41,7 +40,8 @@ async fn on_disk<T: Send + 'static>(
     let failed = move |path: &Path, error| {
         DestinationError(format!("cannot {verb} {}: {error}", path.display()))
     };
-    blocking(move || work(&path).map_err(|error| failed(&path, error))).await?
+    isolation::plain::spawn_blocking(move || work(&path).map_err(|error| failed(&path, error)))
+        .await?
 }
 
 impl Destination {
@@ -114,7 +114,7 @@ impl Destination {
     /// If one of these fails. A file that came back different is deleted, so that it never counts as a backup.
     pub async fn store(&self, name: &str, mut lock: Lock, archive: Vec<u8>) -> Result<()> {
         let key = lock.add_temporary_key();
-        let file = blocking(move || lock.encrypt(&archive)).await?;
+        let file = isolation::plain::spawn_blocking(move || lock.encrypt(&archive)).await?;
         let size = file.len();
         self.put(name, file).await?;
         let read = self.get(name, size).await?;
@@ -123,7 +123,7 @@ impl Destination {
             let archive = key.decrypt(&read);
             archive.is_ok_and(|archive| Archive::decode(&archive).is_ok())
         };
-        if blocking(verify).await? {
+        if isolation::plain::spawn_blocking(verify).await? {
             return Ok(());
         }
         let text = match self.delete(name).await {

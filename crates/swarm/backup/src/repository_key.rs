@@ -6,7 +6,7 @@
 use aes256ctr_poly1305aes::aead::Aead;
 use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use model::volume_backup::{Access, KeyBytes, Target};
+use model::volume::backup::{Access, KeyBytes, Target};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};

@@ -120,7 +120,7 @@ impl S3Folder {
     pub(crate) async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         let key = format!("{}{name}", self.folder);
         let digest = move || (BASE64_STANDARD.encode(Md5::digest(&bytes)), bytes);
-        let (md5, bytes) = crate::destination::blocking(digest).await?;
+        let (md5, bytes) = isolation::plain::spawn_blocking(digest).await?;
         let mut action = self.bucket.put_object(Some(&self.credentials), &key);
         // A bucket with Object Lock refuses a write without a checksum.
         action.headers_mut().insert("content-md5", md5.clone());

@@ -9,13 +9,12 @@
 //! Workers can write to the destination. So the encryption is symmetric and authenticated, and depends on the file's name:
 //! they can neither forge a state, nor pass off an old one as new.
 
-use crate::destination::blocking;
 use crate::repository_key::{SALT_BYTES, stretch};
 use crate::{
     BackupFile, Destination, DestinationError, KeyError, RepositoryKey, has_salt, retention,
 };
 use futures_util::future::BoxFuture;
-use model::volume_backup::{KeyBytes, Target};
+use model::volume::backup::{KeyBytes, Target};
 use ring::hmac;
 use std::collections::BTreeSet;
 
@@ -123,7 +122,7 @@ pub fn state_key(target: &Target, passphrase: &str) -> BoxFuture<'static, Result
     let (target, passphrase) = (target.clone(), passphrase.to_owned());
     Box::pin(async move {
         let newest = Destination::at(&target.location)?.newest_head().await?;
-        blocking(move || {
+        isolation::plain::spawn_blocking(move || {
             let parts = newest.as_deref().and_then(Parts::of);
             if parts.is_some_and(|parts| parts.key(&passphrase).is_none()) {
                 return Err(DestinationError(format!(
@@ -184,14 +183,16 @@ impl Destination {
             retention::stem(swarm, seconds)
         );
         let (own_key, salt, own_path) = (key.clone(), target.salt.clone(), path.clone());
-        let file = blocking(move || seal(&own_key, &salt, &own_path, &archive)).await?;
+        let file =
+            isolation::plain::spawn_blocking(move || seal(&own_key, &salt, &own_path, &archive))
+                .await?;
         let file = file.ok_or_else(|| DestinationError("cannot encrypt the state".into()))?;
         let (size, head) = (file.len(), file[..HEAD_BYTES].to_vec());
         self.write(&path, file).await?;
         let read = self.read(&path, size).await?.unwrap_or_default();
         let key = file_key(key, &path);
         let verify = move || key?.decrypt(read.strip_prefix(head.as_slice())?).map(drop);
-        if blocking(verify).await?.is_some() {
+        if isolation::plain::spawn_blocking(verify).await?.is_some() {
             return Ok(path);
         }
         let text = match self.remove(&path).await {

@@ -1,10 +1,9 @@
 //! The folder that has the repositories of volumes.
 
-use crate::destination::blocking;
 use crate::repository_key::{SALT_BYTES, parse_key_file, random, stretch};
 use crate::{Destination, DestinationError, RepositoryKey, file_id};
 use futures_util::future::BoxFuture;
-use model::volume_backup::{Access, Location, Target};
+use model::volume::backup::{Access, Location, Target};
 
 /// The file with the salt. With it, hosts that set a target before it has a repository still derive the same keys. It also
 /// shows that a host sees the directory for which the target was set.
@@ -35,7 +34,7 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
             None => (shared_salt(&destination).await?, None),
         };
         let copy = salt.clone();
-        let key = blocking(move || stretch(&passphrase, &copy)).await?;
+        let key = isolation::plain::spawn_blocking(move || stretch(&passphrase, &copy)).await?;
         let key = key.ok_or_else(|| DestinationError("cannot derive a key".into()))?;
         if let Some((name, data)) = existing
             && RepositoryKey::new(&key.0).is_none_or(|key| key.decrypt(&data).is_none())

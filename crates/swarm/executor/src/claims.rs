@@ -3,7 +3,7 @@
 use crate::NODE_ID_LABEL;
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeMark, VolumeRequest};
-use model::{Claim, ClaimState, restore};
+use model::{Claim, ClaimState, volume::restore};
 use std::io;
 use std::sync::Arc;
 

@@ -18,9 +18,7 @@ pub mod addresses;
 mod agenda;
 mod assign;
 mod backlog;
-pub mod backups;
 pub mod certificates;
-pub mod copies;
 mod disks;
 mod facts;
 pub mod feed;
@@ -31,7 +29,6 @@ mod leaving;
 mod liveness;
 mod loops;
 mod members;
-pub mod moves;
 pub mod notify;
 pub mod pacing;
 mod plan;
@@ -42,11 +39,10 @@ mod requests;
 mod rotation;
 pub mod routing;
 mod stacks;
-pub mod standbys;
 #[cfg(test)]
 mod tests;
 mod times;
-pub mod volume_orders;
+pub mod volumes;
 
 pub use io::{
     Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, RouterAnswer, RouterCheck,

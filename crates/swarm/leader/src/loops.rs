@@ -2,7 +2,7 @@
 
 use super::agenda::Agenda;
 use super::backlog::Backlog;
-use super::backups::Backups;
+use super::volumes::backups::Backups;
 use super::{Leader, Limits, Step};
 use model::{Change, DesiredState, IdSource, Proposal, ServiceId, TaskState, Timestamp};
 use scheduler::Scheduler;
@@ -224,7 +224,7 @@ impl Leader {
         for changes in decided.proposals {
             self.propose_decision(step, changes);
         }
-        let moves = crate::moves::decide(step.view, step.now);
+        let moves = crate::volumes::moves::decide(step.view, step.now);
         self.loop_state.moves_due = moves.wake;
         for change in moves.changes {
             self.propose_decision(step, vec![change]);
@@ -242,7 +242,7 @@ impl Leader {
 
     /// Proposes the decisions about unsettled copies of volumes. Returns whether there are any: the loops must see them.
     pub(super) fn settles_copies(&mut self, step: &mut Step<'_>, is_recovering: bool) -> bool {
-        let proposals = crate::copies::decide(step.view, is_recovering);
+        let proposals = crate::volumes::copies::decide(step.view, is_recovering);
         let has_any = !proposals.is_empty();
         for changes in proposals {
             self.propose_decision(step, changes);

@@ -3,14 +3,14 @@
 //! A node tells what it runs before its first session. Newer tasks are adopted. If the backup's spec would stop one of
 //! them, its service is frozen until the operator updates or removes it. A spec that a node reports is therefore never
 //! started elsewhere on that node's word, and it gives the node no secret. Claims follow from the copies that the nodes
-//! report; see [`crate::copies`].
+//! report; see [`crate::volumes::copies`].
 
 use super::{Leader, Step};
 use model::assignment::{AssignedTask, Inventory};
 use model::backup::RecoveryChange;
-use model::copies::{Copies, VolumeCopy};
 use model::service::{EndpointSpec, RevisionCause};
 use model::task::{ReplaceReason, predefined_network};
+use model::volume::copies::{Copies, VolumeCopy};
 use model::{
     Change, Claim, ClaimState, DesiredState, Feature, Mode, Node, NodeId, NodeSpec, NodeState,
     Service, ServiceSpec, Task, TaskSpec, TaskState, TaskStatus, Timestamp, validate,
@@ -179,7 +179,7 @@ pub fn copies_of_tasks(
         list: copies.into_values().collect(),
         named: None,
     };
-    crate::copies::report(view, node, &copies)
+    crate::volumes::copies::report(view, node, &copies)
 }
 
 /// The changes by which the manager `new` replaces `old`, the node that its host was before the restore. It gets the
@@ -407,7 +407,7 @@ fn new_service(view: &Store, task: &Task) -> Option<Vec<Change>> {
     );
     let spec = ServiceSpec {
         name,
-        labels: task.service_labels.as_ref().clone(),
+        labels: task.service_labels.as_ref().clone().into(),
         task: Arc::clone(&task.spec),
         mode: match (task.slot, task.desired) {
             (0, DesiredState::Complete) => Mode::GlobalJob,

@@ -204,7 +204,7 @@ impl Manager {
     }
 
     /// What this manager has heard about standby copies; nothing unless it leads.
-    pub fn standbys(&self) -> Vec<model::standby::Status> {
+    pub fn standbys(&self) -> Vec<model::volume::standby::Status> {
         self.inner.here.standby_status()
     }
 

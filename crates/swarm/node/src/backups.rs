@@ -20,7 +20,7 @@ use backend::{Error, Findings, OnProgress, StoredBackups};
 use engine::Engine;
 use http::StatusCode;
 use model::Timestamp;
-use model::volume_backup::{
+use model::volume::backup::{
     Access, ClaimBackups, KeyBytes, Location, StoredBackup, Target, VolumeBackupChange,
     local_lineage,
 };

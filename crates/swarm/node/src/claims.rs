@@ -5,7 +5,7 @@ use crate::swarm::LocalState;
 use engine::{ANONYMOUS_LABEL, Engine, Volume, VolumeMark};
 use futures_util::future::select_ok;
 use manager::Connector;
-use model::copies::VolumeCopy;
+use model::volume::copies::VolumeCopy;
 use std::io;
 use std::time::Duration;
 use tokio::time::timeout;

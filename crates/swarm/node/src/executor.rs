@@ -1,8 +1,8 @@
 //! The agent's executor, built on tasks and their networks, and the agent's journal.
 
 use crate::Swarm;
-use crate::copies::Copies;
 use crate::host::Host;
+use crate::image_copies::Copies;
 use crate::networks::Networks;
 use crate::problems;
 use crate::table::Table;

@@ -2,11 +2,11 @@
 
 use crate::Swarm;
 use crate::announce::{self, Hint};
-use crate::copies::Copies;
 use crate::events;
 use crate::executor::{EngineExecutor, TableJournal};
 use crate::garbage::Collector;
 use crate::host::{Host, unix_nanos};
+use crate::image_copies::Copies;
 use crate::networks::{self, Networks};
 use crate::presence;
 use crate::standalone_containers::{Link, StandaloneContainers};

@@ -10,12 +10,12 @@ pub(crate) use receive::{copied, relay};
 pub(crate) use resume::{CONNECT_LIMIT, Resumption, unreachable};
 pub(crate) use send::{Grants, ORDER_WAIT, socket_pair};
 
-use crate::copies::Copies;
+use crate::image_copies::Copies;
 use crate::volume_link::{self, Reported, VolumeLink};
 use engine::{Engine, Lease, VolumeMark};
 use model::MoveId;
-use model::moves::{News, Order, Report};
-use model::volume_orders::{Answer, Part};
+use model::volume::moves::{News, Order, Report};
+use model::volume::orders::{Answer, Part};
 use peers::Peers;
 use std::collections::BTreeMap;
 use std::io;
@@ -48,12 +48,13 @@ enum Job {
     },
 }
 
-pub(crate) async fn blocking<T: Send + 'static>(
+/// Calls the engine on a blocking thread.
+pub(crate) async fn with_engine<T: Send + 'static>(
     engine: &Engine,
     work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let engine = engine.clone();
-    isolation::plain::spawn_blocking(move || work(&engine)).await?
+    isolation::plain::blocking(move || work(&engine)).await
 }
 
 /// The key of an order that may have a job.
@@ -110,7 +111,7 @@ impl Moves {
             }
             // Until a leader has sent orders, the moves of an earlier daemon may still resume.
             if is_from_leader
-                && let Err(error) = blocking(&self.engine, Engine::discard_unused_incoming).await
+                && let Err(error) = with_engine(&self.engine, Engine::discard_unused_incoming).await
             {
                 tracing::warn!(%error, "cannot delete the temporary copy of a move that has ended");
                 has_failed = true;
@@ -168,11 +169,11 @@ impl Moves {
                     engine.record_chain(&volume, &mark, &follows)?;
                     engine.cancel_leaving(&volume, &mark)
                 };
-                blocking(&self.engine, own).await?;
+                with_engine(&self.engine, own).await?;
             }
             Order::Discard { id, volume } => {
                 let discard = move |engine: &Engine| engine.discard_copy(id.as_str(), &volume);
-                blocking(&self.engine, discard).await?;
+                with_engine(&self.engine, discard).await?;
             }
             Order::Retire {
                 id,
@@ -188,7 +189,7 @@ impl Moves {
                 };
                 // This replaces a refusal that came too late to stop the move.
                 jobs.remove(&key);
-                let (exists, was_leased) = blocking(&self.engine, retire).await?;
+                let (exists, was_leased) = with_engine(&self.engine, retire).await?;
                 if was_leased {
                     self.engine.set_lease(&key.1, Lease::Revoked).await?;
                 }

@@ -1,5 +1,5 @@
 //! This node's part in standby copies: it reports to the leader, follows its orders, and keeps its leases alive.
-//! [`model::standby::lease`] has the rules.
+//! [`model::volume::standby::lease`] has the rules.
 
 mod copy;
 mod host;
@@ -9,15 +9,15 @@ mod stored;
 
 pub(crate) use host::StandbyState;
 
-use crate::moves::{Moves, blocking};
+use crate::moves::{Moves, with_engine};
 use crate::volume_link::{self, CALL_AGAIN};
 use copy::Keeping;
 use engine::{Engine, Lease, boot_time};
 use futures_util::future::{BoxFuture, join_all};
 use model::StandbyId;
-use model::standby::lease::RENEWAL;
-use model::standby::{CopyReport, Orders, Primary, Report, Snapshot};
-use model::volume_orders::{Answer, Part, STANDBY_ANSWER_LIMIT};
+use model::volume::orders::{Answer, Part, STANDBY_ANSWER_LIMIT};
+use model::volume::standby::lease::RENEWAL;
+use model::volume::standby::{CopyReport, Orders, Primary, Report, Snapshot};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -59,11 +59,11 @@ pub(crate) async fn leave(engine: &Engine, data_root: &Path) {
 
 async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
     // A standby takes over, or has done so.
-    for volume in blocking(engine, Engine::leased_volumes).await? {
+    for volume in with_engine(engine, Engine::leased_volumes).await? {
         engine.set_lease(&volume, Lease::Revoked).await?;
     }
     let file = data_root.join(stored::NAME);
-    blocking(engine, move |engine| {
+    with_engine(engine, move |engine| {
         stored::remove(&file)?;
         engine.discard_unused_incoming()?;
         engine
@@ -135,7 +135,7 @@ impl Standbys {
     /// Also returns whether all could be read. The leader draws no conclusion from what is left out.
     async fn report(&self, kept: &BTreeMap<StandbyId, Keeping>) -> (Report, bool) {
         let mut groups = self.state.leases.borrow().orders().primaries.clone();
-        let read = blocking(&self.moves.engine, move |engine| {
+        let read = with_engine(&self.moves.engine, move |engine| {
             let faults = Vec::from_iter(groups.iter().filter_map(|it| host::fault(engine, it)));
             groups.retain(|group| {
                 faults.iter().all(|it| it.term != group.term)
@@ -199,7 +199,7 @@ impl Standbys {
     /// What would stop the promotion of each copy now, so that the leader can choose another node in time.
     async fn obstacles(&self) -> BTreeMap<StandbyId, String> {
         let orders = self.state.leases.borrow().orders().standbys.clone();
-        let found = blocking(&self.moves.engine, move |engine| {
+        let found = with_engine(&self.moves.engine, move |engine| {
             Ok(BTreeMap::from_iter(orders.into_iter().filter_map(|it| {
                 let mut names = it.volumes.iter();
                 let why = names.find_map(|name| engine.check_can_vacate(name).err())?;
@@ -249,7 +249,8 @@ impl Standbys {
                 let (id, is_dropped) = (copy.id.clone(), delete.contains(&copy.id));
                 if (is_dropped || retire.contains(&id))
                     && let Err(error) =
-                        blocking(&self.moves.engine, move |it| dispose(it, &copy, is_dropped)).await
+                        with_engine(&self.moves.engine, move |it| dispose(it, &copy, is_dropped))
+                            .await
                 {
                     tracing::warn!(%id, %error, "cannot give up a standby copy");
                 }

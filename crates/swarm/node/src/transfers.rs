@@ -1,7 +1,7 @@
 //! Connects the transfers of images and volumes between nodes to this node's port, engine and leader.
 
 use crate::Swarm;
-use crate::copies::Copies;
+use crate::image_copies::Copies;
 use crate::membership::Parts;
 use crate::moves::{Grants, Moves};
 use crate::standbys::StandbyState;

@@ -1,12 +1,12 @@
-//! This node's one call to the leader about volumes; see [`model::volume_orders`]. Moves, backups and standbys follow its
+//! This node's one call to the leader about volumes; see [`model::volume::orders`]. Moves, backups and standbys follow its
 //! orders, and put their parts into its report. None of them knows who leads, or repeats a message.
 
-use crate::copies::back_off;
+use crate::image_copies::back_off;
 use agent::AgentStatus;
 use futures_util::stream::TryStreamExt;
 use manager::Connector;
-use model::standby::lease::RENEWAL;
-use model::volume_orders::{Answer, FromLeader, Orders, Part, Report};
+use model::volume::orders::{Answer, FromLeader, Orders, Part, Report};
+use model::volume::standby::lease::RENEWAL;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -190,8 +190,8 @@ pub(crate) async fn changed(
 mod tests {
     use super::*;
     use futures_util::FutureExt;
-    use model::copies::Copies;
-    use model::{moves, standby};
+    use model::volume::copies::Copies;
+    use model::{volume::moves, volume::standby};
 
     fn standbys() -> Part {
         Part::Standbys(standby::Report::default())

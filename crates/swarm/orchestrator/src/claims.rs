@@ -1,7 +1,7 @@
 //! Claims for tasks that are already placed. The scheduler creates the claims of a first placement.
 
 use crate::plan::{Member, PlacementState, ServicePlan};
-use model::volume_backup::Phase;
+use model::volume::backup::Phase;
 use model::{Change, Claim, ClaimState, Feature, Service, Task, TaskState, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;

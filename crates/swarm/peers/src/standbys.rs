@@ -3,7 +3,7 @@
 use crate::channel::Connection;
 use crate::{Peers, VolumeConnection};
 use async_trait::async_trait;
-use model::standby::Peer;
+use model::volume::standby::Peer;
 use model::{NodeId, StandbyId};
 use std::io;
 use std::sync::Arc;

@@ -55,7 +55,7 @@ pub struct Facts {
     /// The Raft IDs of the managers that vote, and whether the leader reaches each.
     pub voters: Vec<(u64, bool)>,
     /// What the leader has heard about standbys.
-    pub standbys: Vec<model::standby::Status>,
+    pub standbys: Vec<model::volume::standby::Status>,
     /// The routes in force.
     pub routes: Vec<RouteStatus>,
     /// The keys of the routes that each node's router keeps answering with errors.

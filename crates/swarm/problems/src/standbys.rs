@@ -3,7 +3,7 @@
 use crate::volumes::restore_advice;
 use crate::{Kind, on_host, since};
 use model::problem::Problem;
-use model::standby::{CopyStatus, Status};
+use model::volume::standby::{CopyStatus, Status};
 use model::{Claim, Timestamp};
 use notation::units::human_duration;
 use std::time::Duration;
@@ -112,9 +112,9 @@ fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
 mod tests {
     use super::*;
     use crate::tests::swarm;
-    use model::moves::Leftover;
     use model::problem::Severity;
-    use model::standby::{Failover, Member};
+    use model::volume::moves::Leftover;
+    use model::volume::standby::{Failover, Member};
 
     const AGE: Option<Duration> = Some(Duration::from_secs(600));
 

@@ -8,7 +8,7 @@ use model::cluster::{JoinSecret, RootCa};
 use model::problem::Severity;
 use model::schedule::{JobRun, JobSchedule, RunState};
 use model::service::{Mode, RevisionCause, UpdateState};
-use model::volume_backup::{BACKUP_LABEL, Phase, Target, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, Phase, Target, VolumeBackupChange};
 use model::{Change, Cluster, ClusterSpec, Node, Proposal, ServiceSpec};
 use model::{Claim, ClaimState, DesiredState, Feature, NewTask, TaskState, TaskStatus};
 use std::sync::Arc;
@@ -472,7 +472,7 @@ fn a_standby_and_a_backup_with_its_age_are_offered_for_a_lost_host() {
     let store = swarm();
     let mut claim = Claim::clone(store.claim("data").unwrap());
     assert!(is_unprotected(&claim));
-    let member = model::standby::Member {
+    let member = model::volume::standby::Member {
         id: "m".into(),
         node: "n".into(),
         host: "w2".into(),
@@ -491,7 +491,7 @@ fn a_standby_and_a_backup_with_its_age_are_offered_for_a_lost_host() {
 fn a_deployer_sees_its_stack_without_the_reasons_of_volumes() {
     let (mut store, _) = with_service(Mode::default());
     set_node(&mut store, NodeState::Down);
-    let status = model::standby::Status {
+    let status = model::volume::standby::Status {
         volumes: vec!["data".into()],
         shortage: "bank_db".into(),
         ..Default::default()

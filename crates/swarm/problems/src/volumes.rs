@@ -1,13 +1,13 @@
 //! Claimed volumes and their backups.
 
 use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
-use leader::backups::{images, obstacle};
-use model::claim::LocalVolume;
-use model::copies::Doubt;
+use leader::volumes::backups::{images, obstacle};
 use model::problem::Problem;
-use model::restore::{advice, backup_command, import_command};
-use model::standby::{STANDBY_LABEL, Status};
-use model::volume_backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, VolumeBackups};
+use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, VolumeBackups};
+use model::volume::claim::LocalVolume;
+use model::volume::copies::Doubt;
+use model::volume::restore::{advice, backup_command, import_command};
+use model::volume::standby::{STANDBY_LABEL, Status};
 use model::{
     Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, Task, Timestamp,
 };
@@ -84,7 +84,7 @@ pub(crate) fn of_swarm(
 
 /// The problem of a swarm without claims, if any of its services needs them.
 pub fn claims_off<'a>(services: impl Iterator<Item = &'a Service>) -> Option<Problem> {
-    let names = model::claim::at_risk(services).join(", ");
+    let names = model::volume::claim::at_risk(services).join(", ");
     let text = format!(
         "volume claims are off, so these services can start on an empty volume of another host: {names}"
     );
@@ -183,7 +183,7 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
         return all;
     };
     if !backups.damage.is_empty() {
-        let (text, remedy) = model::volume_backup::damage_problem(volume, &backups.damage);
+        let (text, remedy) = model::volume::backup::damage_problem(volume, &backups.damage);
         all.push(Kind::VolumeBackupDamaged.warning(volume, text, remedy));
     }
     let mut add = |kind: Kind, text: String| {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use model::Timestamp;
-use model::volume_backup::Access;
+use model::volume::backup::Access;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::process::Stdio;

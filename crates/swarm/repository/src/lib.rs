@@ -22,7 +22,7 @@ pub use child::main;
 pub use retention::expired;
 
 use futures_util::future::BoxFuture;
-use model::volume_backup::Progress;
+use model::volume::backup::Progress;
 use model::{Labels, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;

@@ -7,7 +7,7 @@
 use crate::{Description, Inventory, Result};
 use model::Timestamp;
 use model::backup::S3Access;
-use model::volume_backup::{Access, KeyBytes, Location, Progress};
+use model::volume::backup::{Access, KeyBytes, Location, Progress};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;

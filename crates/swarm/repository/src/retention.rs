@@ -1,7 +1,7 @@
 //! Which backups a policy no longer keeps.
 
 use crate::Backup;
-use model::volume_backup::Retention;
+use model::volume::backup::Retention;
 use std::collections::BTreeSet;
 
 /// In nanoseconds.

@@ -8,7 +8,7 @@ mod restic;
 
 use crate::*;
 use images::tarball::{self, Entry, EntryKind};
-use model::volume_backup::{Access, KeyBytes, Location, Target};
+use model::volume::backup::{Access, KeyBytes, Location, Target};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;

@@ -5,7 +5,7 @@
 
 use crate::Mounter;
 use model::container::MountKind;
-use model::{ServiceSpec, stack, standby, volume_backup};
+use model::{ServiceSpec, stack, volume::backup as volume_backup, volume::standby};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 

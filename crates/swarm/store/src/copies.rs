@@ -1,9 +1,9 @@
-//! Reading the copies of volumes that nodes have; see [`model::copies`].
+//! Reading the copies of volumes that nodes have; see [`model::volume::copies`].
 
 use crate::Store;
 use crate::indexes::Indexes;
 use crate::tables::Tables;
-use model::copies::{Copies, Doubt, VolumeCopy};
+use model::volume::copies::{Copies, Doubt, VolumeCopy};
 use model::{Node, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Where the data of a volume without a claim is, and which stack owns a volume; see [`model::named_volumes`].
+//! Where the data of a volume without a claim is, and which stack owns a volume; see [`model::volume::named`].
 
 use crate::Store;
 use model::{Claim, ClaimState, Node, ServiceId, Task, stack};

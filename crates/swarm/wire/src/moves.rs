@@ -7,7 +7,7 @@ use crate::error::need;
 use crate::pb::objects::{self, move_change};
 use crate::pb::volume_moves::{self as pb, order, report};
 use model::MoveId;
-use model::moves::{
+use model::volume::moves::{
     Image, Leftover, Move, MoveChange, News, Order, Pass, Progress, Report, Source,
 };
 use std::sync::Arc;

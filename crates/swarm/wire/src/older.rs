@@ -3,7 +3,7 @@
 use crate::DecodeError;
 use crate::convert::Wire;
 use crate::pb::{volume_backups, volume_moves};
-use model::volume_orders::Orders;
+use model::volume::orders::Orders;
 
 /// The orders about moves. It has no keys.
 pub fn list_of_moves(orders: &Orders) -> volume_moves::Orders {

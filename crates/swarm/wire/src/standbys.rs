@@ -2,7 +2,7 @@
 
 use crate::convert::rules::{OrDefault, Required, Text};
 use crate::pb::{objects, volume_moves as pb};
-use model::standby::{
+use model::volume::standby::{
     CopyReport, CopyStatus, Failover, Fault, Job, Member, Orders, Peer, Policy, Primary, Report,
     Snapshot, Standby, StandbyChange, Standbys, Status, Volume,
 };

@@ -6,7 +6,7 @@ use crate::convert::rules::{OrDefault, Required, Rule};
 use crate::pb::volume_backups::{self as pb, report};
 use crate::pb::{log, objects};
 use model::Claim;
-use model::volume_backup::{
+use model::volume::backup::{
     Access, ClaimBackups, Failure, Location, News, Order, Policy, Progress, Report, Retention, Run,
     Saved, SnapshotOptions, Target, VolumeBackupChange, VolumeBackups,
 };

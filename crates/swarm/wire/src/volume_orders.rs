@@ -4,7 +4,7 @@ use crate::DecodeError;
 use crate::convert::Wire;
 use crate::error::need;
 use crate::pb::volume_orders::{self as pb, answer, from_leader, part};
-use model::volume_orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
+use model::volume::orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

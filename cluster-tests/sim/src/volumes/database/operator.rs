@@ -6,11 +6,11 @@ use crate::volumes::disk::{DEAD_DISK, Directory, Lease};
 use crate::volumes::network::Message;
 use model::backup::Recovery;
 use model::control::Write;
-use model::copies::{VolumeCopy, chain_after};
-use model::moves::retired_name;
-use model::restore::Import;
-use model::standby::STANDBY_LABEL;
-use model::volume_backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
+use model::volume::copies::{VolumeCopy, chain_after};
+use model::volume::moves::retired_name;
+use model::volume::restore::Import;
+use model::volume::standby::STANDBY_LABEL;
 use model::{
     Availability, Change, Claim, Mark, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec,
 };
@@ -109,7 +109,7 @@ impl World {
     pub(super) fn deploy(&mut self, replicas: u64) {
         let mut spec = ServiceSpec {
             name: "db".into(),
-            labels: self.labels.clone(),
+            labels: self.labels.clone().into(),
             ..ServiceSpec::default()
         };
         crate::volumes::workload::add_volumes(&mut spec);

@@ -9,7 +9,7 @@ use model::assignment::{AssignedTask, AssignmentChange, Assignments, Inventory};
 use model::backup::RecoveryChange;
 use model::{
     Change, ClaimState, DesiredState, NodeDescription, TaskId, TaskState, TaskStatus, Timestamp,
-    restore,
+    volume::restore,
 };
 
 /// The place in the network that has the sessions. Its links fail on their own, so the leader's verdict on a node says

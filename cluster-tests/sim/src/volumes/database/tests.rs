@@ -2,7 +2,7 @@
 
 use crate::Counts;
 
-/// The default number of seeds. `scripts/soak` runs more.
+/// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = 64;
 
 /// What the default seeds must contain.

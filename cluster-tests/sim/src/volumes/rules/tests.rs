@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::volumes::disk::{Lease, StandbyCopy};
-use model::standby::Member;
+use model::volume::standby::Member;
 
 /// Two hosts with the volume. The second has written to it last, and its task still runs.
 fn two_copies() -> Hosts {

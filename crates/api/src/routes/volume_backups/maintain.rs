@@ -9,7 +9,7 @@ use crate::{Api, ApiError};
 use api_types::volume_backup as types;
 use http::{Response, StatusCode};
 use model::control::Query;
-use model::volume_backup::{Access, IMAGES_REPOSITORY, Progress, VolumeBackupChange};
+use model::volume::backup::{Access, IMAGES_REPOSITORY, Progress, VolumeBackupChange};
 use std::sync::Arc;
 use tokio::sync::watch;
 

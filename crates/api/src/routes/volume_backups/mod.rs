@@ -23,7 +23,9 @@ use api_types::volume_backup as types;
 use http::{Response, StatusCode};
 use model::control::{Query, Write};
 use model::validate::is_volume_name;
-use model::volume_backup::{self, ClaimBackups, Location, Target, VolumeBackupChange};
+use model::volume::backup::{
+    self as volume_backup, ClaimBackups, Location, Target, VolumeBackupChange,
+};
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,7 +139,7 @@ pub(crate) async fn change(
 /// - Response 204
 pub(crate) async fn check_labels(call: Call) -> Result<Response<Body>, ApiError> {
     let mut labels: Labels = read_json(&call.headers, call.body).await?;
-    labels.retain(|key, _| model::volume_labels::is_volume_label(key));
+    labels.retain(|key, _| model::volume::labels::is_volume_label(key));
     own_labels::check(Labelled::Container, &labels, None)?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

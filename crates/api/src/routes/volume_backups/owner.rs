@@ -6,7 +6,7 @@ use crate::{Api, ApiError};
 use http::StatusCode;
 use model::control::Query;
 use model::validate::is_volume_name;
-use model::volume_backup::{Owner, Target};
+use model::volume::backup::{Owner, Target};
 
 /// The repositories that are read before a target is set. Each takes a process, and another swarm is in most of them.
 const MAX_SAMPLED: usize = 16;

@@ -16,7 +16,7 @@ use http_body_util::BodyExt;
 use model::actor::UserRole;
 use model::control::Query;
 use model::validate::is_volume_name;
-use model::volume_backup::{
+use model::volume::backup::{
     Access, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup, Target,
 };
 use model::{Feature, Node, NodeState};

@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Response, StatusCode};
 use model::Timestamp;
 use model::control::Query;
-use model::volume_backup::{Access, Owner, StoredBackup};
+use model::volume::backup::{Access, Owner, StoredBackup};
 use std::io;
 use tokio::sync::watch;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};

@@ -2,7 +2,7 @@
 //! side effects. All further operations use that descriptor, so the file that was checked is the file that is used.
 
 use model::Timestamp;
-use model::copies::Usage;
+use model::volume::copies::Usage;
 use rustix::fs::{Dir, FileType, Mode, OFlags, Stat};
 use rustix::io::Errno;
 use std::collections::BTreeSet;

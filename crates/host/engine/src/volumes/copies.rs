@@ -1,4 +1,4 @@
-//! The volumes of this host that are copies of claimed ones; see [`model::copies`].
+//! The volumes of this host that are copies of claimed ones; see [`model::volume::copies`].
 //!
 //! `<data root>/volumes/<name>/chain` has one mark on each line: the copy's own, and then those that it succeeds. It
 //! counts only if its first line is the mark in `claim`, which 0.3.0 changes alone. A retired copy has no `claim`.
@@ -6,8 +6,8 @@
 use super::mark::{MARK, WRITING};
 use super::{ANONYMOUS_LABEL, Volume};
 use crate::engine::Engine;
-use model::copies::{Usage, VolumeCopy};
-use model::named_volumes::NamedVolume;
+use model::volume::copies::{Usage, VolumeCopy};
+use model::volume::named::NamedVolume;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read};
@@ -24,7 +24,7 @@ const MAX_BYTES: u64 = 4096;
 
 /// Describes a copy as a retired volume whose name ends in `id`.
 pub(super) fn as_retired(mut volume: Volume, id: &str, damage: Option<&str>) -> Volume {
-    let retired = model::moves::retired_name(&volume.name, id);
+    let retired = model::volume::moves::retired_name(&volume.name, id);
     let (name, labels) = (
         std::mem::replace(&mut volume.name, retired),
         &mut volume.labels,

@@ -28,7 +28,7 @@ use area::{Area, Owner};
 use copier::Copier;
 use futures_util::future::BoxFuture;
 use model::Timestamp;
-use model::volume_backup::SnapshotOptions;
+use model::volume::backup::SnapshotOptions;
 use sandbox::HoldEnd;
 use std::fs::File;
 use std::io;

@@ -7,7 +7,7 @@ use engine::{
     VolumeMount,
 };
 use futures_util::TryStreamExt as _;
-use model::volume_backup::SnapshotOptions;
+use model::volume::backup::SnapshotOptions;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::fs;
 use std::io::{self, Read as _};

@@ -224,7 +224,10 @@ async fn a_complete_copy_is_retired_and_a_damaged_one_is_left_alone() {
     let retired = to.engine().volume_copies().unwrap();
     assert_eq!((retired.len(), &retired), (2, &before));
     for copy in retired {
-        assert_eq!(copy.name, model::moves::retired_name(&copy.volume, "whole"));
+        assert_eq!(
+            copy.name,
+            model::volume::moves::retired_name(&copy.volume, "whole")
+        );
         assert_eq!(
             fs::read_to_string(file(&to, &copy.name)).unwrap(),
             copy.volume
@@ -268,7 +271,7 @@ async fn a_damaged_copy_is_reported_until_a_round_and_retired_with_what_is_left(
     remove_data(&to);
     assert_fails(to.engine().reserve_standby("one", "second"), "is damaged");
     to.engine().retire_standby("one").unwrap();
-    let [data, logs] = ["data", "logs"].map(|it| model::moves::retired_name(it, "one"));
+    let [data, logs] = ["data", "logs"].map(|it| model::volume::moves::retired_name(it, "one"));
     assert_eq!(fs::read(file(&to, &logs)).unwrap(), b"logs");
     assert!(!file(&to, &data).exists());
     let labels = to.engine().volume(&data).unwrap().volume.labels;

@@ -1,10 +1,10 @@
 //! Mounts of a container.
 
 use super::{Invalid, cluster, first_duplicate, invalid, invalid_field, template};
-use crate::claim::CLAIM_LABEL;
 use crate::container::{
     BindOptions, ContainerSpec, MONITOR_SOCKET_LABEL, Mount, MountKind, TmpfsOptions, VolumeOptions,
 };
+use crate::volume::claim::CLAIM_LABEL;
 use notation::reason::Field;
 
 pub(super) fn mounts(mounts: &[Mount]) -> Result<(), Invalid> {

@@ -2,7 +2,7 @@
 
 use super::{Invalid, cluster, invalid, invalid_field, name, network, route, task};
 use crate::service::{Mode, ServiceSpec, UpdateConfig, validate_additions};
-use crate::volume_labels::is_volume_label;
+use crate::volume::labels::is_volume_label;
 use notation::reason::Field;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Backups of volumes.
 
 use super::*;
-use model::volume_backup::{BACKUP_LABEL, BEFORE_LABEL, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, VolumeBackupChange};
 
 fn with_command(spec: &mut ServiceSpec) {
     volume(spec, "shop_data");

@@ -209,7 +209,10 @@ fn exec_into_a_privileged_or_foreign_container() {
 #[test]
 fn stack_label_that_is_missing_foreign_or_changed() {
     let world = World::with([web(|_| {})]);
-    refused(world.create(web(|s| s.labels.clear())), STACK_LABEL);
+    refused(
+        world.create(web(|s| s.labels.edit(model::Labels::clear))),
+        STACK_LABEL,
+    );
     refused(world.create(service("bank", "web", |_| {})), STACK_LABEL);
     refused(
         world.update(web(|s| s.labels = of_stack("bank").into())),

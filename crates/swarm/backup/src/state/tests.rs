@@ -1,6 +1,6 @@
 use super::*;
 use crate::{open_target, repositories, repository_access};
-use model::volume_backup::Location;
+use model::volume::backup::Location;
 use std::fs;
 
 const PASSPHRASE: &str = "right";

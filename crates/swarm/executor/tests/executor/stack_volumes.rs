@@ -7,8 +7,8 @@ use engine::VolumeRequest;
 use executor::SecretsAndConfigs;
 use model::actor::STACK_LABEL;
 use model::container::{Mount, MountKind};
-use model::moves::Leftover;
 use model::stack::SHARED_LABEL;
+use model::volume::moves::Leftover;
 use model::{Claim, ClaimState};
 use std::sync::Arc;
 

@@ -1,10 +1,10 @@
 //! The headers and the body of a message in each format. No header has a user's text.
 
 use super::{MAX_TEXT_BYTES, shortened};
-use model::claim::CLAIM_LABEL;
 use model::notify::{Format, Message, Notice};
-use model::standby::STANDBY_LABEL;
-use model::volume_backup::BACKUP_LABEL;
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::claim::CLAIM_LABEL;
+use model::volume::standby::STANDBY_LABEL;
 use notation::text::printable;
 use notation::time::format_nanos;
 use serde_json::{Value, json};

@@ -1,11 +1,11 @@
 //! Volume claims: turning them on, and making or releasing one.
 
 use super::{Planned, Rejected, not_found, precondition};
-use crate::copies::settle_all;
 use crate::recovery::dismiss;
+use crate::volumes::copies::settle_all;
 use model::control::Written;
-use model::copies::{VolumeCopy, chain};
-use model::standby::StandbyChange;
+use model::volume::copies::{VolumeCopy, chain};
+use model::volume::standby::StandbyChange;
 use model::{Change, Claim, ClaimState, Feature, Intent, Mark, NodeId, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
@@ -33,7 +33,7 @@ pub(super) fn adopt(view: &Store) -> Result<Vec<Change>, Rejected> {
                 "service {service} on {host} and service {} on {} have different volumes that are both named {volume}, and a claim is for one: give one of the mounts another name, or the label {}=false",
                 other.service,
                 other.host,
-                model::claim::CLAIM_LABEL
+                model::volume::claim::CLAIM_LABEL
             ));
         }
         claims.entry(volume.clone()).or_insert(claim);
@@ -165,7 +165,7 @@ pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected
         return precondition(format!(
             "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', {}, or use --force, after which their tasks wait until you restore or release them",
             volumes.join(", "),
-            model::restore::advice("VOLUME")
+            model::volume::restore::advice("VOLUME")
         ));
     }
     Ok(())

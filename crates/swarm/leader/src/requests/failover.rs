@@ -2,9 +2,9 @@
 
 use super::moves::{known_claim, refuse_if};
 use super::{Planned, RequestContext, precondition};
-use crate::standbys::{misfit, unsuited};
+use crate::volumes::standbys::{misfit, unsuited};
 use model::control::Written;
-use model::standby::{STANDBY_LABEL, StandbyChange};
+use model::volume::standby::{STANDBY_LABEL, StandbyChange};
 use model::{Change, Intent, MoveId, NodeId, NodeState};
 
 pub(super) fn begin(

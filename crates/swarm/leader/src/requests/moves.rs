@@ -1,9 +1,9 @@
 //! Requests to move a volume, and to cancel a move.
 
 use super::{Planned, Rejected, RequestContext, not_found, precondition};
-use crate::moves::{IF_FAILED, absence, must_keep_running, unavailability};
+use crate::volumes::moves::{IF_FAILED, absence, must_keep_running, unavailability};
 use model::control::{ControlError, Written};
-use model::moves::{Fault, Move, MoveChange};
+use model::volume::moves::{Fault, Move, MoveChange};
 use model::{Change, Claim, ClaimState, Intent, MoveId, Node, NodeId, NodeState, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
@@ -59,7 +59,7 @@ pub(super) fn begin(
         return precondition(format!(
             "node {} {state}, and it has the volume: bring it back, or {}",
             claim.host,
-            model::restore::advice(volume)
+            model::volume::restore::advice(volume)
         ));
     };
     let volumes = scheduler::tied_volumes(view, claim);
@@ -147,6 +147,6 @@ pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
         ));
     };
     let (id, error) = (it.id.clone(), Move::CANCELED.into());
-    let fail = crate::moves::failure(context.view, id, Fault::Canceled, error);
+    let fail = crate::volumes::moves::failure(context.view, id, Fault::Canceled, error);
     Ok((vec![Change::Move(fail)], Written::Done))
 }

@@ -2,11 +2,11 @@
 
 use super::moves::known_claim;
 use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition};
-use crate::backups::{images, refusal};
+use crate::volumes::backups::{images, refusal};
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::Written;
-use model::volume_backup::{IMAGES_REPOSITORY, VolumeBackupChange};
-use model::volume_labels::is_volume_label;
+use model::volume::backup::{IMAGES_REPOSITORY, VolumeBackupChange};
+use model::volume::labels::is_volume_label;
 use model::{Change, Feature, ServiceSpec, validate};
 use store::Store;
 

@@ -7,11 +7,11 @@ mod times;
 
 use super::claims::{db, mounting, on};
 use super::*;
-use crate::backups::{
+use crate::volumes::backups::{
     DOWN_LIMIT, NotOrdered, PROGRESS_PAUSE, RUNS_PER_NODE, STALL_LIMIT, orders, report,
 };
 use model::Feature;
-use model::volume_backup::{
+use model::volume::backup::{
     BACKUP_LABEL, BEFORE_LABEL, ClaimBackups, Location, News, Order, Phase, Policy, Progress,
     Report, Retention, SNAPSHOT_LABEL, Saved, Target, VolumeBackupChange,
 };
@@ -329,7 +329,7 @@ fn a_move_waits_for_the_run_and_the_next_one_is_on_the_new_node() {
     let prune = h.backup_report("data", at(Phase::Pruning, 0));
     assert_eq!(h.ask_move("data", Some("b")), "");
     let moving = h.store.claim("data").unwrap().moving().unwrap();
-    assert_eq!(moving.phase, model::moves::Phase::Waiting);
+    assert_eq!(moving.phase, model::volume::moves::Phase::Waiting);
     h.tell_backup("data", stored());
     assert_eq!(report(&h.store, h.now, &"a".into(), prune), Err(NotOrdered));
     assert_eq!(h.ask_backup("data"), "");

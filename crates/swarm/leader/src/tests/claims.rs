@@ -370,7 +370,7 @@ fn claims_stay_off_while_the_host_of_an_idle_services_volume_is_unknown() {
     let mut harness = Harness::new(&["a", "b"]);
     let id = harness.start(db(0));
     let services = harness.store.services().map(AsRef::as_ref);
-    assert_eq!(model::claim::at_risk(services), ["db"]);
+    assert_eq!(model::volume::claim::at_risk(services), ["db"]);
     let refusal = harness.set_volume_claims(true).unwrap_err().to_string();
     assert!(refusal.contains("service db has no task"), "{refusal}");
     harness.update(&id, on(&db(0), "b")).unwrap();

@@ -4,7 +4,7 @@ mod doubts;
 
 use super::claims::{db, harness_with_db, mounting};
 use super::*;
-use model::copies::{Copies, VolumeCopy};
+use model::volume::copies::{Copies, VolumeCopy};
 use model::{Availability, Claim};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
@@ -31,7 +31,7 @@ impl Harness {
             list: list.into(),
             named: None,
         };
-        let change = crate::copies::report(&self.store, &node.into(), &copies);
+        let change = crate::volumes::copies::report(&self.store, &node.into(), &copies);
         self.write(Vec::from_iter(change));
         self.settle();
     }
@@ -355,7 +355,7 @@ fn a_full_chain_makes_room_for_the_chosen_copy() {
     let (mut h, id) = harness_with_db();
     h.enable_copies();
     h.scale(&id, 0);
-    for number in 0..=model::copies::MAX_CHAIN {
+    for number in 0..=model::volume::copies::MAX_CHAIN {
         h.choose("a", &format!("import{number}")).unwrap();
     }
     h.has("b", &[copy("left", &[])]);

@@ -115,7 +115,7 @@ fn refusals_name_no_service_of_another_stack() {
     }));
     harness.settle();
     let publish = Write::CreateService(Arc::new(ServiceSpec {
-        labels: of_shop,
+        labels: of_shop.into(),
         ..publishing("shop_web")
     }));
     let (state, limits) = (harness.store.clone(), Limits::default());

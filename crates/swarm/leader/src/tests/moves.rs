@@ -6,10 +6,10 @@ mod services;
 
 use super::claims::{db, harness_with_db, mounting, on};
 use super::*;
-use crate::moves::{MOVES_PER_NODE, PAUSE_LIMIT, orders, report};
-use model::moves::{Move, MoveChange, News, Order, Pass, Phase, Progress, Report};
+use crate::volumes::moves::{MOVES_PER_NODE, PAUSE_LIMIT, orders, report};
 use model::service::{UpdateConfig, UpdateOrder, UpdateState};
 use model::task::{ResourceRequirements, RestartCondition, RestartPolicy};
+use model::volume::moves::{Move, MoveChange, News, Order, Pass, Phase, Progress, Report};
 use model::{Availability, Claim};
 
 pub(super) fn copied(pass: Pass) -> News {

@@ -3,12 +3,12 @@
 use super::claims::{db, on};
 use super::*;
 use model::Feature;
-use model::copies::{Copies, VolumeCopy};
-use model::named_volumes::{NamedVolume, NamedVolumes};
 use model::network::{Port, Protocol, PublishMode};
 use model::service::EndpointSpec;
 use model::task::Placement;
-use model::volume_backup::BACKUP_LABEL;
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::copies::{Copies, VolumeCopy};
+use model::volume::named::{NamedVolume, NamedVolumes};
 
 fn labelled(mut spec: ServiceSpec) -> ServiceSpec {
     spec.labels.insert(BACKUP_LABEL.into(), "every=1h".into());
@@ -39,7 +39,7 @@ impl Harness {
                 list: volumes.collect(),
             }),
         };
-        let change = crate::copies::report(&self.store, &node.into(), &copies);
+        let change = crate::volumes::copies::report(&self.store, &node.into(), &copies);
         self.write(Vec::from_iter(change));
         self.settle();
     }

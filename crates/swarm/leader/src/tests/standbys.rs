@@ -8,12 +8,12 @@ mod remedies;
 use super::claims::{db, harness_with_db, mounting, on};
 use super::moves::copied;
 use super::*;
-use crate::standbys::Coordinator;
-use model::moves::{Order, Pass};
-use model::standby::{
+use crate::volumes::standbys::Coordinator;
+use model::task::{RestartCondition, RestartPolicy};
+use model::volume::moves::{Order, Pass};
+use model::volume::standby::{
     CopyReport, Job, Orders, Report, STANDBY_LABEL, Snapshot, StandbyChange, Standbys, Status,
 };
-use model::task::{RestartCondition, RestartPolicy};
 use model::{Claim, Feature, StandbyId};
 
 const SECOND: Duration = Duration::from_secs(1);

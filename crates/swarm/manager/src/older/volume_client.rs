@@ -3,7 +3,7 @@
 use crate::LeaderMessages;
 use crate::volume_orders::answers::{Outbound, Queue, Take};
 use futures_util::stream::StreamExt;
-use model::volume_orders::{Answer, FromLeader, Orders, Part, Report, STANDBY_ANSWER_LIMIT};
+use model::volume::orders::{Answer, FromLeader, Orders, Part, Report, STANDBY_ANSWER_LIMIT};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;

@@ -2,7 +2,7 @@
 
 use crate::volume_orders::{VolumeService, release};
 use futures_util::stream::{BoxStream, StreamExt};
-use model::volume_orders::{Answer, Orders, Part};
+use model::volume::orders::{Answer, Orders, Part};
 use std::future::ready;
 use std::sync::Arc;
 use tokio_stream::wrappers::WatchStream;

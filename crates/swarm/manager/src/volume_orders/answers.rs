@@ -1,7 +1,7 @@
 //! Gets each part of a node's report answered once in a call.
 
 use futures_util::future::BoxFuture;
-use model::volume_orders::{Answer, FromLeader, Part, Report};
+use model::volume::orders::{Answer, FromLeader, Part, Report};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,8 +80,8 @@ async fn closed(mut reports: watch::Receiver<Report>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::copies::Copies;
-    use model::standby;
+    use model::volume::copies::Copies;
+    use model::volume::standby;
     use test_support::in_time;
     use tokio::sync::oneshot;
 

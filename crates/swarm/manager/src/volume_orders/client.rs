@@ -4,7 +4,7 @@ use crate::Connector;
 use crate::connector::MAX_MESSAGE_BYTES;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt};
-use model::volume_orders::{FromLeader, Orders, Report};
+use model::volume::orders::{FromLeader, Orders, Report};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::sync::CancellationToken;

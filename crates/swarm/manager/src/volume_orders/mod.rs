@@ -1,4 +1,4 @@
-//! Runs [`leader::volume_orders`] while this manager leads: sends each node its orders about volumes, and answers the
+//! Runs [`leader::volumes::orders`] while this manager leads: sends each node its orders about volumes, and answers the
 //! parts of its report.
 
 pub(crate) mod answers;
@@ -16,10 +16,10 @@ use crate::control::LocalControl;
 use crate::driver::ProposalError;
 use crate::mailboxes::Mailboxes;
 use futures_util::future::BoxFuture;
-use leader::volume_orders::{Decision, Now, Planner};
+use leader::volumes::orders::{Decision, Now, Planner};
 use model::NodeId;
-use model::standby::Status;
-use model::volume_orders::{Answer, Orders, Part, STANDBY_ANSWER_LIMIT};
+use model::volume::orders::{Answer, Orders, Part, STANDBY_ANSWER_LIMIT};
+use model::volume::standby::Status;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;

@@ -6,7 +6,7 @@ use crate::control::LocalControl;
 use crate::control::forward::not_leading;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use model::NodeId;
-use model::volume_orders::{FromLeader, Orders, Report};
+use model::volume::orders::{FromLeader, Orders, Report};
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;

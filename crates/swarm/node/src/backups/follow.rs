@@ -5,8 +5,8 @@ use super::run::{Identity, Run, Terms};
 use super::{Backups, images};
 use crate::volume_link::VolumeLink;
 use async_impl::async_impl;
-use model::volume_backup::{Access, IMAGES_REPOSITORY, Order, Phase, Report};
-use model::{BackupRunId, ClusterId, volume_orders};
+use model::volume::backup::{Access, IMAGES_REPOSITORY, Order, Phase, Report};
+use model::{BackupRunId, ClusterId, volume::orders as volume_orders};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -147,7 +147,7 @@ impl Backups {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::volume_backup::{Retention, SnapshotOptions};
+    use model::volume::backup::{Retention, SnapshotOptions};
     use model::{Claim, ClaimState, Meta};
     use std::cell::RefCell;
 
@@ -167,7 +167,7 @@ mod tests {
             node: "node".into(),
             host: String::new(),
             service: String::new(),
-            task: "mark".into(),
+            mark: "mark".into(),
             follows: Vec::new(),
             state: ClaimState::Marked,
             moved: None,

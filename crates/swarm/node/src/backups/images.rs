@@ -7,9 +7,9 @@
 use super::Backups;
 use engine::Engine;
 use futures_util::future::BoxFuture;
-use leader::backups::images::CHECK_PERIOD;
+use leader::volumes::backups::images::CHECK_PERIOD;
 use model::Timestamp;
-use model::volume_backup::{Access, News};
+use model::volume::backup::{Access, News};
 use repository::{Backup, Description, ErrorKind, Inventory, OnProgress, Source};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

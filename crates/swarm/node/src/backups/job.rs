@@ -4,7 +4,7 @@ use super::turns::Turn;
 use async_trait::async_trait;
 use futures_util::future::{BoxFuture, join_all};
 use model::BackupRunId;
-use model::volume_backup::{News, Phase, Progress, Report};
+use model::volume::backup::{News, Phase, Progress, Report};
 use repository::OnProgress;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

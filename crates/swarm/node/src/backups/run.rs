@@ -5,7 +5,9 @@ use super::job::{Job, Owner, Part};
 use super::turns::Turn;
 use engine::{Engine, Snapshot, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
-use model::volume_backup::{Access, News, Phase, Retention, Saved, SnapshotOptions, local_lineage};
+use model::volume::backup::{
+    Access, News, Phase, Retention, Saved, SnapshotOptions, local_lineage,
+};
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
 use repository::{Description, OnProgress, Source};

@@ -1,11 +1,11 @@
 //! Tells each leader which copies of claimed volumes this node has, and which other named volumes.
 
-use super::{Moves, blocking};
+use super::{Moves, with_engine};
 use crate::volume_link::Reported;
 use engine::Engine;
-use model::copies::{Copies, MAX_COPIES, Usage, VolumeCopy, bounded};
-use model::named_volumes::{NamedVolume, NamedVolumes};
-use model::volume_orders::Part;
+use model::volume::copies::{Copies, MAX_COPIES, Usage, VolumeCopy, bounded};
+use model::volume::named::{NamedVolume, NamedVolumes};
+use model::volume::orders::Part;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -63,7 +63,7 @@ impl Moves {
             changes.mark_unchanged();
             let began = Instant::now();
             // The other loop logs the error.
-            let mut all = blocking(&self.engine, measure).await.unwrap_or_default();
+            let mut all = with_engine(&self.engine, measure).await.unwrap_or_default();
             if renewed.elapsed() < LONGEST_PERIOD {
                 keep_reported(&mut all, &measured.borrow());
             } else {
@@ -88,7 +88,7 @@ impl Moves {
         loop {
             changes.mark_unchanged();
             let began = Instant::now();
-            let listed = blocking(&self.engine, list).await;
+            let listed = with_engine(&self.engine, list).await;
             let (rest, has_failed) = (began.elapsed() * LIST_REST, listed.is_err());
             let usage = measured.borrow_and_update().clone();
             match listed {

@@ -3,7 +3,7 @@
 use super::receive::{Ordered, await_last, relay};
 use super::{Key, Moves};
 use engine::{Engine, Transfer};
-use model::moves::Pass;
+use model::volume::moves::Pass;
 use peers::VolumeConnection;
 use std::io;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl Moves {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::moves::Source;
+    use model::volume::moves::Source;
 
     #[tokio::test]
     async fn the_first_pass_never_runs_while_the_last_one_is_ordered() {

@@ -1,9 +1,9 @@
 //! The target of a move: it pulls rounds of the volume from the source, and reports how far it is.
 
 use super::send::socket_pair;
-use super::{CONNECT_LIMIT, Key, Moves, Resumption, blocking, unreachable};
+use super::{CONNECT_LIMIT, Key, Moves, Resumption, unreachable, with_engine};
 use engine::{Engine, IncomingCopy, Transfer};
-use model::moves::{Image, News, Pass, Progress, Source};
+use model::volume::moves::{Image, News, Pass, Progress, Source};
 use peers::{MoveStream, VolumeConnection};
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -94,7 +94,7 @@ impl Moves {
         ));
         let task = isolation::plain::spawn(async move {
             let received = moves.receive(&key, &order, &images, &copy, &shared).await;
-            if let Err(error) = blocking(&moves.engine, move |_| copy.discard()).await {
+            if let Err(error) = with_engine(&moves.engine, move |_| copy.discard()).await {
                 tracing::warn!(volume = key.1, %error, "cannot delete the temporary copy of a volume");
             }
             let news = match received {
@@ -130,7 +130,7 @@ impl Moves {
             false => engine.make_vacant(&volume).map(|()| false),
         };
         // The previous daemon may have reported it, so the claim may already be here.
-        if blocking(&self.engine, has_copy).await? {
+        if with_engine(&self.engine, has_copy).await? {
             return Ok(());
         }
         tokio::select! {
@@ -237,7 +237,7 @@ impl Moves {
         transfer: &Transfer,
         work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let mut work = std::pin::pin!(blocking(&self.engine, work));
+        let mut work = std::pin::pin!(with_engine(&self.engine, work));
         let mut reported = Progress::default();
         loop {
             let report = async {

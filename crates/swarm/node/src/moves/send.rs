@@ -1,9 +1,9 @@
 //! The source of a move: it serves a volume only to the node that the leader's order names.
 
-use super::{Key, blocking, key};
+use super::{Key, key, with_engine};
 use async_impl::async_impl;
 use engine::{Engine, MoveSource};
-use model::moves::{Order, Pass};
+use model::volume::moves::{Order, Pass};
 use model::{Claim, NodeId};
 use peers::{MoveStream, VolumeSource};
 use std::collections::BTreeMap;
@@ -87,7 +87,7 @@ impl Grants {
             executor::check_no_global_task(engine, &claim.volume)?;
             engine.prepare_leaving(&claim.volume, pass == Pass::Last)
         };
-        blocking(&self.engine, prepare).await?;
+        with_engine(&self.engine, prepare).await?;
         self.granted.send_modify(|all| {
             let grant = all.entry(key.clone()).or_insert_with(|| Grant {
                 target,

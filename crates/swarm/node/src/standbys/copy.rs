@@ -1,12 +1,12 @@
 //! Keeps one standby copy: fetches its rounds, reads it back, and reserves it for a move or a failover.
 
 use super::{StandbyState, plain};
-use crate::moves::{CONNECT_LIMIT, Moves, Resumption, blocking, copied, relay, unreachable};
+use crate::moves::{CONNECT_LIMIT, Moves, Resumption, copied, relay, unreachable, with_engine};
 use engine::{Engine, ReadBack, StandbyCopy, Transfer, boot_time};
 use futures_util::future::join_all;
 use model::MoveId;
-use model::moves::{News, Pass};
-use model::standby::{Job, Standby};
+use model::volume::moves::{News, Pass};
+use model::volume::standby::{Job, Standby};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -112,7 +112,7 @@ impl Keeper {
         loop {
             sleep(pause).await;
             let id = self.order.borrow().primary.copy.to_string();
-            let read = blocking(&self.moves.engine, move |engine| {
+            let read = with_engine(&self.moves.engine, move |engine| {
                 Ok((engine.read_back_standby(&id, &mut state)?, state))
             });
             (pause, state) = match read.await {
@@ -193,7 +193,7 @@ impl Keeper {
         kept: Option<&MoveId>,
     ) -> io::Result<Option<StandbyCopy>> {
         let (id, kept) = (order.primary.copy.to_string(), kept.map(MoveId::to_string));
-        blocking(&self.moves.engine, move |engine| {
+        with_engine(&self.moves.engine, move |engine| {
             let mut copy = engine.standby_copies()?.into_iter().find(|it| it.id == id);
             let other = copy.as_mut().filter(|it| it.reserved_for != kept);
             if let Some(mark) = other.and_then(|it| it.reserved_for.take()) {
@@ -207,7 +207,7 @@ impl Keeper {
     async fn reserve(&self, order: &Standby, mark: &MoveId) -> io::Result<()> {
         let (id, mark) = (order.primary.copy.clone(), mark.clone());
         let is_failover = matches!(order.job, Job::Reserve(_));
-        blocking(&self.moves.engine, move |engine| match is_failover {
+        with_engine(&self.moves.engine, move |engine| match is_failover {
             true => engine.reserve_for_failover(id.as_str(), mark.as_str()),
             false => engine.reserve_standby(id.as_str(), mark.as_str()),
         })
@@ -360,7 +360,7 @@ impl Keeper {
                     .with_progress(&(id.clone(), first.clone()), pass, transfer, receive)
                     .await?
             }
-            None => blocking(&self.moves.engine, receive).await?,
+            None => with_engine(&self.moves.engine, receive).await?,
         }
         // The primary should still get the last bytes.
         drop(timeout(FIRST_RETRY, &mut relay).await);

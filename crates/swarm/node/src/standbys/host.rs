@@ -3,12 +3,12 @@
 use super::last_round::{LastRounds, Progress};
 use super::stored;
 use crate::disk_space::is_disk_failure;
-use crate::moves::{Grants, ORDER_WAIT, blocking, socket_pair};
+use crate::moves::{Grants, ORDER_WAIT, socket_pair, with_engine};
 use async_impl::async_impl;
 use engine::{Engine, Lease, RoundOptions, StandbySource, VolumeMark, boot_time};
 use futures_util::future::join_all;
-use model::standby::lease::Leases;
-use model::standby::{Fault, Orders, Primary, Volume};
+use model::volume::standby::lease::Leases;
+use model::volume::standby::{Fault, Orders, Primary, Volume};
 use model::{NodeId, StandbyId};
 use std::collections::BTreeMap;
 use std::io;
@@ -165,7 +165,7 @@ impl StandbyState {
         let known = isolation::lock(&self.stored).take();
         let (file, node, new) = (self.file.clone(), self.node.clone(), orders.clone());
         let is_stored = known.as_ref() == Some(&orders)
-            || blocking(&self.engine, move |_| stored::write(&file, &node, &new)).await?;
+            || with_engine(&self.engine, move |_| stored::write(&file, &node, &new)).await?;
         *isolation::lock(&self.stored) = is_stored.then_some(orders);
         Ok(())
     }
@@ -226,7 +226,7 @@ impl StandbyState {
         if !has_stopped {
             return self.enforce(&group.term).await;
         }
-        let leased = blocking(&self.engine, Engine::leased_volumes).await?;
+        let leased = with_engine(&self.engine, Engine::leased_volumes).await?;
         Ok(group.volumes.iter().all(|it| leased.contains(&it.name)))
     }
 
@@ -235,7 +235,7 @@ impl StandbyState {
         let unordered = || io::Error::other("it has no order to send these volumes to this node");
         let admitted = timeout(ORDER_WAIT, self.admit(node, &id, &request)).await;
         let group = admitted.ok().flatten().ok_or_else(unordered)?;
-        let group = blocking(&self.engine, move |engine| {
+        let group = with_engine(&self.engine, move |engine| {
             check_volumes(engine, &group).map(|()| group)
         })
         .await?;

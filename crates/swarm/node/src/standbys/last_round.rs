@@ -4,7 +4,7 @@ use super::{CALL_LIMIT, StandbyState};
 use engine::boot_time;
 use futures_util::future::join_all;
 use model::StandbyId;
-use model::standby::{Peer, Primary};
+use model::volume::standby::{Peer, Primary};
 use peers::Peers;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl LastRounds {
         });
     }
 
-    /// See [`model::standby::Report::complete`].
+    /// See [`model::volume::standby::Report::complete`].
     pub(super) fn complete(&self) -> Vec<StandbyId> {
         let sent = self.sent.borrow();
         let complete = sent.iter().filter(|(_, it)| **it == Progress::Complete);
@@ -84,7 +84,7 @@ impl LastRounds {
             .send_modify(|all| all.retain(|copy, _| is_kept(copy)));
     }
 
-    /// See [`model::standby::Report::unconfirmed`].
+    /// See [`model::volume::standby::Report::unconfirmed`].
     pub(super) fn is_unconfirmed(&self, copy: &StandbyId) -> bool {
         let fetched = self.fetched.borrow().get(copy).copied();
         fetched.is_none_or(|it| it.began <= it.offered)

@@ -1,10 +1,10 @@
 //! A move to a standby whose rounds fail. Live rounds need no snapshot, so neither room for one nor a freeze. The
 //! source serves them under the same order, and the standby's copy stays as it is.
 
-use crate::moves::{Moves, blocking};
+use crate::moves::{Moves, with_engine};
 use model::MoveId;
-use model::moves::Source;
-use model::standby::{Job, Standby};
+use model::volume::moves::Source;
+use model::volume::standby::{Job, Standby};
 use tokio::sync::watch;
 
 /// Added to the error of a full disk.
@@ -13,7 +13,7 @@ const IF_FULL: &str = ". The target also has a standby copy, which is deleted if
 /// Whether an earlier daemon has completed the move's last pass for one of the volumes.
 pub(super) async fn is_sealed(moves: &Moves, order: &Standby, id: &MoveId) -> bool {
     let (id, volumes) = (id.clone(), order.volumes.clone());
-    let has_one = blocking(&moves.engine, move |engine| {
+    let has_one = with_engine(&moves.engine, move |engine| {
         // After an error, the pass that follows reports it.
         Ok((volumes.iter()).any(|it| engine.has_copy(id.as_str(), it).unwrap_or(false)))
     });

@@ -4,7 +4,7 @@
 //! granting, and how a primary never forgets a standby.
 
 use model::NodeId;
-use model::standby::Orders;
+use model::volume::standby::Orders;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
@@ -57,9 +57,9 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::moves::Image;
     use model::service::RegistryAuth;
-    use model::standby::{Job, Peer, Standby};
+    use model::volume::moves::Image;
+    use model::volume::standby::{Job, Peer, Standby};
 
     #[test]
     fn stored_orders_have_no_credentials_and_count_only_whole_and_for_their_node() {

@@ -62,6 +62,12 @@ impl From<SwarmError> for ControlError {
     }
 }
 
+impl From<isolation::Unfinished> for SwarmError {
+    fn from(why: isolation::Unfinished) -> Self {
+        SwarmError::refused(why)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

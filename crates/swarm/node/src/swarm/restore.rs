@@ -18,7 +18,7 @@ use engine::Engine;
 use manager::{Connector, Manager};
 use model::node::ManagerStatus;
 use model::snapshot::Snapshot;
-use model::volume_backup::Location;
+use model::volume::backup::Location;
 use model::{Availability, Cluster, NodeId, Timestamp};
 use pki::Identity;
 use pki::random::{self, OsIds};
@@ -91,7 +91,8 @@ impl Swarm {
         engine: &Engine,
     ) -> Result<Restored, SwarmError> {
         let archive = request.archive;
-        let (_, saved) = blocking(move || read(&archive)).await?;
+        let (_, saved) =
+            isolation::plain::blocking::<_, SwarmError>(move || read(&archive)).await?;
         // A clone has a new ID, but keeps the original's time of creation.
         let is_from_backup = |own: &Arc<Cluster>| {
             own.backups.recovery.is_some()
@@ -132,7 +133,8 @@ impl Swarm {
         let _turn = self.inner.changing.lock().await;
         self.must_be_outside()?;
         let archive = std::mem::take(&mut request.archive);
-        let (mut saved, cluster) = blocking(move || read(&archive)).await?;
+        let (mut saved, cluster) =
+            isolation::plain::blocking::<_, SwarmError>(move || read(&archive)).await?;
         let listener = manager::listen(&request.listen.to_string()).await;
         let listener = listener.map_err(SwarmError::refused)?;
         let listen = listener.local_addr().map_err(SwarmError::refused)?;
@@ -256,7 +258,7 @@ impl Swarm {
         stored.map_err(SwarmError::refused)?;
         let raft = state.raft.as_ref().expect("a manager has a Raft state");
         let raft = raft_config(config, &identity, &state.advertise_addr, raft);
-        blocking(move || {
+        isolation::plain::blocking::<_, SwarmError>(move || {
             let bytes = wire::log::encode_snapshot(&snapshot);
             consensus::seed_group(&raft, snapshot.index, &bytes).map_err(SwarmError::refused)
         })
@@ -293,13 +295,6 @@ pub(super) fn connector_as(manager: &Manager, node: &NodeId) -> Option<Connector
     let issued = manager_of(&cluster, node).and_then(|it| credentials(it.identity));
     let failed = |error: &SwarmError| tracing::warn!(%node, %error, "a former manager may refuse its removal");
     issued.inspect_err(failed).ok().map(Connector::new)
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SwarmError> + Send + 'static,
-) -> Result<T, SwarmError> {
-    let done = isolation::plain::spawn_blocking(work).await;
-    done.map_err(SwarmError::refused)?
 }
 
 fn read(archive: &[u8]) -> Result<(Snapshot, Arc<Cluster>), SwarmError> {

@@ -2,7 +2,7 @@
 
 use super::*;
 use model::backup::{BackupChange, S3Access, Schedule, Setup};
-use model::volume_backup::Location;
+use model::volume::backup::Location;
 use test_support::{eventually, in_time};
 
 const PASSPHRASE: &str = "a long passphrase";

@@ -4,9 +4,9 @@ use super::world::{SECOND, World, config, force, image, restart};
 use crate::{claims_to_adopt, silence_reason};
 use model::container::{Mount, MountKind};
 use model::feature::Release;
-use model::moves::{MoveChange, Pass, Phase, Progress};
 use model::service::{UpdateOrder, UpdateState};
 use model::task::{ContainerStatus, RestartCondition};
+use model::volume::moves::{MoveChange, Pass, Phase, Progress};
 use model::{
     Availability, Change, Claim, ClaimState, DesiredState, Mode, NodeState, ServiceSpec, TaskState,
     TaskStatus,

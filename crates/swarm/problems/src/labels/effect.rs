@@ -3,11 +3,11 @@
 use super::{about, names, split};
 use crate::Kind;
 use crate::volumes::{SET_TARGET, TURN_ON};
-use model::claim::{CLAIM_LABEL, LocalVolume};
 use model::container::{Mount, MountKind};
 use model::problem::Problem;
-use model::standby::STANDBY_LABEL;
-use model::volume_backup::BACKUP_LABEL;
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::claim::{CLAIM_LABEL, LocalVolume};
+use model::volume::standby::STANDBY_LABEL;
 use model::{Feature, Service};
 use scheduler::Mounter;
 use store::Store;

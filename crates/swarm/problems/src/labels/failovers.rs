@@ -2,9 +2,9 @@
 
 use super::{about, names};
 use crate::Kind;
-use model::claim::CLAIM_LABEL;
 use model::problem::Problem;
-use model::standby::{Policy, STANDBY_LABEL};
+use model::volume::claim::CLAIM_LABEL;
+use model::volume::standby::{Policy, STANDBY_LABEL};
 use model::{Availability, Node, ServiceSpec, constraint};
 use scheduler::{Mounter, VolumeGroups};
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 
 use super::{about, names};
 use crate::Kind;
-use model::claim::CLAIM_LABEL;
 use model::problem::Problem;
+use model::volume::claim::CLAIM_LABEL;
 use model::{Claim, Node, NodeId, Service};
 use scheduler::Mounter;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,14 +3,15 @@
 use super::*;
 use crate::tests::{apply, swarm};
 use model::actor::STACK_LABEL;
-use model::claim::CLAIM_LABEL;
 use model::container::{Mount, MountKind, VolumeOptions};
-use model::copies::Copies;
-use model::named_volumes::{NamedVolume, NamedVolumes};
 use model::node::ManagerStatus;
-use model::standby::{Member, STANDBY_LABEL, StandbyChange, Standbys};
 use model::task::Placement;
-use model::volume_backup::VolumeBackupChange;
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::backup::VolumeBackupChange;
+use model::volume::claim::CLAIM_LABEL;
+use model::volume::copies::Copies;
+use model::volume::named::{NamedVolume, NamedVolumes};
+use model::volume::standby::{Member, STANDBY_LABEL, StandbyChange, Standbys};
 use model::{Change, Claim, ClaimState, Feature, Mode};
 use std::sync::Arc;
 

@@ -10,7 +10,7 @@ use super::packs::{self, Index, Pack, Writer};
 use super::session::Session;
 use super::{damage, snapshots};
 use crate::{Error, ErrorKind, Result};
-use model::volume_backup::IMAGES_REPOSITORY;
+use model::volume::backup::IMAGES_REPOSITORY;
 use rustic_core::{FileType, Id};
 use std::collections::{BTreeMap, BTreeSet};
 

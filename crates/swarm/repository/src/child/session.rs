@@ -8,7 +8,7 @@ use super::{damage, spawn_thread};
 use crate::protocol::{self, GRACE, MESSAGE, Message};
 use crate::{Error, ErrorKind, Inventory, Result};
 use backup::{Destination, RepositoryKey, file_id};
-use model::volume_backup::{Access, Progress};
+use model::volume::backup::{Access, Progress};
 use rustic_core::Id;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;

@@ -1,7 +1,7 @@
 //! An S3 server in memory, which can refuse all changes from a chosen one on.
 
 use model::backup::S3Access;
-use model::volume_backup::Location;
+use model::volume::backup::Location;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -7,8 +7,8 @@ use crate::explain::{Tally, refusal};
 use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::index::Host;
 use crate::ports;
-use model::claim::LocalVolume;
 use model::task::GenericResource;
+use model::volume::claim::LocalVolume;
 use model::{
     Availability, Change, Claim, ClaimState, DesiredState, Feature, Node, NodeId, NodeState,
     Operation, Task,
@@ -274,7 +274,7 @@ impl<'a> Placer<'a> {
         let Some((no, host)) = self.host(&claim.node) else {
             return Err(waits(&format!(
                 "the node was removed; {}; 'starling volume release {}' lets the task start without the data",
-                model::restore::advice(&claim.volume),
+                model::volume::restore::advice(&claim.volume),
                 claim.volume
             )));
         };

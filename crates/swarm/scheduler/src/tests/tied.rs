@@ -2,8 +2,8 @@
 
 use super::lab::Fixture;
 use crate::Limits;
-use model::copies::{Copies, VolumeCopy};
-use model::moves::{MoveChange, Pass, Phase, Progress};
+use model::volume::copies::{Copies, VolumeCopy};
+use model::volume::moves::{MoveChange, Pass, Phase, Progress};
 use model::{Change, DesiredState, NewTask, TaskState};
 use store::Dirty;
 

@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::guard::{ensure, exists, not_found};
-use model::copies::{VolumeCopy, bounded, chain, chain_after};
+use model::volume::copies::{VolumeCopy, bounded, chain, chain_after};
 use model::{Change, Claim, ClaimState, Feature, Intent, NodeId, Refusal};
 
 /// The name of this kind of object in refusals.

@@ -2,8 +2,8 @@
 
 use super::Run;
 use crate::guard::ensure;
-use model::copies::VolumeCopy;
-use model::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress};
+use model::volume::copies::VolumeCopy;
+use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress};
 use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
 /// The failed moves of one volume whose targets are still told to delete their copies. A target that is away for more

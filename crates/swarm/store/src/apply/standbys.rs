@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::guard::ensure;
-use model::standby::{Failover, StandbyChange};
+use model::volume::standby::{Failover, StandbyChange};
 use model::{Claim, Intent, MoveId, NodeState, Refusal, StandbyId};
 use std::time::Duration;
 

@@ -7,8 +7,9 @@
 use super::Run;
 use crate::guard::ensure;
 use crate::object::Stored;
-use model::volume_backup::{
-    self, ClaimBackups, Failure, Phase, Policy, Progress, Saved, Target, VolumeBackupChange,
+use model::volume::backup::{
+    self as volume_backup, ClaimBackups, Failure, Phase, Policy, Progress, Saved, Target,
+    VolumeBackupChange,
 };
 use model::{BackupRunId, Claim, ClaimState, Cluster, Intent, NodeId, Refusal};
 use std::sync::Arc;

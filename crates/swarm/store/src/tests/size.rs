@@ -4,11 +4,11 @@ use super::networks::network;
 use super::volumes::{begin, claim, enter};
 use crate::Store;
 use crate::testing::{Fixture, new_task, node, spec, status};
-use model::moves::Phase;
 use model::secret_or_config::{
     SecretOrConfig, SecretOrConfigData, SecretOrConfigKind, SecretOrConfigSpec,
 };
 use model::task::ContainerStatus;
+use model::volume::moves::Phase;
 use model::{Change, ClaimState, Labels, Meta, Mode, ServiceSpec, TaskState};
 use std::sync::Arc;
 

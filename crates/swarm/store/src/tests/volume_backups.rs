@@ -3,8 +3,8 @@
 use super::volumes::{self, claim, claimed, data, release};
 use crate::testing::*;
 use model::backup::S3Access;
-use model::volume_backup::VolumeBackupChange::{self as Step, Cancel, RemoveTarget, Request};
-use model::volume_backup::{
+use model::volume::backup::VolumeBackupChange::{self as Step, Cancel, RemoveTarget, Request};
+use model::volume::backup::{
     ClaimBackups, Failure, MAX_ERROR_CHARS, Phase, Policy, Progress, Saved, Target,
 };
 use model::{Availability, Change, ClaimState, NodeState, TaskState};
@@ -243,7 +243,7 @@ fn a_run_ends_whenever_its_claim_may_leave_its_node() {
     f.must_apply([set_state("t", TaskState::Shutdown)]);
     f.must_apply(advance("run", Phase::Snapshot, 0));
     assert!(f.dirty().claims, "the waiting move has not progressed");
-    f.must_apply(volumes::enter(model::moves::Phase::Copying));
+    f.must_apply(volumes::enter(model::volume::moves::Phase::Copying));
     assert_failed(&mut f, "a move");
 
     let mut f = running(Phase::Snapshot);

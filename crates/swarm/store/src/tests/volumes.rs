@@ -2,8 +2,8 @@
 
 use crate::testing::*;
 use model::container::{Mount, MountKind};
-use model::copies::{Copies, VolumeCopy};
-use model::moves::{MoveChange, Pass, Phase, Progress};
+use model::volume::copies::{Copies, VolumeCopy};
+use model::volume::moves::{MoveChange, Pass, Phase, Progress};
 use model::{
     Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, Feature, NodeState,
     TaskState,
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The service `s` mounts the volume `data`.
 fn fixture(format: u32, is_restored: bool) -> Fixture {
     let mut spec = spec("web");
-    let task = Arc::make_mut(&mut Arc::make_mut(&mut spec).mark);
+    let task = Arc::make_mut(&mut Arc::make_mut(&mut spec).task);
     task.container.mounts.push(Mount {
         kind: MountKind::Volume(None),
         source: "data".into(),

@@ -3,8 +3,8 @@
 use super::rules::Required;
 use crate::pb::objects as pb;
 use model::Claim;
-use model::copies::{Copies, Usage, VolumeCopy};
-use model::named_volumes::{NamedVolume, NamedVolumes};
+use model::volume::copies::{Copies, Usage, VolumeCopy};
+use model::volume::named::{NamedVolume, NamedVolumes};
 
 messages! {
     Claim = pb::Claim {

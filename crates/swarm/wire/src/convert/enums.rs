@@ -26,19 +26,19 @@ enumerations! {
     "the state of a claim": model::ClaimState, pb::ClaimState {
         New = New, Adopted = Adopted, Marked = Marked,
     }
-    "the phase of a move": model::moves::Phase, pb::MovePhase {
+    "the phase of a move": model::volume::moves::Phase, pb::MovePhase {
         Waiting = Waiting, Copying = Copying, Stopping = Stopping, Finishing = Finishing, Starting = Starting,
         Done = Done, Failed = Failed,
     }
-    "the fault of a move": model::moves::Fault, pb::MoveFault {
+    "the fault of a move": model::volume::moves::Fault, pb::MoveFault {
         Source = Source, Target = Target, Canceled = Canceled, Other = Other,
     }
-    "the pass of a move": model::moves::Pass, pb::MovePass { First = First, Last = Last }
+    "the pass of a move": model::volume::moves::Pass, pb::MovePass { First = First, Last = Last }
     "the format of a receiver": model::notify::Format, pb::ReceiverFormat {
         Json = Json, Slack = Slack, Ntfy = Ntfy, Ping = Ping,
     }
     "the stage of a notice": model::notify::Stage, pb::NoticeStage { Waiting = Waiting, Due = Due, Told = Told }
-    "the phase of a backup": model::volume_backup::Phase, pb::BackupPhase {
+    "the phase of a backup": model::volume::backup::Phase, pb::BackupPhase {
         Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning,
     }
     "the cause of a stack's revision": model::stack::StackCause, pb::StackCause {

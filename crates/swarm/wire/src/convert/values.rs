@@ -6,7 +6,7 @@ use crate::pb::objects as pb;
 use model::cluster::{JoinSecret, UnlockKey};
 use model::service::RegistryAuth;
 use model::site_certificate::PrivateKey;
-use model::volume_backup::KeyBytes;
+use model::volume::backup::KeyBytes;
 use model::{
     BackupRunId, ClusterId, Labels, Mark, MoveId, NetworkId, NodeId, SecretOrConfigId, ServiceId,
     StandbyId, TaskId, Timestamp,

@@ -3,7 +3,7 @@
 use model::backup::BackupChange;
 use model::control::Write;
 use model::feature::{NeededBy, Release};
-use model::volume_backup::VolumeBackupChange;
+use model::volume::backup::VolumeBackupChange;
 use model::{Driver, Feature, Features, NodeDescription, ServiceSpec, TaskSpec};
 use std::sync::Arc;
 use wire::log::formats;

@@ -253,7 +253,7 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
         master_key: text().into(),
         ..Default::default()
     };
-    keeps(&model::volume_backup::Access::try_from(access.clone()).unwrap());
+    keeps(&model::volume::backup::Access::try_from(access.clone()).unwrap());
     access.key_file = text().into();
     keeps(&access);
     keeps(&target);
@@ -265,7 +265,7 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
         state_key: text().into(),
         ..Default::default()
     });
-    keeps(&model::volume_backup::Target::try_from(target).unwrap());
+    keeps(&model::volume::backup::Target::try_from(target).unwrap());
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! A node's report about its volumes, and the leader's orders.
 
 use crate::any::{copies, move_orders, move_report, texts, volume_backups};
-use model::volume_orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
-use model::{moves, standby};
+use model::volume::orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
+use model::{volume::moves, volume::standby};
 use proptest::prelude::*;
 use std::sync::Arc;
 use wire::DecodeError;

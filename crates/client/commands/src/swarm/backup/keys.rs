@@ -160,8 +160,10 @@ impl OpenFlags {
         let passphrase =
             passphrase(session, self.passphrase_file.as_deref(), "Passphrase: ").await?;
         let name = path.display().to_string();
-        let archive =
-            super::blocking(move || backup::open_state(&name, &file, &passphrase)).await?;
+        let archive = isolation::plain::blocking::<_, Error>(move || {
+            Ok(backup::open_state(&name, &file, &passphrase))
+        })
+        .await?;
         archive.map_err(|why| unusable(path, why))
     }
 
@@ -187,7 +189,8 @@ impl OpenFlags {
             }
             (true, Some(_)) => return Err(unusable(path, OMIT_IDENTITY)),
         };
-        let archive = super::blocking(move || key.decrypt(&file)).await?;
+        let archive =
+            isolation::plain::blocking::<_, Error>(move || Ok(key.decrypt(&file))).await?;
         archive.map_err(|why| unusable(path, why))
     }
 }

@@ -99,12 +99,6 @@ async fn interruptible<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     }
 }
 
-/// Runs `work` on another thread, because deriving a key from a passphrase takes a second.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    let done = isolation::plain::spawn_blocking(work).await;
-    done.map_err(|why| Error::Failed(why.to_string()))
-}
-
 /// Refuses to replace a file that is neither empty nor encrypted with age. It may be the key to the backups.
 fn may_replace(output: &Path) -> Result<()> {
     const START: &[u8] = b"age-encryption.org/";
@@ -138,7 +132,7 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
     let decoded = Archive::decode(&archive);
     let decoded = decoded.map_err(|why| Error::Failed(format!("cannot use the state: {why}")))?;
     let header = describe(&decoded.header);
-    let file = blocking(move || lock.encrypt(&archive)).await?;
+    let file = isolation::plain::blocking::<_, Error>(move || Ok(lock.encrypt(&archive))).await?;
     let written = disk::replace(output, disk::PRIVATE).write_with(|it| it.write_all(&file));
     written.map_err(Error::file(format!("cannot write {}", output.display())))?;
     if !args.stale {

@@ -7,7 +7,7 @@ use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
 use model::Labels;
-use model::volume_backup::{BEFORE_LABEL, SnapshotOptions};
+use model::volume::backup::{BEFORE_LABEL, SnapshotOptions};
 use sandbox::spec::MAX_EXEC_OUTPUT;
 use sandbox::{ExecResult, ExecSpec};
 use std::sync::Arc;

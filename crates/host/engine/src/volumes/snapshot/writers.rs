@@ -6,7 +6,7 @@ use crate::container::Container;
 use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::record::Phase;
-use model::volume_backup::SnapshotOptions;
+use model::volume::backup::SnapshotOptions;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

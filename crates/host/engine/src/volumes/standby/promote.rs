@@ -8,7 +8,7 @@ use crate::volumes::Volume;
 use crate::volumes::copies::{as_retired, write_unmarked_chain};
 use crate::volumes::mirror::listing;
 use crate::volumes::mirror::seal::{self, Outline};
-use model::copies::VolumeCopy;
+use model::volume::copies::VolumeCopy;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;

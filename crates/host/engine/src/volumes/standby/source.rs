@@ -11,7 +11,7 @@ use crate::volumes::mirror::{BUFFER, Frame};
 use crate::volumes::snapshot::{KeptSnapshot, Version};
 use crate::volumes::store::Leaving;
 use futures_util::future::BoxFuture;
-use model::volume_backup::SnapshotOptions;
+use model::volume::backup::SnapshotOptions;
 use sandbox::boot_time;
 use std::io::{self, BufReader, BufWriter, Write};
 use std::net::Shutdown;

@@ -169,7 +169,7 @@ impl Store {
         copy.map(|it| it.path())
             .or(reserved)
             .map_or(Ok(()), |copy| {
-                Err(VolumeError::Invalid(model::restore::arriving(
+                Err(VolumeError::Invalid(model::volume::restore::arriving(
                     name,
                     &copy.to_string_lossy(),
                 )))

@@ -4,7 +4,7 @@ use super::{Entry, META, lock};
 use crate::engine::Engine;
 use crate::record::Phase;
 use crate::volumes::VolumeMark;
-use model::moves::retired_name;
+use model::volume::moves::retired_name;
 use std::io;
 
 /// All of these block.

@@ -1,10 +1,10 @@
 //! The order to store pinned images.
 
 use super::*;
-use crate::backups::images::{CHECK_PERIOD, ImageBackups, MIN_CHECK_PAUSE, Next};
 use crate::images::{Directory, Holdings};
 use crate::tests::images::pin;
-use model::volume_backup::IMAGES_REPOSITORY;
+use crate::volumes::backups::images::{CHECK_PERIOD, ImageBackups, MIN_CHECK_PAUSE, Next};
+use model::volume::backup::IMAGES_REPOSITORY;
 
 /// The images `1` and `2` are pinned, and the leader is on `b`.
 struct Case {
@@ -46,14 +46,14 @@ impl Case {
     /// The node that has the order after a decision, or an empty text.
     fn ordered(&mut self) -> String {
         self.decide();
-        let order =
-            crate::backups::active_target(&self.h.store).and_then(|it| self.images.order(it));
+        let order = crate::volumes::backups::active_target(&self.h.store)
+            .and_then(|it| self.images.order(it));
         order.map(|it| it.0.to_string()).unwrap_or_default()
     }
 
     fn finish(&mut self, saved: &[&str], error: &str) {
         let view = &self.h.store;
-        let target = crate::backups::active_target(view).unwrap();
+        let target = crate::volumes::backups::active_target(view).unwrap();
         let Some((node, Order::Images { id, .. })) = self.images.order(target) else {
             panic!("no order");
         };

@@ -1,12 +1,12 @@
 //! A node's one list of orders, and the answers to the parts of its report.
 
 use super::*;
-use crate::volume_orders::{AllOrders, Decision, Now, Planner};
-use model::copies::Copies;
-use model::named_volumes::NamedVolumes;
-use model::standby;
-use model::volume_backup::Access;
-use model::volume_orders::{Answer, Part};
+use crate::volumes::orders::{AllOrders, Decision, Now, Planner};
+use model::volume::backup::Access;
+use model::volume::copies::Copies;
+use model::volume::named::NamedVolumes;
+use model::volume::orders::{Answer, Part};
+use model::volume::standby;
 
 fn all_orders(h: &Harness) -> AllOrders {
     Planner::default().orders(&h.store, |target, name| Access {

@@ -1,7 +1,7 @@
 //! Backups with `mode=stop`: the tasks stop for the snapshot, and always start again.
 
 use super::*;
-use crate::moves::PAUSE_LIMIT;
+use crate::volumes::moves::PAUSE_LIMIT;
 use model::Availability;
 use model::task::{RestartCondition, RestartPolicy};
 

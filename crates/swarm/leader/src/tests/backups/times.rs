@@ -3,7 +3,7 @@
 use super::*;
 use model::backup::{BackupChange, Backups, Recovery, Run, S3Access, Schedule, Setup};
 use model::service::HostWait;
-use model::volume_backup::KeyBytes;
+use model::volume::backup::KeyBytes;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 

@@ -40,7 +40,7 @@ fn an_unrelated_copy_gives_way_to_a_running_task_and_stops_one_that_has_not_star
         let mut h = unreported();
         h.agents.get_mut("a").unwrap().silent = !is_running;
         h.start(db(1));
-        let task = h.data().mark.clone();
+        let task = model::TaskId::from(h.data().mark.as_str());
         h.has("b", &[copy("other", &[])]);
         assert_eq!(h.store.is_in_doubt("data"), !is_running);
         assert_eq!(h.store.task(&task).unwrap().is_wanted(), is_running);

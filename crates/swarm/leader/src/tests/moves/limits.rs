@@ -7,7 +7,7 @@ fn a_first_copy_may_stall_for_half_an_hour_but_ends_when_a_host_shuts_down() {
     let (mut h, _) = harness_with_db();
     h.move_until(Phase::Copying, "b");
     assert_eq!(
-        crate::moves::decide(&h.store, h.now).wake,
+        crate::volumes::moves::decide(&h.store, h.now).wake,
         Some(h.now + Duration::from_secs(1800))
     );
     h.step(Input::Leaves {

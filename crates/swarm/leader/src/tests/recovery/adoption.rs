@@ -48,7 +48,7 @@ fn an_unknown_service_is_made_from_its_task_under_a_name_that_is_free() {
         let spec = &h.service(&task.service).spec;
         assert_eq!(spec.name, "x".repeat(54) + "-01234567");
         assert_eq!(
-            (&spec.mode, &spec.labels, &spec.endpoint),
+            (&spec.mode, &*spec.labels, &spec.endpoint),
             (&mode, &*labels, &task.endpoint)
         );
     }

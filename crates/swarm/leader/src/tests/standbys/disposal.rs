@@ -1,7 +1,7 @@
 //! No copy is opened, overwritten or deleted on the word of a backup, of a failover to an older one, or of an old report.
 
 use super::*;
-use model::copies::{Copies, VolumeCopy};
+use model::volume::copies::{Copies, VolumeCopy};
 
 const TWO: &str = "copies=2,every=10s,failover=manual";
 
@@ -22,8 +22,8 @@ impl Swarm {
                 list: list.into(),
                 named: None,
             });
-            let report =
-                copies.and_then(|it| crate::copies::report(&self.h.store, &node.into(), &it));
+            let report = copies
+                .and_then(|it| crate::volumes::copies::report(&self.h.store, &node.into(), &it));
             self.h.write(Vec::from_iter(report));
         }
         let until = self.h.store.recovery().unwrap().wait_until;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::tests::deployers::ask;
 use model::actor::STACK_LABEL;
-use model::volume_backup::{BACKUP_LABEL, BEFORE_LABEL, Policy, SNAPSHOT_LABEL};
+use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, Policy, SNAPSHOT_LABEL};
 
 const ADMINS: &str = "every=1h,keep-last=3";
 
@@ -47,7 +47,7 @@ impl Swarm {
         self.pass(5);
     }
 
-    fn policies(&self, volume: &str) -> (Policy, model::standby::Policy) {
+    fn policies(&self, volume: &str) -> (Policy, model::volume::standby::Policy) {
         let claim = self.h.store.claim(volume).unwrap();
         let backups = claim.backups.clone().unwrap_or_default();
         (

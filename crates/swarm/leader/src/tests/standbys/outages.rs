@@ -2,7 +2,7 @@
 
 use super::*;
 use model::node::Away;
-use model::standby::{Fault, SHUTDOWN_WAIT};
+use model::volume::standby::{Fault, SHUTDOWN_WAIT};
 
 const BROKEN: &str = "its volume data cannot be written";
 

@@ -1,7 +1,7 @@
 //! Standbys that cannot be promoted, and the commands that end their failovers.
 
 use super::*;
-use model::restore::Import;
+use model::volume::restore::Import;
 
 impl Swarm {
     /// `volume import --force`, or a restore. Returns whether the volume has got a new claim.

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use model::Timestamp;
 use model::backup::S3Access;
 use model::doctor::Problem;
-use model::volume_backup::{ClaimBackups, Failure, KeyBytes, Location, Saved, Target};
+use model::volume::backup::{ClaimBackups, Failure, KeyBytes, Location, Saved, Target};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;

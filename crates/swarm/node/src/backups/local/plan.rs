@@ -2,7 +2,7 @@
 
 use engine::{ContainerRecord, MountKind, Volume};
 use model::doctor::Problem;
-use model::volume_backup::{BACKUP_LABEL, Policy, Retention};
+use model::volume::backup::{BACKUP_LABEL, Policy, Retention};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

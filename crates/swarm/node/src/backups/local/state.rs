@@ -4,9 +4,9 @@ use super::plan::{BackupPlan, problem};
 use crate::backups::job::Answer;
 use backend::Error;
 use http::StatusCode;
-use leader::backups::STALL_LIMIT;
+use leader::volumes::backups::STALL_LIMIT;
 use model::doctor::Problem;
-use model::volume_backup::{
+use model::volume::backup::{
     BACKUP_LABEL, ClaimBackups, Failure, News, Phase, Progress, Report, Retention, Run,
     SnapshotOptions, Target, VolumeBackupChange,
 };
@@ -226,7 +226,7 @@ impl State {
             .iter()
             .filter(|(_, it)| !it.backups.damage.is_empty());
         let damaged = damaged.map(|(name, it)| {
-            let (text, remedy) = model::volume_backup::damage_problem(name, &it.backups.damage);
+            let (text, remedy) = model::volume::backup::damage_problem(name, &it.backups.damage);
             problem(text, remedy)
         });
         known.chain(damaged).chain(of_volumes).collect()

@@ -3,9 +3,9 @@
 use super::state::FAILURE_SHOWN;
 use super::*;
 use engine::{ContainerRecord, MountConfig, MountKind, MountOrigin, Volume, VolumeMount};
-use leader::backups::STALL_LIMIT;
+use leader::volumes::backups::STALL_LIMIT;
 use model::backup::S3Access;
-use model::volume_backup::{BACKUP_LABEL, KeyBytes, News, Phase, Progress, Saved};
+use model::volume::backup::{BACKUP_LABEL, KeyBytes, News, Phase, Progress, Saved};
 use std::os::unix::fs::PermissionsExt;
 
 const HOURLY: &str = "every=1h,keep-last=2";

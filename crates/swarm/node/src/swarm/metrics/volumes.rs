@@ -2,8 +2,8 @@
 
 use metrics::{Labels, Page};
 use model::problem::Problem;
-use model::standby::{Standbys, Status};
-use model::volume_backup::ClaimBackups;
+use model::volume::backup::ClaimBackups;
+use model::volume::standby::{Standbys, Status};
 use model::{Claim, Timestamp};
 use problems::Kind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +96,7 @@ fn write_standbys(page: &mut Page, claims: &[Arc<Claim>], labels: &[Labels], all
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::standby::{CopyStatus, Failover, Member};
+    use model::volume::standby::{CopyStatus, Failover, Member};
     use model::{ClaimState, Node};
 
     fn claim(volume: &str) -> Claim {

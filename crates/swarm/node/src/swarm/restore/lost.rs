@@ -68,7 +68,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
         let made = newest.of(&volume).ok().flatten().map(|it| &it.stored);
         // With the mark of the lost copy, the restored one succeeds it, should its host return.
         let lineage = made.map(|it| &it.lineage);
-        let mark = model::copies::chain("", lineage).pop();
+        let mark = model::volume::copies::chain("", lineage).pop();
         saved.claims.push(Arc::new(Claim {
             meta: Meta::default(),
             node: nowhere.clone(),
@@ -168,7 +168,7 @@ pub(super) fn unclaimed(claims: &[Arc<Claim>], newest: &Newest) -> Option<String
 
 /// The IDs of the images that nodes keep copies of: those that services run, and those of a rollback.
 pub(super) fn pinned_images(state: &Snapshot) -> BTreeSet<String> {
-    let ids = specs_with_history(state).filter_map(|it| it.mark.pinned_id());
+    let ids = specs_with_history(state).filter_map(|it| it.task.pinned_id());
     ids.map(str::to_owned).collect()
 }
 
@@ -180,9 +180,9 @@ fn specs_with_history(state: &Snapshot) -> impl Iterator<Item = &ServiceSpec> {
 /// The names of the services that have an earlier revision with one of the `missing` images.
 pub(super) fn without_rollback(state: &Snapshot, missing: &[String]) -> Vec<String> {
     let in_use = state.services.iter().flat_map(|it| it.specs_in_use());
-    let in_use = BTreeSet::from_iter(in_use.filter_map(|it| it.mark.pinned_id()));
+    let in_use = BTreeSet::from_iter(in_use.filter_map(|it| it.task.pinned_id()));
     let is_missing = |id: &str| !in_use.contains(id) && missing.iter().any(|it| it == id);
-    let specs = specs_with_history(state).filter(|it| it.mark.pinned_id().is_some_and(is_missing));
+    let specs = specs_with_history(state).filter(|it| it.task.pinned_id().is_some_and(is_missing));
     Vec::from_iter(BTreeSet::from_iter(specs.map(|it| it.name.clone())))
 }
 

@@ -1,7 +1,7 @@
 //! The host that restores a swarm may have been one of its nodes. Its new node then takes that one's place. Pure.
 
-use model::copies::{Copies, VolumeCopy};
 use model::snapshot::Snapshot;
+use model::volume::copies::{Copies, VolumeCopy};
 use model::{Change, Node, NodeDescription, NodeId, Proposal, Timestamp};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -94,7 +94,7 @@ pub(super) fn add(
         list: host.copies.into(),
         named: None,
     };
-    let report = leader::copies::report(&store, me, &copies);
+    let report = leader::volumes::copies::report(&store, me, &copies);
     apply(&mut store, Vec::from_iter(report));
     let mut note = None;
     if let Some((old, new)) = former.zip(store.node(me).cloned()) {
@@ -110,7 +110,7 @@ pub(super) fn add(
     let mut goes_on = store.recovery().is_some_and(|it| it.awaited.is_empty());
     while goes_on {
         goes_on = false;
-        for changes in leader::copies::decide(&store, true) {
+        for changes in leader::volumes::copies::decide(&store, true) {
             goes_on |= apply(&mut store, changes);
         }
     }

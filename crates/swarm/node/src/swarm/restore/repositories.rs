@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use model::Timestamp;
 use model::snapshot::Snapshot;
 use model::validate::is_volume_name;
-use model::volume_backup::{IMAGES_REPOSITORY, Location, Owner, StoredBackup, Target};
+use model::volume::backup::{IMAGES_REPOSITORY, Location, Owner, StoredBackup, Target};
 use repository::{ErrorKind, Inventory};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -392,7 +392,7 @@ pub(super) mod tests {
                 schedule: Some(Schedule::default()),
                 ..Backups::default()
             },
-            volume_backups: model::volume_backup::VolumeBackups {
+            volume_backups: model::volume::backup::VolumeBackups {
                 target: Some(Default::default()),
                 ..Default::default()
             },

@@ -4,7 +4,7 @@ use super::{duration, id, task, text, texts, time};
 use model::backup::{
     BackupChange, Backups, Recovery, RecoveryChange, Run, S3Access, Schedule, Setup,
 };
-use model::volume_backup::KeyBytes;
+use model::volume::backup::KeyBytes;
 use proptest::collection::{btree_map, btree_set};
 use proptest::option::of;
 use proptest::prelude::*;

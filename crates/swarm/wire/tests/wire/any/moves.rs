@@ -1,9 +1,9 @@
 //! Moves of volumes.
 
 use super::{claim, id, registry_auth, text, texts, time};
-use model::copies::{Copies, Usage, VolumeCopy};
-use model::moves::*;
-use model::named_volumes::{NamedVolume, NamedVolumes};
+use model::volume::copies::{Copies, Usage, VolumeCopy};
+use model::volume::moves::*;
+use model::volume::named::{NamedVolume, NamedVolumes};
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;

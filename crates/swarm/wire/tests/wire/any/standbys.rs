@@ -2,7 +2,7 @@
 
 use super::volume_backups::nanos;
 use super::{id, text, texts, time};
-use model::standby::*;
+use model::volume::standby::*;
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;

@@ -2,7 +2,7 @@
 
 use super::backups::s3;
 use super::{claim, id, text, texts, time};
-use model::volume_backup::*;
+use model::volume::backup::*;
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option::of;
 use proptest::prelude::*;

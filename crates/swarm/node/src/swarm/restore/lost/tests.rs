@@ -153,7 +153,7 @@ fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
 #[tokio::test]
 async fn only_a_copy_of_the_target_replaces_it() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let [own, copy, other] = [0, 1, 2].map(|number| model::volume_backup::Location {
+    let [own, copy, other] = [0, 1, 2].map(|number| model::volume::backup::Location {
         destination: dirs[number].path().display().to_string(),
         s3: None,
     });

@@ -1,0 +1,188 @@
+//! Putting a backup or an archive in the place of a claimed volume: when that is allowed, and the advice that names it.
+//! The simulator's operator follows these texts, so each must lead to a running service.
+
+use crate::{Claim, Intent, Node};
+
+/// The command that puts a backup in the place of a volume whose host is lost.
+pub fn backup_command(volume: &str) -> String {
+    format!("'starling volume backup restore --force --node NODE {volume}'")
+}
+
+/// The same for an archive.
+pub fn import_command(volume: &str) -> String {
+    format!("'starling volume import --force --node NODE {volume} FILE'")
+}
+
+/// Advises both. A claim does not know all backups: some are from before it, or on another target.
+pub fn advice(volume: &str) -> String {
+    let (backup, import) = (backup_command(volume), import_command(volume));
+    format!("restore a backup with {backup} or an archive with {import}")
+}
+
+/// Why a task is rejected whose claimed volume is missing or was replaced, which `problem` says.
+pub fn unusable(Claim { volume, host, .. }: &Claim, problem: &str) -> String {
+    format!(
+        "the claimed volume {volume} on host {host} {problem}: stop the service, and on a manager promote a standby with 'starling volume failover --force {volume}', choose a copy from 'starling volume ls' with 'starling volume claim {volume} NODE', restore it with 'starling volume backup restore --force {volume}' or 'starling volume import', or start without the data after 'starling volume release {volume}'"
+    )
+}
+
+/// Why a task is rejected whose claimed volume is marked as leaving.
+pub fn outdated(Claim { volume, host, .. }: &Claim) -> String {
+    format!(
+        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or stop the service and use this copy with 'starling volume claim {volume} {host}'"
+    )
+}
+
+/// Why a volume cannot be created while the host has a move's complete copy of it at `path`.
+pub fn arriving(volume: &str, path: &str) -> String {
+    format!(
+        "the volume {volume} is being moved to this host: wait until the move has ended. If no move is under way, its copy in {path} becomes a retired volume when you stop its service and run 'starling volume backup restore --force {volume}' or 'starling volume import' on a manager"
+    )
+}
+
+/// A request to import or restore a claimed volume, with what the swarm knows at that time.
+#[derive(Clone, Copy, Debug)]
+pub struct Import<'a> {
+    /// The volume's claim.
+    pub claim: &'a Claim,
+    /// The node that gets the files.
+    pub node: &'a Node,
+    /// Whether the operator accepts that they replace newer ones.
+    pub force: bool,
+    /// Whether the claim's node is down or removed.
+    pub is_lost: bool,
+    /// Whether the volume has unsettled copies.
+    pub is_in_doubt: bool,
+    /// Whether a restored swarm still waits for nodes.
+    pub awaits_nodes: bool,
+}
+
+impl Import<'_> {
+    /// Whether the volume gets a new claim. That also ends its failover.
+    ///
+    /// # Errors
+    /// Says why the import is refused, and what to do instead.
+    pub fn replaces_claim(&self) -> Result<bool, String> {
+        let (claim, node) = (self.claim, self.node);
+        let (name, host) = (&claim.volume, node.hostname());
+        if let Some(objection) = claim.objection(Intent::Choose) {
+            return Err(objection);
+        }
+        if claim.node == node.id {
+            // Under the same mark, the import would give way to a standby's copy of the replaced files, or to a copy
+            // that a node has yet to report after a restore.
+            let mut standbys = claim.standbys.iter();
+            let has_standby = standbys.any(|it| !it.members.is_empty() || !it.dropped.is_empty());
+            return Ok(has_standby || self.is_in_doubt || self.awaits_nodes);
+        }
+        let why = if !self.is_lost && !self.is_in_doubt {
+            format!(
+                "so no task would use it on {host}: omit --node, or run 'starling volume move {name} {host}' first. If {} has a failed disk, turn it off and try again",
+                claim.host
+            )
+        } else if node.copies.list.iter().any(|it| it.name == *name) {
+            format!(
+                "and the import would replace another copy on {host}: use that one with 'starling volume claim {name} {host}', or choose another node"
+            )
+        } else if !self.force {
+            "whose copy may be newer than the archive: use --force to put the archive in its place"
+                .into()
+        } else {
+            return Ok(true);
+        };
+        Err(format!("volume {name} is claimed on {}, {why}", claim.host))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volume::claim::tests::{claim, node};
+    use crate::volume::copies::VolumeCopy;
+    use crate::volume::standby::Member;
+
+    fn import<'a>(claim: &'a Claim, node: &'a Node) -> Import<'a> {
+        Import {
+            claim,
+            node,
+            force: false,
+            is_lost: false,
+            is_in_doubt: false,
+            awaits_nodes: false,
+        }
+    }
+
+    #[test]
+    fn an_import_in_place_gets_a_new_mark_if_another_copy_could_undo_it() {
+        let (plain, own) = (claim(), node("w1"));
+        let base = import(&plain, &own);
+        assert_eq!(base.replaces_claim(), Ok(false));
+        assert_eq!(
+            Import {
+                is_in_doubt: true,
+                ..base
+            }
+            .replaces_claim(),
+            Ok(true)
+        );
+        assert_eq!(
+            Import {
+                awaits_nodes: true,
+                ..base
+            }
+            .replaces_claim(),
+            Ok(true)
+        );
+        let member = Member {
+            id: "copy".into(),
+            node: "w2".into(),
+            host: "w2".into(),
+        };
+        for (members, dropped) in [(0, 0), (1, 0), (0, 1)] {
+            let mut claim = claim();
+            let state = claim.standbys.get_or_insert_default();
+            (state.members, state.dropped) =
+                (vec![member.clone(); members], vec![member.clone(); dropped]);
+            assert_eq!(
+                import(&claim, &own).replaces_claim(),
+                Ok(members + dropped > 0)
+            );
+        }
+    }
+
+    #[test]
+    fn an_import_elsewhere_needs_a_lost_or_doubtful_claim_a_free_name_and_force() {
+        let claim = claim();
+        for (is_lost, is_in_doubt, has, force, refusal) in [
+            (false, false, "other", true, Some("no task would use it")),
+            (
+                true,
+                false,
+                "data",
+                true,
+                Some("would replace another copy"),
+            ),
+            (true, false, "other", false, Some("use --force")),
+            (true, false, "other", true, None),
+            (false, true, "other", true, None),
+        ] {
+            let mut other = node("w2");
+            other.copies.list = [VolumeCopy {
+                name: has.into(),
+                ..VolumeCopy::default()
+            }]
+            .into();
+            let result = Import {
+                is_lost,
+                is_in_doubt,
+                force,
+                ..import(&claim, &other)
+            }
+            .replaces_claim();
+            match refusal {
+                Some(why) => assert!(result.unwrap_err().contains(why), "{why}"),
+                None => assert_eq!(result, Ok(true)),
+            }
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! What a node and the leader exchange about standbys. The node sends a [`Report`], and the answer has all its
+//! [`Orders`]. The leader confirms its quorum first, and a node waits for one answer at a time, so orders never go back.
+
+use crate::volume::moves::{Image, Pass};
+use crate::{MoveId, NodeId, StandbyId};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// What a node has on its disk.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The terms of the groups whose volumes it has, as their primary.
+    pub intact: Vec<String>,
+    /// The volumes that need a lease.
+    pub leased: Vec<String>,
+    /// Its standby copies, including those that it has not begun.
+    pub copies: Vec<CopyReport>,
+    /// The groups whose volumes it cannot use, as their primary.
+    pub faults: Vec<Fault>,
+    /// Its standbys that have a last round: the host shuts down, and its writers had stopped before the snapshot.
+    pub complete: Vec<StandbyId>,
+    /// Its copies whose primaries may have shut down since their snapshots: they have had no round since this daemon
+    /// started, or since the primary asked for a last one.
+    pub unconfirmed: Vec<StandbyId>,
+}
+
+/// Why a primary cannot use the volumes of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fault {
+    /// The group's term.
+    pub term: String,
+    /// The error.
+    pub error: String,
+}
+
+/// The state of a standby copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CopyReport {
+    /// Its ID.
+    pub id: StandbyId,
+    /// Absent until its first round is complete.
+    pub snapshot: Option<Snapshot>,
+    /// The move or failover for which it is ready to become the volume.
+    pub reserved_for: Option<MoveId>,
+    /// The time since it last granted a lease, or had to assume so.
+    pub since_grant: Duration,
+    /// Why it is blocked, or else why its last job has failed, if it has.
+    pub error: String,
+    /// Whether it cannot be promoted, because its host has a volume of the same name that cannot be retired.
+    pub is_blocked: bool,
+}
+
+/// The complete snapshot of a standby.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// The group's term, as the primary knew it.
+    pub term: String,
+    /// The time since it was taken.
+    pub age: Duration,
+    /// The size of its files.
+    pub bytes: u64,
+}
+
+/// All that a node has to do for standbys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Orders {
+    /// The groups that are claimed on it.
+    pub primaries: Vec<Primary>,
+    /// The copies that it keeps.
+    pub standbys: Vec<Standby>,
+    /// Its leased volumes that no longer need a lease.
+    pub release: Vec<String>,
+    /// Its leased volumes that it has lost. Their writers must never run again.
+    pub revoke: Vec<String>,
+    /// Its copies that were dropped while their primary was intact.
+    pub delete: Vec<StandbyId>,
+    /// Its copies that no claim knows. They may be the last, so they become retired volumes.
+    pub retire: Vec<StandbyId>,
+}
+
+/// The order to serve rounds.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Primary {
+    /// The group's term.
+    pub term: String,
+    /// The group.
+    pub volumes: Vec<Volume>,
+    /// All its standbys.
+    pub standbys: Vec<Peer>,
+    /// As in the policy.
+    pub every: Duration,
+    /// As in the policy.
+    pub max_pause: Duration,
+    /// Whether the writers run only with a lease.
+    pub needs_lease: bool,
+    /// Whether this answer grants one.
+    pub is_granted: bool,
+}
+
+/// A claimed volume.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Volume {
+    /// Its name.
+    pub name: String,
+    /// The mark that it must have; absent while its claim has not marked it.
+    pub mark: Option<String>,
+}
+
+/// The other end of a copy: its standby for the primary, and its primary for the standby.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Peer {
+    /// The copy.
+    pub copy: StandbyId,
+    /// The other node.
+    pub node: NodeId,
+    /// Where that serves; absent until it has called this leader.
+    pub addr: Option<SocketAddr>,
+}
+
+/// The order to keep a copy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Standby {
+    /// The copy and its source.
+    pub primary: Peer,
+    /// The group's term.
+    pub term: String,
+    /// The group.
+    pub volumes: Vec<String>,
+    /// As in the policy.
+    pub every: Duration,
+    /// What to do now.
+    pub job: Job,
+    /// The images to get in advance.
+    pub images: Vec<Image>,
+}
+
+/// What a standby does.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Job {
+    /// Fetch a round in each interval.
+    Follow,
+    /// Fetch one round now, as this pass of a move. After the last, reserve the copy.
+    Move {
+        /// The move.
+        id: MoveId,
+        /// The pass.
+        pass: Pass,
+    },
+    /// Grant no more leases, and reserve the copy for this failover.
+    Reserve(MoveId),
+}

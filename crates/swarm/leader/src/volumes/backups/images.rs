@@ -1,0 +1,193 @@
+//! The order to store the pinned images, which no registry has.
+//!
+//! Only its result is in the log, because its node is chosen by the [`Directory`], which is not. A new leader makes a
+//! new attempt, and the node skips what the repository already has.
+//!
+//! The target may lose images, for example when its bucket is emptied or a file is damaged. So attempts are repeated even if none is missing.
+
+use super::{NotOrdered, STALL_LIMIT, active_target};
+use crate::images::Directory;
+use crate::volumes::moves::reason;
+use model::volume::backup::{News, Order, Progress, Report, Target, VolumeBackupChange};
+use model::{BackupRunId, Change, Feature, IdSource, Node, NodeId, NodeState, Role, Timestamp};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use store::Store;
+
+/// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads the indexes and a share of the data.
+pub const CHECK_PERIOD: Duration = Duration::from_secs(3600);
+/// The shortest such time. It applies after a backup of a volume, which a restore could not use without its image.
+pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
+
+/// What one leader remembers.
+#[derive(Debug, Default)]
+pub struct ImageBackups {
+    /// The attempt in progress.
+    attempt: Option<Attempt>,
+    /// When the last one began, or else when this leader first decided.
+    checked_at: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    id: BackupRunId,
+    node: NodeId,
+    target: Target,
+    /// All images that were pinned when it began.
+    images: BTreeSet<String>,
+    /// Those that the repository had, or the node has. No attempt can store the others, so they are no failure.
+    expected: BTreeSet<String>,
+    progress: Progress,
+    since: Timestamp,
+}
+
+/// What the caller of [`ImageBackups::decide`] does next.
+#[derive(Debug, PartialEq)]
+pub enum Next {
+    /// It decides again when the state or the directory changes, or at this time.
+    Wait(Option<Timestamp>),
+    /// It commits this change, and then calls [`ImageBackups::end`].
+    Fail(BackupRunId, Box<Change>),
+}
+
+/// The IDs of the images that services pin, also for a rollback.
+pub fn pinned(view: &Store) -> BTreeSet<String> {
+    let specs = view.specs_with_history();
+    let ids = specs.filter_map(|spec| spec.task.pinned_id());
+    ids.map(str::to_owned).collect()
+}
+
+pub(crate) fn result(images: BTreeSet<String>, error: String) -> Change {
+    Change::VolumeBackups(VolumeBackupChange::ImagesSaved { images, error })
+}
+
+impl ImageBackups {
+    /// Begins an attempt if a ready node has a pinned image that the target lacks or may have lost, or gives up one that
+    /// is stuck.
+    pub fn decide(
+        &mut self,
+        view: &Store,
+        directory: &Directory,
+        own: &NodeId,
+        now: Timestamp,
+        ids: &mut dyn IdSource,
+    ) -> Next {
+        let state = view.cluster().map(|it| &it.volume_backups);
+        let target = state.and_then(|it| it.active_target());
+        self.attempt
+            .take_if(|it| target.is_none_or(|target| !target.has_repositories_of(&it.target)));
+        let (Some(state), Some(target)) = (state, target) else {
+            return Next::Wait(None);
+        };
+        if let Some(attempt) = &mut self.attempt {
+            attempt.since.clamp_to(now);
+            let deadline = attempt.since + STALL_LIMIT;
+            let error = match view.node(&attempt.node) {
+                None => "the node that stored them was removed".to_owned(),
+                Some(node) if node.status.state == NodeState::Down => {
+                    format!("node {} is down", node.hostname())
+                }
+                Some(_) if now < deadline => return Next::Wait(Some(deadline)),
+                Some(node) => format!("node {} reported no progress", node.hostname()),
+            };
+            // The attempt may have pruned the images that are no longer pinned.
+            let kept = &state.images & &attempt.images;
+            return Next::Fail(attempt.id.clone(), Box::new(result(kept, error)));
+        }
+        let images = pinned(view);
+        let missing = &images - &state.images;
+        if images.is_empty() {
+            return Next::Wait(None);
+        }
+        let failure = state.images_failure.as_ref();
+        let check_at = self.next_check(view, now);
+        let is_check = check_at <= now || (missing.is_empty() && failure.is_some());
+        let wanted = if is_check { &images } else { &missing };
+        let failures = failure.map_or(0, |it| it.count);
+        let retry_at = failure.and_then(|it| it.retry_at(Duration::MAX, now));
+        if let Some(at) = retry_at.filter(|at| *at > now) {
+            return Next::Wait(Some(at));
+        }
+        let mut holders: Vec<&Node> = view.nodes().map(AsRef::as_ref).collect();
+        holders.retain(|node| {
+            node.status.state == NodeState::Ready
+                && node.has(Feature::VolumeBackups)
+                && wanted.iter().any(|id| directory.has(&node.id, id))
+        });
+        // Workers are trusted least with the key. After a failure, the next holder gets its turn.
+        holders.sort_by_key(|node| (node.id != *own, node.role != Role::Manager));
+        let Some(node) = holders.get(failures as usize % holders.len().max(1)) else {
+            return Next::Wait(Some(check_at).filter(|at| *at > now));
+        };
+        let is_expected = |id: &&String| !missing.contains(*id) || directory.has(&node.id, id);
+        self.checked_at = Some(now);
+        self.attempt = Some(Attempt {
+            id: BackupRunId::generate(ids),
+            node: node.id.clone(),
+            target: target.clone(),
+            expected: images.iter().filter(is_expected).cloned().collect(),
+            images,
+            progress: Progress::default(),
+            since: now,
+        });
+        Next::Wait(Some(now + STALL_LIMIT))
+    }
+
+    /// When to check that the target still has its images.
+    fn next_check(&mut self, view: &Store, now: Timestamp) -> Timestamp {
+        let last = self.checked_at.get_or_insert(now);
+        last.clamp_to(now);
+        let mut saved = (view.claims()).filter_map(|it| it.backups.as_ref()?.last_good.as_ref());
+        match saved.any(|it| it.at > *last && !it.at.is_future(now)) {
+            true => *last + MIN_CHECK_PAUSE,
+            false => *last + CHECK_PERIOD,
+        }
+    }
+
+    /// The order of the attempt and its node, unless it began for another target.
+    pub fn order(&self, target: &Target) -> Option<(NodeId, Order)> {
+        let attempt =
+            (self.attempt.as_ref()).filter(|it| target.has_repositories_of(&it.target))?;
+        let (id, images) = (attempt.id.clone(), attempt.images.clone());
+        Some((attempt.node.clone(), Order::Images { id, images }))
+    }
+
+    /// Takes a report of `node`. If that yields a change, the caller commits it and then calls [`ImageBackups::end`].
+    ///
+    /// # Errors
+    /// If the attempt is not the node's.
+    pub fn report(
+        &mut self,
+        view: &Store,
+        now: Timestamp,
+        node: &NodeId,
+        report: Report,
+    ) -> Result<Option<Change>, NotOrdered> {
+        let target = active_target(view).ok_or(NotOrdered)?;
+        let is_ordered = |it: &&mut Attempt| {
+            it.id == report.id && it.node == *node && target.has_repositories_of(&it.target)
+        };
+        let attempt = self.attempt.as_mut().filter(is_ordered).ok_or(NotOrdered)?;
+        let (images, error) = match report.news {
+            News::Progress(_, progress) => {
+                if progress != attempt.progress {
+                    (attempt.progress, attempt.since) = (progress, now);
+                }
+                return Ok(None);
+            }
+            News::Images { images, error } => (&images & &attempt.images, reason(&error)),
+            News::Ended { .. } => return Err(NotOrdered),
+        };
+        // Each attempt either adds an image and loses none, or fails and is followed by a pause.
+        let error = match attempt.expected.difference(&images).next() {
+            Some(id) if error.is_empty() => format!("the repository lacks image {id}"),
+            _ => error,
+        };
+        Ok(Some(result(images, error)))
+    }
+
+    /// Ends this attempt, unless another has replaced it.
+    pub fn end(&mut self, id: &BackupRunId) {
+        self.attempt.take_if(|it| it.id == *id);
+    }
+}

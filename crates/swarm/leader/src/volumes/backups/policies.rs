@@ -1,0 +1,152 @@
+//! The policy of each claim, from the labels of the services that write to its volume.
+
+use super::Decided;
+use model::volume::backup::{Policy, Retention, SnapshotOptions, VolumeBackupChange};
+use model::{Claim, NodeId, Service, VolumeLabels};
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// A slot's service, the policy of its labels, and the claims that it writes to.
+type Slot<'a> = (&'a Service, Option<Policy>, Vec<&'a Claim>);
+
+/// Who writes to the claimed volumes.
+pub(super) struct Writers<'a> {
+    slots: Vec<Slot<'a>>,
+    /// The positions in `slots`, by volume.
+    of_volume: BTreeMap<&'a str, Vec<usize>>,
+}
+
+impl<'a> Writers<'a> {
+    pub(super) fn of(view: &'a Store) -> Writers<'a> {
+        let (mut slots, mut of_volume) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for mounter in scheduler::all_mounters(view) {
+            let claims = mounter
+                .backed_up_together()
+                .into_iter()
+                .filter_map(|name| view.claim(name));
+            let claims: Vec<&Claim> = claims.map(AsRef::as_ref).collect();
+            for claim in &claims {
+                let positions = of_volume.entry(claim.volume.as_str()).or_default();
+                positions.push(slots.len());
+            }
+            slots.push((mounter.service, mounter.protection.backup, claims));
+        }
+        Writers { slots, of_volume }
+    }
+
+    fn slots_of(&self, claim: &Claim) -> impl Iterator<Item = &Slot<'a>> {
+        let positions = self.of_volume.get(claim.volume.as_str());
+        positions.into_iter().flatten().map(|at| &self.slots[*at])
+    }
+
+    /// The claim, and those on its node that share a writer with it, directly or through others. Sorted by name.
+    pub(super) fn tied(&self, claim: &'a Claim) -> Vec<&'a Claim> {
+        let node: &NodeId = &claim.node;
+        let mut tied = BTreeMap::from([(&claim.volume, claim)]);
+        let mut left = vec![claim];
+        while let Some(next) = left.pop() {
+            for other in self.slots_of(next).flat_map(|(.., claims)| claims) {
+                if other.node == *node && tied.insert(&other.volume, other).is_none() {
+                    left.push(other);
+                }
+            }
+        }
+        tied.into_values().collect()
+    }
+
+    /// The policies of the services that write to one of `claims` and have a label, by name.
+    fn policies(&self, claims: &[&Claim], has: fn(&VolumeLabels) -> bool) -> Vec<Policy> {
+        let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
+        let slots = slots.filter(|(service, ..)| has(service.spec.labels.volumes()));
+        let by_name = BTreeMap::from_iter(slots.filter_map(|(service, policy, _)| {
+            let mut policy = policy.clone()?;
+            policy.snapshot.before_service = service.id.to_string();
+            Some((&service.spec.name, policy))
+        }));
+        by_name.into_values().collect()
+    }
+
+    /// The options for a snapshot of tied volumes: stop if any service says so, the shortest pause, and the command of
+    /// the first service by name that has one.
+    fn snapshot(&self, tied: &[&Claim]) -> SnapshotOptions {
+        let mut options = SnapshotOptions::default();
+        let modes = self.policies(tied, |labels| labels.has_snapshot);
+        options.stop = modes.iter().any(|it| it.snapshot.stop);
+        if let Some(shortest) = modes.iter().map(|it| it.snapshot.max_pause).min() {
+            options.max_pause = shortest;
+        }
+        if let Some(first) = self
+            .policies(tied, |labels| labels.has_before)
+            .into_iter()
+            .next()
+        {
+            options.before = first.snapshot.before;
+            options.before_service = first.snapshot.before_service;
+        }
+        options
+    }
+
+    /// The shortest interval of any service, and every backup that any of them keeps.
+    fn policy(&self, claim: &Claim, snapshot: SnapshotOptions) -> Policy {
+        let all = self.policies(&[claim], |labels| labels.has_backup);
+        let retention = all.iter().map(|it| it.retention).reduce(keep_both);
+        Policy {
+            every: all.iter().filter_map(|it| it.every).min(),
+            retention: retention.unwrap_or_default(),
+            snapshot,
+        }
+    }
+}
+
+fn keep_both(a: Retention, b: Retention) -> Retention {
+    if a.keeps_all() || b.keeps_all() {
+        return Retention::default();
+    }
+    Retention {
+        last: a.last.max(b.last),
+        hourly: a.hourly.max(b.hourly),
+        daily: a.daily.max(b.daily),
+        weekly: a.weekly.max(b.weekly),
+        monthly: a.monthly.max(b.monthly),
+        yearly: a.yearly.max(b.yearly),
+    }
+}
+
+/// Proposes the policies that differ from the recorded ones. Returns whether there are any labels or policies.
+///
+/// They also apply to a run in progress, so that it prunes nothing that the labels now keep.
+pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
+    let none = Policy::default();
+    let has = |claim: &Claim, policy: &Policy| {
+        claim.backups.as_ref().map_or(&none, |it| &it.policy) == policy
+    };
+    if view.claims().all(|claim| has(claim, &none))
+        && !view
+            .services()
+            .any(|it| it.spec.labels.volumes().concern_backups())
+    {
+        return false;
+    }
+    let writers = Writers::of(view);
+    let mut seen = BTreeSet::new();
+    for claim in view.claims() {
+        if seen.contains(&claim.volume) {
+            continue;
+        }
+        let tied = writers.tied(claim);
+        seen.extend(tied.iter().map(|it| &it.volume));
+        let snapshot = writers.snapshot(&tied);
+        let mut changes = Vec::new();
+        for claim in tied {
+            let policy = writers.policy(claim, snapshot.clone());
+            if !has(claim, &policy) {
+                let volume = claim.volume.clone();
+                changes.push(VolumeBackupChange::SetPolicy { volume, policy });
+            }
+        }
+        if !changes.is_empty() {
+            decided.proposals.push(changes);
+        }
+    }
+    true
+}

@@ -1,0 +1,164 @@
+//! Begins the runs that are due or requested.
+
+use super::Decided;
+use super::policies::Writers;
+use super::runs::{cannot_stop, has_job};
+use model::feature::Outdated;
+use model::node::Away;
+use model::volume::backup::{Phase, VolumeBackupChange};
+use model::{
+    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, Timestamp,
+};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// The runs on one node at a time. More would take the disk from its tasks, and with one, a large volume would delay
+/// all others.
+pub const RUNS_PER_NODE: usize = 2;
+
+/// Why nothing can be written to the target, if so.
+fn without_target(view: &Store) -> Option<String> {
+    let target = view.cluster()?.volume_backups.target.as_ref();
+    let why = match target {
+        None => "the swarm has no target for backups of volumes",
+        Some(it) if it.paused => {
+            "the target for backups of volumes is paused, because this swarm is a clone"
+        }
+        Some(_) => return None,
+    };
+    Some(format!("{why}: run 'starling volume backup target set'"))
+}
+
+/// Why the volume cannot be backed up until an operator acts or its node returns, if so.
+pub(crate) fn refusal(view: &Store, claim: &Claim) -> Option<String> {
+    if let Some(why) = without_target(view) {
+        return Some(why);
+    }
+    let volume = &claim.volume;
+    let Some(node) = view.node(&claim.node) else {
+        let host = &claim.host;
+        return Some(format!(
+            "node {host} was removed, and it had volume {volume}"
+        ));
+    };
+    let host = node.hostname();
+    if node.status.state == NodeState::Down {
+        return Some(format!(
+            "node {host} is down, and it has volume {volume}: bring it back first"
+        ));
+    }
+    if !node.has(Feature::VolumeBackups) {
+        return Some(Outdated::Node(host).refusal(Feature::VolumeBackups.name()));
+    }
+    if claim.state == ClaimState::New {
+        return Some(format!(
+            "no task has used volume {volume} yet: wait for its task"
+        ));
+    }
+    let doubt = view.doubt(volume)?;
+    Some(format!("{}: {}", doubt.problem, doubt.remedy))
+}
+
+/// What a run of this volume waits for, if that ends by itself.
+fn delay(view: &Store, claim: &Claim) -> Option<String> {
+    let status = &view.node(&claim.node)?.status;
+    if status.state != NodeState::Ready || status.away == Away::Host {
+        return Some(format!("node {} is not ready", claim.host));
+    }
+    // A job that is stopped starts again from the beginning.
+    let job = || "a job uses the volume, and is not stopped for a snapshot".to_owned();
+    (claim.objection(Intent::Change)).or_else(|| (stops(claim) && has_job(view, claim)).then(job))
+}
+
+/// Why no run of this volume begins now, as far as its own state tells.
+pub fn obstacle(view: &Store, claim: &Claim) -> Option<String> {
+    refusal(view, claim).or_else(|| delay(view, claim))
+}
+
+/// Whether the volume's tasks are stopped for a snapshot.
+fn stops(claim: &Claim) -> bool {
+    (claim.backups.as_ref()).is_some_and(|it| it.policy.snapshot.stop)
+}
+
+fn is_requested(claim: &Claim) -> bool {
+    (claim.backups.as_ref()).is_some_and(|it| it.requested.is_some())
+}
+
+/// A run that fails at once, which tells a waiting client and the doctor why.
+fn failed(id: BackupRunId, claims: &[&Claim], error: &str) -> Vec<VolumeBackupChange> {
+    let mut changes = vec![run(id.clone(), claims)];
+    changes.extend(super::runs::failure(&id, claims, error));
+    changes
+}
+
+fn run(id: BackupRunId, claims: &[&Claim]) -> VolumeBackupChange {
+    VolumeBackupChange::Begin {
+        id,
+        volumes: claims.iter().map(|it| it.volume.clone()).collect(),
+        phase: match claims.iter().any(|it| stops(it)) {
+            true => Phase::Preparing,
+            false => Phase::Snapshot,
+        },
+    }
+}
+
+/// Begins runs for those of `claims` whose time has come: requests first, then the longest due.
+pub(super) fn begin(
+    view: &Store,
+    claims: &[&Claim],
+    now: Timestamp,
+    ids: &mut dyn IdSource,
+    decided: &mut Decided,
+) {
+    if without_target(view).is_some() {
+        return;
+    }
+    let mut running: BTreeMap<&NodeId, BTreeSet<BackupRunId>> = BTreeMap::new();
+    let mut due = Vec::new();
+    for &claim in claims {
+        if let Some(run) = claim.backup_run() {
+            running.entry(&run.node).or_default().insert(run.id.clone());
+        } else if let Some(at) = claim.backups.as_ref().and_then(|it| it.next_run(now))
+            && decided.has_come(at, now)
+        {
+            due.push((at, claim));
+        }
+    }
+    due.sort_by_key(|(at, claim)| (!is_requested(claim), *at));
+    let writers = LazyCell::new(|| Writers::of(view));
+    let mut begun = BTreeSet::new();
+    for (_, claim) in due {
+        if let Some(why) = refusal(view, claim) {
+            // A schedule just waits, so that no pause after a failure delays the backup when the node is back.
+            if is_requested(claim) && claim.moving().is_none() {
+                decided.proposals.push(match claim.state {
+                    ClaimState::New => vec![VolumeBackupChange::Cancel(claim.volume.clone())],
+                    _ => failed(BackupRunId::generate(ids), &[claim], &why),
+                });
+            }
+            continue;
+        }
+        let on_node = running.entry(&claim.node).or_default();
+        let has_turn = on_node.len() < RUNS_PER_NODE && !begun.contains(&claim.volume);
+        if !has_turn || delay(view, claim).is_some() {
+            continue;
+        }
+        let mut tied = writers.tied(claim);
+        tied.retain(|it| it.state != ClaimState::New && !view.is_in_doubt(&it.volume));
+        if (tied.iter()).any(|it| !it.allows(Intent::Backup) || delay(view, it).is_some()) {
+            continue;
+        }
+        begun.extend(tied.iter().map(|it| &it.volume));
+        let id = BackupRunId::generate(ids);
+        let must_stop = tied.iter().any(|it| stops(it));
+        let changes = match must_stop.then(|| cannot_stop(view, &tied)).flatten() {
+            Some(why) => failed(id, &tied, &why),
+            None => {
+                on_node.insert(id.clone());
+                vec![run(id, &tied)]
+            }
+        };
+        decided.proposals.push(changes);
+    }
+}

@@ -1,0 +1,154 @@
+//! The copies of volumes that nodes report, and the decisions about those that are unsettled; see [`model::volume::copies`].
+//!
+//! A node's word is enough to claim a volume that has no claim. It takes a claim from another node only while a restored
+//! swarm waits for its nodes: no task has been started then, so the chain has not forked. Whatever remains in doubt is
+//! left to an operator.
+
+use crate::recovery::{dismiss, freeze_mounters, is_unconfirmed};
+use model::volume::copies::{Copies, MAX_COPIES, VolumeCopy, bounded};
+use model::volume::named::NamedVolumes;
+use model::{
+    Change, Claim, ClaimState, Feature, Intent, Node, NodeId, NodeState, Role, Task, TaskState,
+};
+use std::collections::BTreeMap;
+use store::Store;
+
+/// The service of a claim that was made for a copy that a node has reported.
+const FOUND: &str = "(found)";
+
+/// A copy with its node.
+type Held<'a> = (&'a Node, &'a VolumeCopy);
+
+/// The change for a node's report, or `None` if it has no news or older managers could not read it.
+pub fn report(view: &Store, id: &NodeId, copies: &Copies) -> Option<Change> {
+    let node = view.node(id)?;
+    let list = bounded(copies.list.to_vec());
+    let named = copies
+        .named
+        .as_ref()
+        .filter(|_| view.has(Feature::NamedVolumes));
+    let copies = Copies {
+        is_reported: copies.is_reported,
+        named: named.map(|named| NamedVolumes::bounded(named.list.to_vec(), &list)),
+        list: list.into(),
+    };
+    let is_news = view.copies_after(node, &copies) != node.copies;
+    let id = id.clone();
+    (is_news && view.has(Feature::Copies)).then_some(Change::SetNodeCopies { id, copies })
+}
+
+fn settle<'a>(volume: &str, copies: impl IntoIterator<Item = Held<'a>>) -> Option<Change> {
+    let copies = copies.into_iter().filter(|(_, copy)| !copy.is_settled);
+    let copies = Vec::from_iter(copies.map(|(node, copy)| (node.id.clone(), copy.name.clone())));
+    let volume = volume.to_owned();
+    (!copies.is_empty()).then_some(Change::SettleCopies { volume, copies })
+}
+
+/// The change that ends all doubt about a volume, if there is any.
+pub(crate) fn settle_all(view: &Store, volume: &str) -> Option<Change> {
+    settle(volume, view.copies_of(volume))
+}
+
+/// The next steps, as one proposal for each volume. `is_recovering` is true until a restored swarm starts its loops.
+pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
+    let mut claims = BTreeMap::new();
+    let mut proposals = Vec::new();
+    for volume in view.volumes_in_doubt() {
+        let all = view.copies_of(volume);
+        let claim = view.claim(volume).map(AsRef::as_ref);
+        let unsettled = all.iter().copied().filter(|(_, copy)| !copy.is_settled);
+        let (older, open): (Vec<Held<'_>>, Vec<Held<'_>>) = unsettled.partition(|held| {
+            all.iter().any(|(_, other)| other.succeeds(held.1))
+                || claim.is_some_and(|claim| gives_way(view, *held, claim))
+        });
+        let mut changes = Vec::from_iter(settle(volume, older));
+        if let Some(claim) = claim.filter(|_| !open.is_empty()) {
+            // These were assigned before the report, and would start without another decision of the scheduler.
+            let waits = |task: &&Task| task.is_wanted() && task.status.state < TaskState::Running;
+            let waiting = view.tasks_using(claim).filter(waits);
+            changes.extend(waiting.map(dismiss));
+        }
+        if let ([held], true) = (open.as_slice(), changes.is_empty())
+            && !held.1.is_retired()
+        {
+            changes = match claim {
+                Some(claim) => follow(view, claim, *held, is_recovering),
+                None => {
+                    let node = &held.0.id;
+                    let on_node = || view.claims().filter(|it| it.node == *node).count();
+                    let count: &mut usize = claims.entry(node).or_insert_with(on_node);
+                    *count += 1;
+                    // A node must not fill the state with claims.
+                    match *count <= MAX_COPIES {
+                        true => claim_copy(FOUND, *held),
+                        false => Vec::new(),
+                    }
+                }
+            };
+        }
+        proposals.extend((!changes.is_empty()).then_some(changes));
+    }
+    proposals
+}
+
+/// Whether a task is known to run with the claim.
+fn is_running(view: &Store, claim: &Claim) -> bool {
+    let mut tasks = view.tasks_using(claim);
+    tasks.any(|task| task.status.state == TaskState::Running && !is_unconfirmed(view, task))
+}
+
+/// Whether the claim stands beside an unsettled copy.
+fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
+    let claimed = VolumeCopy::of(claim);
+    // A claim that is still new would let a task create the volume that the standby has a copy of.
+    let is_of_new = claim.state == ClaimState::New && copy.source() == Some(&claimed.mark);
+    if copy.succeeds(&claimed) || is_of_new {
+        return false;
+    }
+    if copy.mark == claimed.mark {
+        // It is the claimed copy, or a duplicate of one that is still there.
+        return node.id == claim.node
+            || view.node(&claim.node).is_some_and(|holder| {
+                let has_it = holder.copies.list.iter().any(|it| it.name == claim.volume);
+                holder.status.state == NodeState::Ready && holder.copies.is_reported && has_it
+            });
+    }
+    // A backup may lack the claim that came next. Any other claim that is in use has the latest writes.
+    let is_from_backup = (view.recovery()).is_some_and(|it| claim.meta.version <= it.epoch);
+    claimed.succeeds(copy) || (!is_from_backup && is_running(view, claim))
+}
+
+/// The changes that give the claim to the only copy that may be newer, if that needs no operator.
+fn follow(view: &Store, claim: &Claim, held: Held<'_>, is_recovering: bool) -> Vec<Change> {
+    let (node, copy) = held;
+    let (claimed, is_elsewhere) = (VolumeCopy::of(claim), node.id != claim.node);
+    let is_next = copy.succeeds(&claimed) || copy.mark == claimed.mark;
+    let is_idle = claim.allows(Intent::Choose) && !claim.is_paused() && !is_running(view, claim);
+    if !is_next || !is_idle || (is_elsewhere && !is_recovering) {
+        return Vec::new();
+    }
+    let tasks = view.tasks_using(claim).filter(|task| task.is_wanted());
+    let mut changes = Vec::from_iter(tasks.map(dismiss));
+    if is_elsewhere && node.role != Role::Manager {
+        changes.extend(freeze_mounters(view, &claim.volume, node.hostname()));
+    }
+    let volume = claim.volume.clone();
+    changes.push(Change::RemoveClaim { volume });
+    changes.extend(claim_copy(&claim.service, held));
+    changes
+}
+
+fn claim_copy(service: &str, (node, copy): Held<'_>) -> Vec<Change> {
+    // A copy that is known only from a task may lack its mark.
+    let state = match node.has(Feature::Copies) && node.copies.is_reported {
+        true => ClaimState::Marked,
+        false => ClaimState::Adopted,
+    };
+    let (volume, mark) = (copy.volume.clone(), copy.mark.as_str().into());
+    let claim = Claim {
+        follows: copy.follows.clone(),
+        ..Claim::with_mark(volume, mark, service, node, state)
+    };
+    let settled = settle(&copy.volume, [(node, copy)]).into_iter();
+    Vec::from_iter(settled.chain([Change::CreateClaim(Box::new(claim))]))
+}

@@ -1,0 +1,9 @@
+//! The leader's decisions about volumes. [`model::volume`] has their state, and a map of the feature.
+//!
+//! [`orders`] takes the nodes' reports and makes their orders. The other modules decide one kind of operation each.
+
+pub mod backups;
+pub mod copies;
+pub mod moves;
+pub mod orders;
+pub mod standbys;

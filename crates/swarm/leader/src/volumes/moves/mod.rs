@@ -1,0 +1,328 @@
+//! Moves of volumes: the loop that takes each move from phase to phase, or ends it.
+//!
+//! All progress is in the claims, so a new leader resumes every move. While a claim is paused, the orchestrator stops
+//! the tasks that mount the volume and the scheduler holds back their replacements.
+
+mod orders;
+
+pub(crate) use orders::{images, reason};
+pub use orders::{orders, report};
+
+use model::container::MountKind;
+use model::node::Away;
+use model::service::UpdateState;
+use model::volume::moves::{Fault, Move, MoveChange, Phase};
+use model::{
+    Availability, Change, Claim, DesiredState, Feature, MoveId, Node, NodeId, NodeState, Task,
+    TaskState, Timestamp,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::Store;
+
+/// The moves in which a node takes part at the same time. More would share its disk and link, and lengthen the pauses.
+pub const MOVES_PER_NODE: usize = 2;
+/// How long the tasks stay stopped without progress. It outlasts an election and the restart of a daemon.
+pub const PAUSE_LIMIT: Duration = Duration::from_secs(60);
+/// How long the first pass may go without progress. It includes the pull of an image, and nodes notice stalls earlier.
+const COPY_LIMIT: Duration = Duration::from_secs(30 * 60);
+/// How long a move waits for its tasks to run on the target, in order to report the pause.
+const START_LIMIT: Duration = Duration::from_secs(60);
+
+/// When the tasks that a move has stopped restart on the source.
+pub(crate) const IF_FAILED: &str = "if the move failed";
+
+/// The steps to propose, each on its own, and when to decide again without an event.
+#[derive(Default)]
+pub(crate) struct Decided {
+    pub(crate) changes: Vec<Change>,
+    pub(crate) wake: Option<Timestamp>,
+}
+
+/// The claims of one move.
+struct Group<'a> {
+    view: &'a Store,
+    /// The move, as the first claim has it.
+    moving: &'a Move,
+    claims: Vec<&'a Claim>,
+}
+
+enum Next {
+    Enter(Phase, String),
+    WaitUntil(Timestamp),
+    /// An event will cause another decision.
+    Wait,
+}
+
+/// Decides the next step of each move.
+pub(crate) fn decide(view: &Store, now: Timestamp) -> Decided {
+    let mut decided = Decided::default();
+    let mut groups: BTreeMap<&MoveId, Group<'_>> = BTreeMap::new();
+    for claim in view.claims() {
+        for copy in claim
+            .retired
+            .iter()
+            .filter(|it| view.node(&it.node).is_none())
+        {
+            let (id, volume) = (copy.id.clone(), claim.volume.clone());
+            decided
+                .changes
+                .push(Change::Move(MoveChange::Forget { id, volume }));
+        }
+        if let Some(moving) = claim.moved.as_deref().filter(|it| it.phase < Phase::Done) {
+            let claims = Vec::new();
+            let group = groups.entry(&moving.id).or_insert(Group {
+                view,
+                moving,
+                claims,
+            });
+            group.claims.push(claim);
+        }
+    }
+    let mut groups: Vec<Group<'_>> = groups.into_values().collect();
+    // Moves that have begun are counted before the others get their turns, oldest first.
+    groups.sort_by_key(|group| (group.moving.phase == Phase::Waiting, group.moving.since));
+    let mut busy: Vec<&NodeId> = Vec::new();
+    for group in &groups {
+        let nodes = [&group.claims[0].node, &group.moving.target];
+        let is_free =
+            |node: &&NodeId| busy.iter().filter(|it| *it == node).count() < MOVES_PER_NODE;
+        // A node must not lose a claim while it writes to the volume's repository.
+        let is_backed_up = group.claims.iter().any(|it| it.backup_run().is_some());
+        let has_turn =
+            group.moving.phase != Phase::Waiting || (nodes.iter().all(is_free) && !is_backed_up);
+        if has_turn && group.moving.is_under_way() {
+            busy.extend(nodes);
+        }
+        match group.next(now, has_turn) {
+            Next::Enter(phase, error) => {
+                let id = group.moving.id.clone();
+                decided.changes.push(Change::Move(match phase {
+                    Phase::Failed => failure(view, id, Fault::Other, error),
+                    _ => MoveChange::Enter { id, phase, error },
+                }));
+            }
+            Next::WaitUntil(at) => decided.wake = Some(decided.wake.map_or(at, |it| it.min(at))),
+            Next::Wait => {}
+        }
+    }
+    decided
+}
+
+/// The change that makes a move fail. Older managers record only the error.
+pub(crate) fn failure(view: &Store, id: MoveId, fault: Fault, error: String) -> MoveChange {
+    let phase = Phase::Failed;
+    match view.has(Feature::MoveFaults) {
+        true => MoveChange::Fail { id, fault, error },
+        false => MoveChange::Enter { id, phase, error },
+    }
+}
+
+/// Why a node cannot take part in a move, if it cannot.
+pub(crate) fn absence(node: &Node) -> Option<String> {
+    let why = match (node.status.state, node.status.away) {
+        (NodeState::Down, _) => "is down",
+        (_, Away::Host) => "is shutting down",
+        _ if !node.has(Feature::Moves) => {
+            "runs a version of starling that cannot move volumes: upgrade it"
+        }
+        _ => return None,
+    };
+    Some(format!("node {} {why}", node.hostname()))
+}
+
+/// Why a node takes no tasks although it is up, if it does not.
+pub(crate) fn unavailability(node: &Node) -> Option<String> {
+    let state = match node.spec.availability {
+        Availability::Active => return None,
+        Availability::Pause => "paused",
+        Availability::Drain => "drained",
+    };
+    let host = node.hostname();
+    Some(format!(
+        "node {host} is {state}: run 'starling node activate {host}' first"
+    ))
+}
+
+/// Whether the task's successor would get the spec of an update that has failed.
+fn is_spared_by_update(view: &Store, task: &Task, node: &Node) -> bool {
+    view.service(&task.service).is_some_and(|service| {
+        let state = service.update_status.as_ref().map(|it| it.state);
+        matches!(
+            state,
+            Some(UpdateState::Paused | UpdateState::RollbackPaused)
+        ) && service.canary.is_none()
+            && service.hold.is_none()
+            && orchestrator::dirty::is_dirty(service, task, Some(node))
+    })
+}
+
+/// Names a task on `source` that mounts one of `volumes` without following its claim, so that no move stops it.
+fn unclaimed_use(view: &Store, volumes: &BTreeSet<String>, source: &Node) -> Option<String> {
+    let tasks = view.tasks_on_node(&source.id);
+    let mut tasks = tasks.filter(|task| task.is_wanted() && task.holds_resources());
+    tasks.find_map(|task| {
+        let followed = BTreeSet::from_iter(task.local_volumes().into_iter().map(|it| it.name));
+        let mount = task.spec.container.mounts.iter().find(|mount| {
+            matches!(mount.kind, MountKind::Volume(_))
+                && volumes.contains(&mount.source)
+                && !followed.contains(&mount.source)
+        })?;
+        let (service, volume, host) = (&task.service_name, &mount.source, source.hostname());
+        Some(format!(
+            "service {service} mounts volume {volume} on {host} and does not follow its claim: stop the service first"
+        ))
+    })
+}
+
+/// Why the tasks that mount `volumes` must not or cannot be stopped, if so. `when` says when they would restart.
+pub(crate) fn must_keep_running(
+    view: &Store,
+    volumes: &BTreeSet<String>,
+    source: &Node,
+    when: &str,
+) -> Option<String> {
+    if let Some(why) = unclaimed_use(view, volumes, source) {
+        return Some(why);
+    }
+    let claims = volumes.iter().filter_map(|name| view.claim(name));
+    let tasks: Vec<&Task> = claims.flat_map(|claim| view.tasks_using(claim)).collect();
+    let mut wanted = tasks.into_iter().filter(|task| task.is_wanted());
+    wanted.find_map(|task| {
+        let service = &task.service_name;
+        if view.is_frozen(&task.service) {
+            return Some(format!(
+                "service {service} is frozen since the restore: update it first"
+            ));
+        }
+        if is_spared_by_update(view, task, source) {
+            return Some(format!(
+                "service {service} would restart with its paused update: complete the update or roll it back first"
+            ));
+        }
+        let why =
+            unavailability(source).filter(|_| source.spec.availability == Availability::Pause)?;
+        Some(format!(
+            "service {service} could not restart {when}, because {why}"
+        ))
+    })
+}
+
+impl Group<'_> {
+    fn next(&self, now: Timestamp, has_turn: bool) -> Next {
+        let (moving, view) = (self.moving, self.view);
+        let moves = || {
+            self.claims
+                .iter()
+                .filter_map(|claim| claim.moved.as_deref())
+        };
+        let since = moves().map(|it| it.since).max().unwrap_or(moving.since);
+        let enter = |phase| Next::Enter(phase, String::new());
+        let limit = |limit: Duration, phase, error: String| match since + limit {
+            end if end > now => Next::WaitUntil(end),
+            _ => Next::Enter(phase, error),
+        };
+        if moving.phase == Phase::Starting {
+            return match self.task_to_start() {
+                None => enter(Phase::Done),
+                Some(task) => limit(
+                    START_LIMIT,
+                    Phase::Done,
+                    format!(
+                        "service {} did not run within {} s",
+                        task.service_name,
+                        START_LIMIT.as_secs()
+                    ),
+                ),
+            };
+        }
+        if let Some(doubt) = self.claims.iter().find_map(|it| view.doubt(&it.volume)) {
+            return Next::Enter(Phase::Failed, doubt.problem);
+        }
+        let (source, target) = match self.nodes() {
+            Ok(nodes) => nodes,
+            Err(why) => return Next::Enter(Phase::Failed, why),
+        };
+        let is_copied = moves().all(|it| it.copied) && target.status.state == NodeState::Ready;
+        let running = || self.claims.iter().flat_map(|claim| view.tasks_using(claim));
+        let is_job = |task: &Task| task.desired == DesiredState::Complete;
+        let stalled = |time: Duration| {
+            let error = format!("the copy made no progress for {} s", time.as_secs());
+            limit(time, Phase::Failed, error)
+        };
+        let if_fit = |phase| match self.misfit(source, target) {
+            Some(why) => Next::Enter(Phase::Failed, why),
+            None => enter(phase),
+        };
+        match moving.phase {
+            Phase::Waiting if has_turn => enter(Phase::Copying),
+            // A job that is stopped starts again from the beginning.
+            Phase::Copying if is_copied && running().any(is_job) => Next::Wait,
+            Phase::Copying if is_copied => if_fit(Phase::Stopping),
+            Phase::Copying => stalled(COPY_LIMIT),
+            Phase::Stopping => {
+                let grace = |task: &Task| task.spec.container.stop_grace_period.unwrap_or_default();
+                match running().max_by_key(|task| grace(task)) {
+                    None => enter(Phase::Finishing),
+                    Some(task) => {
+                        let error = format!("task {} did not stop", task.name());
+                        limit(
+                            PAUSE_LIMIT.saturating_add(grace(task)),
+                            Phase::Failed,
+                            error,
+                        )
+                    }
+                }
+            }
+            Phase::Finishing if running().next().is_some() => Next::Enter(
+                Phase::Failed,
+                "a task used the volume during the last copy".into(),
+            ),
+            Phase::Finishing if is_copied => if_fit(Phase::Starting),
+            Phase::Finishing => stalled(PAUSE_LIMIT),
+            _ => Next::Wait,
+        }
+    }
+
+    /// The source and the target, or why the move cannot continue with them.
+    fn nodes(&self) -> Result<(&Node, &Node), String> {
+        let node = |id: &NodeId, host: &str| {
+            let node: &Node = self
+                .view
+                .node(id)
+                .ok_or_else(|| format!("node {host} was removed"))?;
+            absence(node).map_or(Ok(node), Err)
+        };
+        let source = node(&self.claims[0].node, &self.moving.from)?;
+        let target = node(&self.moving.target, &self.moving.to)?;
+        unavailability(target).map_or(Ok((source, target)), Err)
+    }
+
+    /// What has changed since the request so that the tasks would not run on the target.
+    fn misfit(&self, source: &Node, target: &Node) -> Option<String> {
+        let volumes: BTreeSet<String> = self.claims.iter().map(|it| it.volume.clone()).collect();
+        let tied = self
+            .claims
+            .iter()
+            .flat_map(|claim| scheduler::tied_volumes(self.view, claim));
+        let mut added = tied.filter(|name| !volumes.contains(name));
+        let added = added.next().map(|name| {
+            format!("a service now mounts volume {name} too, which must move with it: start the move again")
+        });
+        added
+            .or_else(|| must_keep_running(self.view, &volumes, source, IF_FAILED))
+            .or_else(|| scheduler::misfit(self.view, &volumes, target))
+    }
+
+    /// A task that mounts one of the volumes, and does not run although it should.
+    fn task_to_start(&self) -> Option<&Task> {
+        self.moving.stopped_at?;
+        let is_ours = |name: &str| self.claims.iter().any(|claim| claim.volume == name);
+        let mut tasks = self.view.tasks().map(AsRef::as_ref);
+        tasks.find(|task: &&Task| {
+            task.is_wanted()
+                && !matches!(task.status.state, TaskState::Running | TaskState::Complete)
+                && task.local_volumes().iter().any(|it| is_ours(&it.name))
+        })
+    }
+}

@@ -1,0 +1,172 @@
+//! The orders that follow from the moves in the state, and the changes that follow from the nodes' reports.
+
+use model::volume::moves::{Fault, Image, Move, MoveChange, News, Order, Pass, Report, Source};
+use model::{Change, Claim, Meta, NodeId, Operation};
+use scheduler::Mounter;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use store::Store;
+
+/// The characters of a node's reason that are kept in the state. It may quote a path of any length.
+const MAX_REASON: usize = 1_000;
+
+/// The orders of all nodes that have any. `ports` has the port on which each node serves volumes.
+pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, Vec<Order>> {
+    let mut all: BTreeMap<NodeId, Vec<Order>> = BTreeMap::new();
+    let mut add = |node: &NodeId, order| all.entry(node.clone()).or_default().push(order);
+    let is_copying =
+        |claim: &&Arc<Claim>| claim.moving().and_then(|it| it.phase.pass()) == Some(Pass::First);
+    let copying = view.claims().filter(is_copying);
+    let copying = BTreeSet::from_iter(copying.map(|claim| claim.volume.clone()));
+    let mounters = match copying.is_empty() {
+        true => Vec::new(),
+        false => scheduler::mounters(view, &copying),
+    };
+    let epoch = view.recovery().map(|it| it.epoch);
+    for claim in view.claims() {
+        if claim.moved.is_none()
+            && claim
+                .standbys
+                .as_ref()
+                .is_none_or(|it| it.failover.is_none())
+        {
+            continue;
+        }
+        let volume = || claim.volume.clone();
+        for copy in &claim.retired {
+            let retire = Order::Retire {
+                id: copy.id.clone(),
+                volume: volume(),
+                mark: copy.mark.clone(),
+                name: copy.name(&claim.volume),
+            };
+            add(&copy.node, retire);
+        }
+        for copy in &claim.discarded {
+            let (id, volume) = (copy.id.clone(), volume());
+            add(&copy.node, Order::Discard { id, volume });
+        }
+        // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
+        // has stopped the tasks can tell whether that copy has become the volume.
+        let is_leaving = matches!(claim.paused_for(), Some(Operation::Move(_)));
+        if !is_leaving && !epoch.is_some_and(|it| claim.is_unproven(it)) {
+            let (volume, mark) = (volume(), claim.mark.to_string());
+            let follows = claim.follows.clone();
+            add(
+                &claim.node,
+                Order::Own {
+                    volume,
+                    mark,
+                    follows,
+                },
+            );
+        }
+        let Some((it, pass)) = claim.moving().and_then(|it| Some((it, it.phase.pass()?))) else {
+            continue;
+        };
+        let send = Order::Send {
+            id: it.id.clone(),
+            // Progress must not change the order.
+            claim: Arc::new(Claim {
+                meta: Meta::default(),
+                moved: None,
+                retired: Vec::new(),
+                discarded: Vec::new(),
+                backups: None,
+                standbys: None,
+                ..Claim::clone(claim)
+            }),
+            target: it.target.clone(),
+            pass,
+        };
+        add(&claim.node, send);
+        // A standby gets the passes as rounds.
+        if claim.standby_on(&it.target).is_some() {
+            continue;
+        }
+        let address = view
+            .node(&claim.node)
+            .and_then(|node| node.status.addr.parse().ok());
+        let addr = address.zip(ports.get(&claim.node));
+        let receive = Order::Receive {
+            id: it.id.clone(),
+            volume: volume(),
+            source: Source {
+                node: claim.node.clone(),
+                hostname: it.from.clone(),
+                addr: addr.map(|(address, port)| SocketAddr::new(address, *port)),
+            },
+            pass,
+            images: match pass {
+                Pass::First => images(
+                    mounters
+                        .iter()
+                        .filter(|it| it.volumes.contains(&claim.volume)),
+                ),
+                Pass::Last => Vec::new(),
+            },
+        };
+        add(&it.target, receive);
+    }
+    all
+}
+
+pub(crate) fn images<'a>(mounters: impl Iterator<Item = &'a Mounter<'a>>) -> Vec<Image> {
+    let mut images = Vec::new();
+    for mounter in mounters {
+        let spec = mounter.spec;
+        let image = Image {
+            reference: spec.task.container.image.clone(),
+            id: spec.task.pinned_id().map(str::to_owned),
+            registry_auth: spec.registry_auth.clone(),
+        };
+        if !images.contains(&image) {
+            images.push(image);
+        }
+    }
+    images
+}
+
+/// A node's text, as it is kept in the state.
+pub(crate) fn reason(text: &str) -> String {
+    let printable = text.chars().map(|c| if c.is_control() { ' ' } else { c });
+    printable.take(MAX_REASON).collect()
+}
+
+/// The change for a report of `node`, or `None` if it is stale or not that node's to make.
+pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
+    let Report { id, volume, news } = report;
+    let claim = view.claim(&volume)?;
+    let moving = claim.moving().filter(|it| it.id == id);
+    let copied = matches!(news, News::Copied { .. });
+    let change = match news {
+        News::Progress { pass, progress } | News::Copied { pass, progress } => {
+            moving
+                .filter(|it| it.target == *node && it.phase.pass() == Some(pass) && !it.copied)?;
+            MoveChange::Progress {
+                id,
+                volume,
+                pass,
+                progress,
+                copied,
+            }
+        }
+        News::Failed(why) => {
+            let it = moving.filter(|it| [&it.target, &claim.node].contains(&node))?;
+            let (fault, host) = match it.target == *node {
+                true => (Fault::Target, &it.to),
+                false => (Fault::Source, &it.from),
+            };
+            super::failure(view, id, fault, Move::error_on(host, &reason(&why)))
+        }
+        News::Gone => {
+            claim
+                .retired
+                .iter()
+                .find(|copy| copy.id == id && copy.node == *node)?;
+            MoveChange::Forget { id, volume }
+        }
+    };
+    Some(Change::Move(change))
+}

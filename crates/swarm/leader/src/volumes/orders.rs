@@ -1,0 +1,237 @@
+//! The leader's side of [`model::volume::orders`]: the orders that follow from the state, and the changes and answers that
+//! follow from the nodes' reports. The manager and the simulator both use it.
+
+use crate::images::Directory;
+use crate::volumes::backups::images::{ImageBackups, Next};
+use crate::volumes::backups::{self, NotOrdered, active_target};
+use crate::volumes::standbys::{self, Coordinator, Decided};
+use crate::{volumes::copies, volumes::moves};
+use model::volume::backup::{self as volume_backup, Access, IMAGES_REPOSITORY, Order, Target};
+use model::volume::copies::Copies;
+use model::volume::orders::{Answer, Orders, Part};
+use model::volume::standby::Status;
+use model::{BackupRunId, Change, Feature, IdSource, NodeId, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use store::Store;
+
+/// Derives the keys of one repository. The leader has no cryptography of its own.
+pub type DeriveAccess = fn(&Target, &str) -> Access;
+
+/// What a leader has heard and granted in one term of Raft. The next leader needs none of it.
+#[derive(Debug, Default)]
+pub struct Planner {
+    /// The port on which each node that has called serves volumes.
+    ports: BTreeMap<NodeId, u16>,
+    images: ImageBackups,
+    standbys: Coordinator,
+}
+
+/// The leader's two clocks.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// The time since it took office, on a monotonic clock.
+    pub in_office: Duration,
+    /// Comparable with the times in the state.
+    pub wall: Timestamp,
+}
+
+/// What follows from a part of a report.
+#[derive(Debug, PartialEq)]
+pub struct Decision {
+    /// One proposal. If there is one, only [`Planner::conclude`] tells the answer.
+    pub changes: Vec<Change>,
+    /// Without one, the part must be taken again later.
+    pub answer: Option<Answer>,
+}
+
+/// The orders of all nodes at one index.
+#[derive(Debug)]
+pub struct AllOrders {
+    /// Has only the nodes with orders.
+    by_node: BTreeMap<NodeId, Orders>,
+    empty: Orders,
+}
+
+impl AllOrders {
+    /// The list of one node.
+    pub fn of(&self, node: &NodeId) -> &Orders {
+        self.by_node.get(node).unwrap_or(&self.empty)
+    }
+
+    /// The list of a node, unless it differs from the `last` one only in its index.
+    pub fn if_changed(&self, node: &NodeId, last: Option<&Orders>) -> Option<Orders> {
+        let next = self.of(node);
+        let is_same = |last: &Orders| {
+            let Orders {
+                index: _,
+                moves,
+                backups,
+                repositories,
+                standby_version,
+            } = next;
+            (moves, backups, repositories) == (&last.moves, &last.backups, &last.repositories)
+                && *standby_version == last.standby_version
+        };
+        (!last.is_some_and(is_same)).then(|| next.clone())
+    }
+
+    fn entry(&mut self, node: NodeId) -> &mut Orders {
+        let entry = self.by_node.entry(node);
+        entry.or_insert_with(|| self.empty.clone())
+    }
+}
+
+impl Decision {
+    fn answer(answer: Answer) -> Decision {
+        Decision {
+            changes: Vec::new(),
+            answer: Some(answer),
+        }
+    }
+
+    fn record(changes: impl IntoIterator<Item = Change>) -> Decision {
+        Decision {
+            changes: changes.into_iter().collect(),
+            answer: Some(Answer::Recorded),
+        }
+    }
+}
+
+impl Planner {
+    /// Notes the port on which a node serves volumes.
+    pub fn note_port(&mut self, node: &NodeId, port: u16) {
+        self.ports.insert(node.clone(), port);
+    }
+
+    /// The orders of all nodes. A node gets the key of a repository only with an order to write to it.
+    pub fn orders(&self, view: &Store, derive: DeriveAccess) -> AllOrders {
+        let mut all = AllOrders {
+            by_node: BTreeMap::new(),
+            empty: Orders {
+                index: view.index(),
+                ..Orders::default()
+            },
+        };
+        for (node, orders) in moves::orders(view, &self.ports) {
+            all.entry(node).moves = orders;
+        }
+        for (node, version) in standbys::versions(view, &self.ports) {
+            all.entry(node).standby_version = version;
+        }
+        let Some(target) = active_target(view) else {
+            return all;
+        };
+        let of_images = self.images.order(target);
+        let of_images = of_images.map(|(node, order)| (node, vec![order]));
+        for (node, orders) in backups::orders(view).into_iter().chain(of_images) {
+            let own = all.entry(node);
+            for name in orders.iter().flat_map(repositories) {
+                own.repositories.insert(name.into(), derive(target, name));
+            }
+            own.backups.extend(orders);
+        }
+        all
+    }
+
+    /// Takes one part of the report of `node`, which can change only what is that node's. If the part
+    /// [needs a quorum](Part::needs_quorum), one must have confirmed this leader since the part arrived.
+    pub fn take(&mut self, view: &Store, node: &NodeId, part: &Part, now: Now) -> Decision {
+        // A call is authorized once, and may outlast its node's membership.
+        if view.node(node).is_none() {
+            return Decision::answer(Answer::Refused);
+        }
+        match part.clone() {
+            Part::Move(report) => Decision::record(moves::report(view, node, report)),
+            Part::Backup(report) => match self.take_backup(view, node, report, now.wall) {
+                Ok(changes) => Decision::record(changes),
+                Err(NotOrdered) => Decision::answer(Answer::Refused),
+            },
+            Part::Copies(copies) => take_copies(view, node, copies),
+            Part::Standbys(report) => {
+                let (standbys, ports) = (&mut self.standbys, &self.ports);
+                let orders = standbys.exchange(view, ports, node, report, now.in_office);
+                Decision::answer(orders.map_or(Answer::Refused, Answer::Standbys))
+            }
+        }
+    }
+
+    /// The answer to a part, once the store has applied or refused the changes of its [`Decision`].
+    pub fn conclude(
+        &mut self,
+        part: &Part,
+        answer: Option<Answer>,
+        is_applied: bool,
+    ) -> Option<Answer> {
+        match part {
+            // The run has changed meanwhile, which need not have ended it. Only a commit may allow a prune.
+            Part::Backup(_) if !is_applied => return None,
+            Part::Backup(report) => self.images.end(&report.id),
+            // The store refuses what has become stale.
+            Part::Move(_) | Part::Copies(_) | Part::Standbys(_) => {}
+        }
+        answer
+    }
+
+    fn take_backup(
+        &mut self,
+        view: &Store,
+        node: &NodeId,
+        report: volume_backup::Report,
+        wall: Timestamp,
+    ) -> Result<Vec<Change>, NotOrdered> {
+        if report.volume != IMAGES_REPOSITORY {
+            return backups::report(view, wall, node, report);
+        }
+        let change = self.images.report(view, wall, node, report)?;
+        Ok(Vec::from_iter(change))
+    }
+
+    /// Decides about the members of groups, and about failovers.
+    pub fn decide_standbys(&mut self, view: &Store, now: Now, ids: &mut dyn IdSource) -> Decided {
+        self.standbys.decide(view, now.in_office, now.wall, ids)
+    }
+
+    /// The status of all groups of standbys.
+    pub fn standby_status(&self, view: &Store, now: Now) -> Vec<Status> {
+        self.standbys.status(view, now.in_office)
+    }
+
+    /// See [`ImageBackups::decide`].
+    pub fn decide_images(
+        &mut self,
+        view: &Store,
+        directory: &Directory,
+        own: &NodeId,
+        now: Now,
+        ids: &mut dyn IdSource,
+    ) -> Next {
+        self.images.decide(view, directory, own, now.wall, ids)
+    }
+
+    /// See [`ImageBackups::end`].
+    pub fn end_images(&mut self, id: &BackupRunId) {
+        self.images.end(id);
+    }
+}
+
+/// While older managers remain, the log can take only some of the list, or none. The part then stays open.
+fn take_copies(view: &Store, node: &NodeId, mut copies: Copies) -> Decision {
+    copies.is_reported = true;
+    let is_whole =
+        view.has(Feature::Copies) && (copies.named.is_none() || view.has(Feature::NamedVolumes));
+    Decision {
+        changes: Vec::from_iter(copies::report(view, node, &copies)),
+        answer: is_whole.then_some(Answer::Recorded),
+    }
+}
+
+/// The names of the repositories that an order writes.
+fn repositories(order: &Order) -> Vec<&str> {
+    match order {
+        Order::Volumes { volumes, .. } => {
+            Vec::from_iter(volumes.iter().map(|(claim, _)| claim.volume.as_str()))
+        }
+        Order::Images { .. } => vec![IMAGES_REPOSITORY],
+    }
+}

@@ -1,0 +1,139 @@
+//! Decides when a standby copy may be deleted or overwritten. A copy that may have the last of some writes is retired
+//! instead, which its node does with each copy that no claim knows.
+
+use super::groups::Group;
+use super::primary::Condition;
+use super::{Coordinator, is_down};
+use model::volume::copies::VolumeCopy;
+use model::volume::standby::lease::RENEWAL;
+use model::volume::standby::{CopyReport, Failover, Member, Orders, StandbyChange};
+use model::{Change, Claim, Feature, StandbyId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::Store;
+
+/// How long a primary's report allows a deletion: until its next one is due.
+const CONFIRMATION_LIFE: Duration = RENEWAL;
+/// How much the reported ages of one snapshot differ between two standbys, by the delays of calls. A primary's snapshots
+/// are at least five times as far apart.
+const SAME_SNAPSHOT: Duration = Duration::from_millis(100);
+
+/// Whether the member's copy is of a volume that the claims do not succeed. A restored swarm may not know that volume.
+pub(super) fn is_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
+    let copies = |node| view.node(node).into_iter().flat_map(|it| &*it.copies.list);
+    claims.iter().any(|claim| {
+        let claimed = VolumeCopy::of(claim);
+        // An adopted volume has another mark until a task uses it.
+        let own = copies(&claim.node).find(|it| it.name == claim.volume);
+        copies(&member.node)
+            .filter(|it| it.volume == claim.volume && it.is_standby(&member.id))
+            .any(|it| !claimed.succeeds(it) && own.is_none_or(|own| !own.succeeds(it)))
+    })
+}
+
+/// Whether that is so, or its node has yet to tell after a restore.
+pub(super) fn may_be_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
+    let is_awaited = view.recovery().is_some()
+        && view.has(Feature::Copies)
+        && (view.node(&member.node)).is_some_and(|it| !it.copies.is_reported);
+    is_awaited || is_ahead(view, claims, member)
+}
+
+impl Coordinator {
+    /// Decides about the copies of a node that is not their member.
+    pub(super) fn dispose(
+        &self,
+        view: &Store,
+        groups: &[Group<'_>],
+        copies: BTreeMap<StandbyId, CopyReport>,
+        now: Duration,
+        orders: &mut Orders,
+    ) {
+        let marks = BTreeSet::from_iter(view.claims().map(|it| it.mark.as_str()));
+        // The volumes of one copy may be in several groups by now.
+        let mut dropped_by = BTreeMap::<_, Vec<_>>::new();
+        for group in groups {
+            for member in &group.state.dropped {
+                let all = dropped_by.entry(&member.id).or_default();
+                all.push((group, member));
+            }
+        }
+        for (id, copy) in copies {
+            // A promoted copy is about to be installed.
+            if (copy.reserved_for.as_ref()).is_some_and(|it| marks.contains(it.as_str())) {
+                continue;
+            }
+            let all = dropped_by.remove(&id).unwrap_or_default();
+            let may_be_last = |(group, member): &(&Group<'_>, &Member)| {
+                is_down(view, group.node()) || is_ahead(view, &group.claims, member)
+            };
+            let is_spare = |(group, member): &(&Group<'_>, &Member)| {
+                self.is_spare(view, group, member, &copy, now)
+            };
+            if all.is_empty() || all.iter().any(may_be_last) {
+                orders.retire.push(id);
+            } else if all.iter().all(is_spare) {
+                orders.delete.push(id);
+            }
+        }
+    }
+
+    /// Whether a dropped copy has no write that the group needs it for.
+    ///
+    /// The primary may lose its volumes just after any confirmation. So a group with members also needs one whose copy
+    /// is as young.
+    fn is_spare(
+        &self,
+        view: &Store,
+        group: &Group<'_>,
+        member: &Member,
+        copy: &CopyReport,
+        now: Duration,
+    ) -> bool {
+        let is_confirmed = self.groups.get(&group.state.term).is_some_and(|it| {
+            it.outlived.contains(member) && it.intact.is_some_and(|at| now < at + CONFIRMATION_LIFE)
+        });
+        let age = copy.snapshot.as_ref().map_or(Duration::MAX, |it| it.age);
+        let has_all = |other: &Member| {
+            let report = self.current_report(view, other, now);
+            let snapshot = report.and_then(|it| it.snapshot);
+            snapshot.is_some_and(|it| it.age <= age.saturating_add(SAME_SNAPSHOT))
+        };
+        let members = &group.state.members;
+        is_confirmed
+            && !may_be_ahead(view, &group.claims, member)
+            && (members.is_empty() || members.iter().any(has_all))
+    }
+
+    /// The changes that follow the promotion of a copy of this age. They give up the other copies that may be younger,
+    /// which the new primary's rounds would overwrite.
+    pub(super) fn spare_younger(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        failover: &Failover,
+        age: Duration,
+        now: Duration,
+    ) -> Vec<Change> {
+        // A primary that still reports may send another round at any time.
+        let condition = self.condition(view, group, now);
+        let is_quiet = matches!(condition, Condition::Down | Condition::Silent);
+        let reported_in = std::mem::take(&mut self.notes(group).reported_in);
+        let is_older = |member: &Member| {
+            let report = self.current_report(view, member, now);
+            let snapshot = report.and_then(|it| it.snapshot);
+            reported_in.get(&member.id) == Some(&failover.id)
+                && snapshot.is_some_and(|it| it.age + SAME_SNAPSHOT >= age)
+        };
+        let mut state = group.state.clone();
+        (state.members).retain(|it| *it != failover.to && is_quiet && is_older(it));
+        state.dropped.clear();
+        state.term = format!("{}{}", failover.id, failover.to.id);
+        let set = |claim: &&Claim| StandbyChange::Set {
+            volume: claim.volume.clone(),
+            mark: failover.id.as_str().into(),
+            standbys: Box::new(state.clone()),
+        };
+        group.claims.iter().map(set).map(Change::Standbys).collect()
+    }
+}

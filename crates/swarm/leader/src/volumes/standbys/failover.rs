@@ -1,0 +1,296 @@
+//! Begins automatic failovers, and ends all failovers.
+//!
+//! For a primary that is down or silent, none begins while the leader's own grant lasts, so a primary that is back by then
+//! loses nothing. The standby's grant and the detection of the failure run out during that wait, not after it. A primary
+//! that cannot use its volumes keeps its lease until a standby can take over. After a last round, nothing waits.
+
+use super::groups::{Group, Wanted};
+use super::members::Round;
+use super::primary::{Condition, is_ready, shuts_down};
+use super::{Coordinator, is_down};
+use crate::recovery::dismiss;
+use model::volume::moves::Move;
+use model::volume::standby::lease::EXPIRY;
+use model::volume::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
+use model::{Change, Claim, Intent, MoveId, Task, TaskState, TaskStatus, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use store::Store;
+
+/// How long a standby has to reserve its copy, for which it may have to finish applying a round.
+const RESERVE_LIMIT: Duration = Duration::from_secs(60);
+/// The least time from the failure of one failover to the next automatic one. A client that waits sees the failure.
+const BEGIN_AGAIN: Duration = Duration::from_secs(5);
+
+impl Coordinator {
+    pub(super) fn begin_failover(
+        &mut self,
+        round: &mut Round<'_>,
+        group: &Group<'_>,
+        wanted: &Wanted<'_>,
+    ) -> Option<Change> {
+        let (view, now) = (round.view, round.now);
+        let condition = self.condition(view, group, now);
+        let is_due = group.state.needs_lease() && self.is_due(view, group, &condition, now);
+        let notes = self.notes(group);
+        notes.due_since = is_due.then(|| notes.due_since.unwrap_or(now));
+        let mut reasons = match condition {
+            Condition::Broken(error) if !group.state.members.is_empty() => vec![error],
+            _ => Vec::new(),
+        };
+        notes.obstacle = match reasons.first() {
+            Some(error) if !group.state.needs_lease() => format!("{error}; failover is manual"),
+            _ => String::new(),
+        };
+        let is_idle = |claim: &&Claim| claim.allows(Intent::Change);
+        let is_too_soon = (notes.failover.as_ref()).is_some_and(|it| now < it.1 + BEGIN_AGAIN);
+        if !is_due || is_too_soon || !group.claims.iter().all(is_idle) {
+            return None;
+        }
+        let has_failed = |member: &Member| {
+            group
+                .state
+                .failover
+                .as_ref()
+                .is_some_and(|it| it.to == *member)
+        };
+        let mut ranked = Vec::new();
+        for member in &group.state.members {
+            let misfit = round
+                .view
+                .node(&member.node)
+                .and_then(|it| round.misfit(wanted, it));
+            match misfit.map_or_else(|| self.eligible_age(round, group, member), Err) {
+                Ok(age) => ranked.push((has_failed(member), age, &member.id)),
+                Err(why) => reasons.push(why),
+            }
+        }
+        let Some((.., standby)) = ranked.into_iter().min() else {
+            self.notes(group).obstacle = reasons.join("; ");
+            return None;
+        };
+        let (id, standby) = (MoveId::generate(round.ids), standby.clone());
+        Some(Change::Standbys(StandbyChange::Begin {
+            id,
+            standby,
+            is_forced: false,
+        }))
+    }
+
+    /// Whether the primary has to be replaced.
+    fn is_due(
+        &self,
+        view: &Store,
+        group: &Group<'_>,
+        condition: &Condition,
+        now: Duration,
+    ) -> bool {
+        let members = || group.state.members.iter();
+        let has_expired = |member| {
+            let report = self.current_report(view, member, now);
+            report.is_some_and(|it| it.since_grant >= EXPIRY)
+        };
+        members().any(|it| self.has_last_round(view, group, it, now))
+            || match condition {
+                Condition::Up => false,
+                Condition::Broken(_) => true,
+                // It runs on while all standbys grant it leases.
+                Condition::Silent => members().any(has_expired),
+                Condition::Down => self.since_grant(group, now) >= EXPIRY,
+            }
+    }
+
+    fn since_grant(&self, group: &Group<'_>, now: Duration) -> Duration {
+        let notes = self.groups.get(&group.state.term);
+        now.saturating_sub(notes.map_or(Duration::ZERO, |it| it.granted))
+    }
+
+    /// Why the failover waits for a host that may only be rebooting, with writes that the member lacks.
+    fn awaited_reboot(
+        &self,
+        round: &Round<'_>,
+        group: &Group<'_>,
+        member: &Member,
+    ) -> Option<String> {
+        let notes = self.groups.get(&group.state.term)?;
+        let is_removed = round.view.node(group.node()).is_none();
+        if is_removed || round.now >= notes.due_since? + SHUTDOWN_WAIT {
+            return None;
+        }
+        let (primary, host) = (&group.claims[0].host, &member.host);
+        let cause = if shuts_down(round.view, group) {
+            format!("{primary} has shut down before {host} had its last writes")
+        } else if !notes.primary.has_reported() && self.unconfirmed.contains(&member.id) {
+            format!("{primary} may have shut down while {host} and the managers were away")
+        } else {
+            return None;
+        };
+        let minutes = SHUTDOWN_WAIT.as_secs() / 60;
+        Some(format!(
+            "{cause}, so the failover waits up to {minutes} minutes for it"
+        ))
+    }
+
+    /// The age of a member's copy, or why it may not be promoted without an operator.
+    fn eligible_age(
+        &self,
+        round: &Round<'_>,
+        group: &Group<'_>,
+        member: &Member,
+    ) -> Result<Duration, String> {
+        if let Some(doubt) = group
+            .claims
+            .iter()
+            .find_map(|it| round.view.doubt(&it.volume))
+        {
+            return Err(doubt.problem);
+        }
+        let (host, report) = (
+            &member.host,
+            self.current_report(round.view, member, round.now),
+        );
+        let report = report.ok_or_else(|| format!("{host} does not report its copy"))?;
+        if report.is_blocked {
+            return Err(Move::error_on(host, &report.error));
+        }
+        let snapshot = (report.snapshot).ok_or_else(|| format!("{host} has no complete copy"))?;
+        if !group.state.is_fenced_by(&snapshot) {
+            return Err(unfenced(group, member));
+        }
+        if self.has_last_round(round.view, group, member, round.now) {
+            return Ok(Duration::ZERO);
+        }
+        if let Some(why) = self.awaited_reboot(round, group, member) {
+            return Err(why);
+        }
+        // The primary was last known to be alive at the later of the two grants.
+        let since_grant = self.since_grant(group, round.now);
+        let loss = snapshot
+            .age
+            .saturating_sub(since_grant.min(report.since_grant));
+        if loss > group.state.policy.max_loss {
+            return Err(format!(
+                "the copy on {host} may lack {} s of writes, which exceeds max-loss",
+                loss.as_secs()
+            ));
+        }
+        Ok(snapshot.age)
+    }
+
+    pub(super) fn end_failover(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        now: Duration,
+        wall: Timestamp,
+    ) -> Vec<Change> {
+        let Some(it) = group.failing_over() else {
+            return Vec::new();
+        };
+        let id = it.id.clone();
+        match self.promotable_age(view, group, it, now) {
+            Ok(None) => Vec::new(),
+            Err(error) => {
+                self.notes(group).failover = Some((id.clone(), now));
+                vec![Change::Standbys(StandbyChange::Fail { id, error })]
+            }
+            Ok(Some(age)) => {
+                let claims = group.claims.iter();
+                let tasks = claims.flat_map(|claim| view.tasks_using(claim));
+                let tasks = BTreeMap::from_iter(tasks.map(|it| (&it.id, it)));
+                // If the primary returned before the orchestrator's next pass, that would let them run on.
+                let wanted = tasks.values().filter(|it| it.is_wanted());
+                let mut changes = Vec::from_iter(wanted.map(|it| dismiss(it)));
+                if !is_down(view, group.node()) {
+                    changes.extend(tasks.values().map(|it| give_up(it, wall)));
+                }
+                changes.push(Change::Standbys(StandbyChange::Promote { id, age }));
+                if !self.has_last_round(view, group, &it.to, now) {
+                    changes.extend(self.spare_younger(view, group, it, age, now));
+                }
+                changes
+            }
+        }
+    }
+
+    /// The age of the copy once it can be promoted, or why it cannot be.
+    fn promotable_age(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        it: &Failover,
+        now: Duration,
+    ) -> Result<Option<Duration>, String> {
+        let (notes, host) = (self.notes(group), &it.to.host);
+        notes.failover.take_if(|(id, _)| *id != it.id);
+        let began = notes.failover.get_or_insert((it.id.clone(), now)).1;
+        if self.keeps_volumes(view, group, it, now) {
+            return Err(format!("{} is up, and keeps the volume", it.from));
+        }
+        if is_down(view, &it.to.node) {
+            return Err(format!("node {host} is down"));
+        }
+        let report = self.current_report(view, &it.to, now);
+        let reserved = report
+            .as_ref()
+            .filter(|report| report.reserved_for.as_ref() == Some(&it.id));
+        let Some((report, snapshot)) = reserved.and_then(|it| Some((it, it.snapshot.as_ref()?)))
+        else {
+            // A copy that turns out to be damaged is reported without a snapshot.
+            let has_failed = |it: &CopyReport| it.snapshot.is_none() && !it.error.is_empty();
+            if now < began + RESERVE_LIMIT && !report.as_ref().is_some_and(has_failed) {
+                return Ok(None);
+            }
+            let error = report.map(|it| it.error).filter(|it| !it.is_empty());
+            return Err(format!(
+                "{host} could not prepare its copy: {}",
+                error.as_deref().unwrap_or("it took too long")
+            ));
+        };
+        if !it.is_forced && !group.state.is_fenced_by(snapshot) {
+            return Err(unfenced(group, &it.to));
+        }
+        if self.has_last_round(view, group, &it.to, now) {
+            return Ok(Some(Duration::ZERO));
+        }
+        let since_grant = self.since_grant(group, now).min(report.since_grant);
+        let may_run = group.state.needs_lease() && since_grant < EXPIRY;
+        Ok((!may_run).then_some(snapshot.age))
+    }
+
+    /// Whether the primary works, so that a failover would lose writes for nothing.
+    fn keeps_volumes(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        failover: &Failover,
+        now: Duration,
+    ) -> bool {
+        let works = self.condition(view, group, now) == Condition::Up && is_ready(view, group);
+        let mut claims = group.claims.iter();
+        let is_in_use = claims.any(|claim| view.tasks_using(claim).next().is_some());
+        // A disk that hangs causes no fault, but no round either.
+        let snapshot = self.report_of(&failover.to, now).and_then(|it| it.snapshot);
+        let is_overdue = snapshot.is_some_and(|it| it.age > group.state.policy.max_loss);
+        works && !(failover.is_forced && (!is_in_use || is_overdue))
+    }
+}
+
+/// Ends a task on which its node may never report, although it is not down. Its successor would wait for that.
+fn give_up(task: &Task, now: Timestamp) -> Change {
+    let why = "a standby has taken over its volume";
+    let status = TaskStatus {
+        error: why.into(),
+        container: task.status.container.clone(),
+        ..TaskStatus::new(TaskState::Orphaned, now, why)
+    };
+    let id = task.id.clone();
+    Change::SetTaskStatus { id, status }
+}
+
+fn unfenced(group: &Group<'_>, member: &Member) -> String {
+    let (primary, host) = (&group.claims[0].host, &member.host);
+    format!(
+        "{primary} has sent {host} no copy under its present lease, so it may still be writing: make sure that it is off, and use --force"
+    )
+}

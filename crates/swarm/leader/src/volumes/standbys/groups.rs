@@ -1,0 +1,119 @@
+//! The groups of volumes that the claims record, and those that the services ask for.
+
+use model::volume::standby::{Failover, Policy, Standbys};
+use model::{Claim, ClaimState, NodeId};
+use scheduler::Mounter;
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// The claims that have the same standbys.
+pub(super) struct Group<'a> {
+    pub(super) state: &'a Standbys,
+    /// Not empty. It lacks those of the state's volumes whose claims were released or replaced.
+    pub(super) claims: Vec<&'a Claim>,
+}
+
+impl<'a> Group<'a> {
+    pub(super) fn node(&self) -> &'a NodeId {
+        &self.claims[0].node
+    }
+
+    pub(super) fn failing_over(&self) -> Option<&'a Failover> {
+        self.claims[0].failing_over()
+    }
+}
+
+/// The state of a claim that has standbys, should have, or has yet to delete some.
+pub(super) fn active(claim: &Claim) -> Option<&Standbys> {
+    (claim.standbys.as_deref())
+        .filter(|it| it.policy.copies > 0 || !it.members.is_empty() || !it.dropped.is_empty())
+}
+
+pub(super) fn recorded(view: &Store) -> Vec<Group<'_>> {
+    let mut groups = BTreeMap::new();
+    for claim in view.claims() {
+        if let Some(state) = active(claim) {
+            let group = groups.entry((&state.volumes, &state.term));
+            group
+                .or_insert(Group {
+                    state,
+                    claims: Vec::new(),
+                })
+                .claims
+                .push(claim);
+        }
+    }
+    groups.into_values().collect()
+}
+
+/// Claims on one node that must have one point in time.
+pub(super) struct Wanted<'a> {
+    /// Sorted by volume.
+    pub(super) claims: Vec<&'a Claim>,
+    /// The slots that tie them together.
+    pub(super) mounters: Vec<&'a Mounter<'a>>,
+    pub(super) policy: Option<Policy>,
+}
+
+impl<'a> Wanted<'a> {
+    /// The group, if exactly these claims are recorded as one.
+    pub(super) fn recorded(&self) -> Option<Group<'a>> {
+        let state = active(self.claims[0])?;
+        let has_it = |claim: &&Claim| {
+            active(claim).is_some_and(|it| (&it.term, &it.members) == (&state.term, &state.members))
+        };
+        let is_same = self.claims.iter().map(|it| &it.volume).eq(&state.volumes)
+            && self.claims.iter().all(has_it);
+        is_same.then(|| Group {
+            state,
+            claims: self.claims.clone(),
+        })
+    }
+}
+
+/// The groups that have a policy or standbys.
+pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wanted<'a>> {
+    let slots = mounters
+        .iter()
+        .map(|it| (it, it.protection.standby, it.failing_over_together()));
+    let slots = Vec::from_iter(slots);
+    let mut of_volume = BTreeMap::<&String, Vec<usize>>::new();
+    for (at, (_, _, volumes)) in slots.iter().enumerate() {
+        for volume in volumes {
+            of_volume.entry(volume).or_default().push(at);
+        }
+    }
+    let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
+    for first in view.claims() {
+        let (mut claims, mut tying, mut left) =
+            (Vec::<&Claim>::new(), BTreeSet::new(), vec![first]);
+        while let Some(claim) = left.pop() {
+            if claim.node != first.node
+                || claim.state == ClaimState::New
+                || !seen.insert(&claim.volume)
+            {
+                continue;
+            }
+            claims.push(claim);
+            for at in of_volume.get(&claim.volume).into_iter().flatten() {
+                if tying.insert(*at) {
+                    left.extend(slots[*at].2.iter().filter_map(|name| view.claim(name)));
+                }
+            }
+        }
+        let policy = tying
+            .iter()
+            .filter_map(|at| slots[*at].1)
+            .reduce(Policy::and);
+        if policy.is_some() || claims.iter().any(|it| active(it).is_some()) {
+            claims.sort_by_key(|it| &it.volume);
+            let mounters = tying.iter().map(|at| slots[*at].0).collect();
+            all.push(Wanted {
+                claims,
+                mounters,
+                policy,
+            });
+        }
+    }
+    all
+}

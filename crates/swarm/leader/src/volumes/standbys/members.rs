@@ -1,0 +1,228 @@
+//! Chooses the standbys of a group. One is dropped only while the primary is intact, and after its replacement has a copy.
+
+use super::groups::{Group, Wanted, active};
+use super::{Coordinator, disposal};
+use crate::volumes::moves::{absence, images, unavailability};
+use model::feature::Outdated;
+use model::volume::standby::{Member, Policy, StandbyChange, Standbys};
+use model::{
+    Change, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp,
+};
+use scheduler::Mounter;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use store::Store;
+
+/// How long a standby may be away before another node gets a copy. It outlasts a reboot.
+const REPLACE_AFTER: Duration = Duration::from_secs(300);
+/// The members of a group, with those that are being replaced: twice the most that a policy asks for.
+const MAX_MEMBERS: usize = 8;
+/// The dropped members that are remembered. The copy of an earlier one is retired instead of deleted.
+const MAX_DROPPED: usize = 16;
+
+/// The context of one decision about all groups.
+pub(super) struct Round<'a> {
+    pub(super) view: &'a Store,
+    pub(super) now: Duration,
+    pub(super) ids: &'a mut dyn IdSource,
+    wall: Timestamp,
+    /// The standby copies on each node.
+    load: BTreeMap<&'a NodeId, usize>,
+}
+
+/// Why a node can neither get a standby copy nor be promoted now, whatever the services need.
+pub(crate) fn unsuited(node: &Node) -> Option<String> {
+    let is_away = node.status.state != NodeState::Ready;
+    let away = || is_away.then(|| format!("node {} is not ready", node.hostname()));
+    outdated(node)
+        .or_else(|| absence(node))
+        .or_else(|| unavailability(node))
+        .or_else(away)
+}
+
+/// Why `node` could not run those of `mounters` that ask for standbys. Others, such as old jobs, must not stop a failover.
+pub(crate) fn misfit<'a>(
+    view: &Store,
+    mounters: impl Iterator<Item = &'a Mounter<'a>>,
+    node: &Node,
+) -> Option<String> {
+    let labelled = mounters.filter(|it| it.protection.standby.is_some());
+    scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
+}
+
+fn outdated(node: &Node) -> Option<String> {
+    (!node.has(Feature::Standbys))
+        .then(|| Outdated::Node(node.hostname()).refusal(Feature::Standbys.name()))
+}
+
+impl<'a> Round<'a> {
+    pub(super) fn new(
+        view: &'a Store,
+        groups: &[Group<'a>],
+        now: Duration,
+        wall: Timestamp,
+        ids: &'a mut dyn IdSource,
+    ) -> Round<'a> {
+        let mut load = BTreeMap::new();
+        for member in groups.iter().flat_map(|it| &it.state.members) {
+            *load.entry(&member.node).or_default() += 1;
+        }
+        Round {
+            view,
+            now,
+            ids,
+            wall,
+            load,
+        }
+    }
+
+    /// Why `node` could not run the group's services now, if so.
+    pub(super) fn misfit(&self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
+        unsuited(node).or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
+    }
+
+    fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member) -> bool {
+        self.view
+            .node(&member.node)
+            .is_none_or(|node| match node.status.state {
+                NodeState::Ready => self.misfit(wanted, node).is_some(),
+                _ => self.wall.since(node.status.since) >= REPLACE_AFTER,
+            })
+    }
+
+    /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks. Workers come first,
+    /// because they still grant leases when the managers are lost.
+    fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
+        let (view, primary) = (self.view, &wanted.claims[0].node);
+        if let Some(why) = view.node(primary).and_then(|it| outdated(it)) {
+            return Err(why);
+        }
+        let is_free = |id: &NodeId| id != primary && members.iter().all(|it| it.node != *id);
+        let mut nodes = Vec::from_iter(view.nodes().filter(|it| is_free(&it.id)));
+        nodes.sort_by_cached_key(|it| {
+            (
+                it.manager.is_some(),
+                self.load.get(&it.id).copied(),
+                view.node_usage(&it.id).active,
+            )
+        });
+        let mut unfit = members
+            .iter()
+            .filter_map(|it| self.misfit(wanted, view.node(&it.node)?));
+        let mut reason = unfit
+            .next()
+            .unwrap_or("the swarm has no further node: join one".into());
+        for node in nodes {
+            let Some(why) = self.misfit(wanted, node) else {
+                *self.load.entry(&node.id).or_default() += 1;
+                let id = StandbyId::generate(self.ids);
+                return Ok(Member {
+                    id,
+                    node: node.id.clone(),
+                    host: node.hostname().into(),
+                });
+            };
+            reason = why;
+        }
+        Err(reason)
+    }
+}
+
+impl Coordinator {
+    /// The changes that give the claims the policy and the members that they should have.
+    pub(super) fn adjust(&mut self, round: &mut Round<'_>, wanted: &Wanted<'_>) -> Vec<Change> {
+        let claims = &wanted.claims;
+        if claims.iter().any(|it| !it.allows(Intent::Change)) {
+            return Vec::new();
+        }
+        let is_intact = claims.iter().all(|claim| {
+            let state = active(claim).filter(|it| !it.members.is_empty());
+            state.is_none_or(|it| self.is_intact(round.view, &claim.node, &it.term, round.now))
+        });
+        let old = wanted.recorded().map(|it| it.state);
+        let mut new = match old {
+            Some(old) => old.clone(),
+            None if is_intact => regrouped(claims),
+            None => return Vec::new(),
+        };
+        let before = (new.policy.is_automatic, new.members.is_empty());
+        new.policy = wanted.policy.unwrap_or(Policy {
+            copies: 0,
+            is_automatic: false,
+            ..new.policy
+        });
+        let shortage = self.adjust_members(round, wanted, &mut new, is_intact);
+        if old.is_none_or(Standbys::is_restored)
+            || before != (new.policy.is_automatic, new.members.is_empty())
+        {
+            new.term = model::id::encode(round.ids.next_id());
+        }
+        let notes = self.groups.entry(new.term.clone()).or_default();
+        (notes.shortage, notes.images) = (shortage, images(wanted.mounters.iter().copied()));
+        if old == Some(&new) {
+            return Vec::new();
+        }
+        // Each further drop needs a report that is later than this decision.
+        notes.intact = None;
+        let set = |claim: &&Claim| StandbyChange::Set {
+            volume: claim.volume.clone(),
+            mark: claim.mark.clone(),
+            standbys: Box::new(new.clone()),
+        };
+        claims.iter().map(set).map(Change::Standbys).collect()
+    }
+
+    /// Returns why there are too few, if so.
+    fn adjust_members(
+        &self,
+        round: &mut Round<'_>,
+        wanted: &Wanted<'_>,
+        state: &mut Standbys,
+        is_intact: bool,
+    ) -> String {
+        let (view, now, copies) = (round.view, round.now, state.policy.copies as usize);
+        let has_copy = |it: &Member| self.has_copy(view, it, now);
+        state.members.retain(|it| view.node(&it.node).is_some());
+        state
+            .dropped
+            .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
+        (state.members).retain(|it| !disposal::is_ahead(view, &wanted.claims, it));
+        let mut kept = state.members.clone();
+        let is_blocked = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_blocked);
+        kept.retain(|it| !round.needs_replacing(wanted, it) && !is_blocked(it));
+        kept.sort_by_key(|it| !has_copy(it));
+        kept.truncate(copies);
+        let is_complete = kept.len() == copies && kept.iter().all(has_copy);
+        if is_intact && (is_complete || state.members.len() >= MAX_MEMBERS) {
+            let others = state.members.extract_if(.., |it| !kept.contains(it));
+            state.dropped.splice(..0, others);
+            state.dropped.truncate(MAX_DROPPED);
+        }
+        let room = MAX_MEMBERS.saturating_sub(state.members.len());
+        for _ in 0..room.min(copies - kept.len()) {
+            match round.choose(wanted, &state.members) {
+                Ok(member) => state.members.push(member),
+                Err(why) => return why,
+            }
+        }
+        String::new()
+    }
+}
+
+/// The state of claims that were in other groups or in none. Their former copies have other volumes.
+fn regrouped(claims: &[&Claim]) -> Standbys {
+    let states = claims.iter().filter_map(|it| it.standbys.as_deref());
+    let members = states.clone().flat_map(|it| &it.members);
+    let mut dropped = Vec::new();
+    for member in members.chain(states.flat_map(|it| &it.dropped)) {
+        if dropped.len() < MAX_DROPPED && !dropped.contains(member) {
+            dropped.push(member.clone());
+        }
+    }
+    let volumes = claims.iter().map(|it| it.volume.clone()).collect();
+    Standbys {
+        volumes,
+        dropped,
+        ..Standbys::default()
+    }
+}

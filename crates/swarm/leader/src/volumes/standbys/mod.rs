@@ -1,0 +1,221 @@
+//! The leader's decisions about standby copies: their nodes, leases and failovers; see [`model::volume::standby`].
+//!
+//! Times are durations since this manager took office, on a monotonic clock. So whatever is not known, such as the last
+//! grant of an earlier leader, counts as having happened then.
+
+mod disposal;
+mod failover;
+mod groups;
+mod members;
+mod orders;
+mod primary;
+
+pub(crate) use members::{misfit, unsuited};
+pub use orders::versions;
+
+use groups::Group;
+use model::volume::moves::Image;
+use model::volume::standby::{CopyReport, CopyStatus, Member, Status};
+use model::{Change, Feature, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::Store;
+
+/// How long a report counts as current. Nodes report five times as often.
+const REPORT_LIFE: Duration = Duration::from_secs(10);
+/// The time between decisions without an event, since reports and time limits cause none.
+const DECIDE_AGAIN: Duration = Duration::from_secs(5);
+/// The same while a failover is under way or may begin, which it delays.
+const DECIDE_SOON: Duration = Duration::from_millis(200);
+
+const REGROUPED: &str = "the services have changed since the last copy";
+
+/// What one leader has heard and granted.
+#[derive(Debug, Default)]
+pub struct Coordinator {
+    /// By the term of the group.
+    groups: BTreeMap<String, Notes>,
+    /// The last report of each member, with its time.
+    copies: BTreeMap<StandbyId, (Duration, CopyReport)>,
+    /// The members that are in [`model::volume::standby::Report::unconfirmed`].
+    unconfirmed: BTreeSet<StandbyId>,
+    /// The dropped members whose nodes no longer have their copies.
+    deleted: BTreeSet<StandbyId>,
+}
+
+#[derive(Debug, Default)]
+struct Notes {
+    granted: Duration,
+    primary: primary::Heard,
+    /// Since when an automatic failover is due.
+    due_since: Option<Duration>,
+    /// When the primary reported that it has the volumes, if its last report says so.
+    intact: Option<Duration>,
+    /// The dropped members at the primary's last report.
+    dropped: Vec<Member>,
+    /// Those at the report before. A node makes one call at a time, so it has checked its volumes after their drop.
+    outlived: Vec<Member>,
+    /// The failover during which each member has last reported.
+    reported_in: BTreeMap<StandbyId, MoveId>,
+    /// The last failover, and when it was first seen or has failed.
+    failover: Option<(MoveId, Duration)>,
+    images: Vec<Image>,
+    shortage: String,
+    obstacle: String,
+}
+
+/// The result of [`Coordinator::decide`].
+#[derive(Debug, Default)]
+pub struct Decided {
+    /// Each is applied or refused on its own. Their outcomes must be known before the next decision.
+    pub proposals: Vec<Vec<Change>>,
+    /// How soon to decide again without an event; absent in a swarm without standbys.
+    pub again_in: Option<Duration>,
+}
+
+fn is_down(view: &Store, node: &NodeId) -> bool {
+    view.node(node)
+        .is_none_or(|it| it.status.state == NodeState::Down)
+}
+
+/// A restored swarm may have the wrong primary until its nodes have reported.
+fn is_recovering(view: &Store) -> bool {
+    crate::recovery::wait_until(view).is_some()
+}
+
+impl Coordinator {
+    /// Decides about members and failovers. `wall` is comparable with the times in the state.
+    pub fn decide(
+        &mut self,
+        view: &Store,
+        now: Duration,
+        wall: Timestamp,
+        ids: &mut dyn IdSource,
+    ) -> Decided {
+        let (mut decided, groups) = (Decided::default(), groups::recorded(view));
+        self.keep_only(&groups);
+        let has_label = view
+            .services()
+            .any(|it| it.spec.labels.volumes().has_standby);
+        if groups.is_empty() && !has_label {
+            return decided;
+        }
+        decided.again_in = Some(DECIDE_AGAIN);
+        if is_recovering(view) || !view.has(Feature::Standbys) {
+            return decided;
+        }
+        for group in &groups {
+            // This remains for a group that the services no longer ask for.
+            let is_waiting = group.state.needs_lease() && is_down(view, group.node());
+            self.notes(group).obstacle = if is_waiting { REGROUPED } else { "" }.into();
+        }
+        let mounters = scheduler::all_mounters(view);
+        let mut round = members::Round::new(view, &groups, now, wall, ids);
+        for wanted in groups::wanted(view, &mounters) {
+            let mut changes = self.adjust(&mut round, &wanted);
+            if changes.is_empty()
+                && let Some(group) = wanted.recorded()
+            {
+                changes.extend(self.begin_failover(&mut round, &group, &wanted));
+            }
+            decided.proposals.push(changes);
+        }
+        for group in &groups {
+            decided
+                .proposals
+                .push(self.end_failover(view, group, now, wall));
+            let notes = self.notes(group);
+            let may_begin = group.state.needs_lease()
+                && (!primary::is_ready(view, group) || notes.primary.has_fault())
+                && notes.obstacle.is_empty();
+            if may_begin || group.failing_over().is_some() {
+                decided.again_in = Some(DECIDE_SOON);
+            }
+        }
+        decided.proposals.retain(|it| !it.is_empty());
+        decided
+    }
+
+    /// The status of all groups.
+    pub fn status(&self, view: &Store, now: Duration) -> Vec<Status> {
+        let status = |Group { state, .. }: Group<'_>| {
+            let copy = |member: &Member| {
+                let report = self.report_of(member, now);
+                let (snapshot, error) =
+                    report.map(|it| (it.snapshot, it.error)).unwrap_or_default();
+                let age = snapshot.as_ref().map(|it| it.age);
+                CopyStatus {
+                    member: member.clone(),
+                    is_reachable: self.current_report(view, member, now).is_some(),
+                    age,
+                    bytes: snapshot.map_or(0, |it| it.bytes),
+                    is_overdue: is_down(view, &member.node)
+                        || age.map_or(!error.is_empty(), |it| it > state.policy.max_loss),
+                    error,
+                }
+            };
+            let notes = self.groups.get(&state.term);
+            Status {
+                volumes: state.volumes.clone(),
+                copies: state.members.iter().map(copy).collect(),
+                shortage: notes.map(|it| it.shortage.clone()).unwrap_or_default(),
+                obstacle: notes.map(|it| it.obstacle.clone()).unwrap_or_default(),
+            }
+        };
+        groups::recorded(view).into_iter().map(status).collect()
+    }
+
+    fn keep_only(&mut self, groups: &[Group<'_>]) {
+        let mut old = std::mem::take(self);
+        for Group { state, .. } in groups {
+            self.groups.extend(old.groups.remove_entry(&state.term));
+            self.deleted.extend(
+                state
+                    .dropped
+                    .iter()
+                    .filter_map(|it| old.deleted.take(&it.id)),
+            );
+            let members = state.members.iter();
+            self.unconfirmed
+                .extend(members.filter_map(|it| old.unconfirmed.take(&it.id)));
+            self.copies.extend(
+                state
+                    .members
+                    .iter()
+                    .filter_map(|it| old.copies.remove_entry(&it.id)),
+            );
+        }
+    }
+
+    fn notes(&mut self, group: &Group<'_>) -> &mut Notes {
+        self.groups.entry(group.state.term.clone()).or_default()
+    }
+
+    /// Whether the primary has just confirmed that it has the volumes, so that no standby is the last copy.
+    fn is_intact(&self, view: &Store, node: &NodeId, term: &str, now: Duration) -> bool {
+        let at = self.groups.get(term).and_then(|it| it.intact);
+        !is_down(view, node) && at.is_some_and(|at| now < at + REPORT_LIFE)
+    }
+
+    /// The last report of a member, with its durations as they are now if nothing has happened since.
+    fn report_of(&self, member: &Member, now: Duration) -> Option<CopyReport> {
+        let (at, mut report) = self.copies.get(&member.id)?.clone();
+        let passed = now.saturating_sub(at);
+        report.since_grant += passed;
+        if let Some(snapshot) = &mut report.snapshot {
+            snapshot.age += passed;
+        }
+        Some(report)
+    }
+
+    fn has_copy(&self, view: &Store, member: &Member, now: Duration) -> bool {
+        self.current_report(view, member, now)
+            .is_some_and(|it| it.snapshot.is_some())
+    }
+
+    fn current_report(&self, view: &Store, member: &Member, now: Duration) -> Option<CopyReport> {
+        let is_current =
+            now < self.copies.get(&member.id)?.0 + REPORT_LIFE && !is_down(view, &member.node);
+        self.report_of(member, now).filter(|_| is_current)
+    }
+}

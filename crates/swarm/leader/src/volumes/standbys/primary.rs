@@ -1,0 +1,123 @@
+//! What the leader knows of a group's primary, from its reports and its node's status.
+
+use super::groups::Group;
+use super::{Coordinator, is_down};
+use crate::volumes::moves::reason;
+use model::node::Away;
+use model::volume::standby::lease::EXPIRY;
+use model::volume::standby::{Member, Report};
+use model::{NodeState, StandbyId};
+use std::time::Duration;
+use store::Store;
+
+/// How long a primary must report a fault. A volume is briefly missing while a move or an import puts it in place.
+const FAULT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Whether a primary can serve its volumes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// Nothing says that it cannot.
+    Up,
+    /// Its node is not down, but has not called for as long as a lease lasts.
+    Silent,
+    /// It says that it cannot use the volumes, for this reason.
+    Broken(String),
+    /// Its node is down or removed.
+    Down,
+}
+
+/// What one leader has heard from a primary.
+#[derive(Debug, Default)]
+pub(super) struct Heard {
+    /// The time of its last report.
+    at: Option<Duration>,
+    /// Since when its node is ready. A daemon that has just connected gets time for its first report.
+    ready_since: Option<Duration>,
+    /// Since when it reports a fault, and the last one.
+    fault: Option<(Duration, String)>,
+    /// Since when it reports a last round, and the standbys that have it.
+    complete: Option<(Duration, Vec<StandbyId>)>,
+}
+
+impl Heard {
+    pub(super) fn take(&mut self, group: &Group<'_>, report: &Report, now: Duration) {
+        fn first<T>(old: &Option<(Duration, T)>, now: Duration) -> Duration {
+            old.as_ref().map_or(now, |(since, _)| *since)
+        }
+        let fault = report.faults.iter().find(|it| it.term == group.state.term);
+        let members = group.state.members.iter().map(|it| it.id.clone());
+        let complete = Vec::from_iter(members.filter(|id| report.complete.contains(id)));
+        self.at = Some(now);
+        self.fault = fault.map(|it| (first(&self.fault, now), reason(&it.error)));
+        self.complete = (!complete.is_empty()).then_some((first(&self.complete, now), complete));
+    }
+
+    pub(super) fn has_reported(&self) -> bool {
+        self.at.is_some()
+    }
+
+    pub(super) fn has_fault(&self) -> bool {
+        self.fault.is_some()
+    }
+
+    /// Whether its writers have stopped until the host starts again, so that it needs no lease.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.complete.is_some()
+    }
+}
+
+pub(super) fn is_ready(view: &Store, group: &Group<'_>) -> bool {
+    let node = view.node(group.node());
+    node.is_some_and(|it| it.status.state == NodeState::Ready)
+}
+
+/// Whether the primary has announced its host's shutdown, and has not connected since.
+pub(super) fn shuts_down(view: &Store, group: &Group<'_>) -> bool {
+    let node = view.node(group.node());
+    node.is_some_and(|it| it.status.away == Away::Host)
+}
+
+impl Coordinator {
+    pub(super) fn condition(
+        &mut self,
+        view: &Store,
+        group: &Group<'_>,
+        now: Duration,
+    ) -> Condition {
+        let heard = &mut self.notes(group).primary;
+        heard.ready_since = is_ready(view, group).then(|| heard.ready_since.unwrap_or(now));
+        let last_sign = heard.at.max(heard.ready_since).unwrap_or_default();
+        match &heard.fault {
+            _ if is_down(view, group.node()) => Condition::Down,
+            _ if now >= last_sign + EXPIRY => Condition::Silent,
+            Some((since, error)) if heard.at >= Some(*since + FAULT_PATIENCE) => {
+                Condition::Broken(error.clone())
+            }
+            _ => Condition::Up,
+        }
+    }
+
+    /// Whether the member has all writes of a primary that has shut down, which has so given up its leases.
+    ///
+    /// A primary that starts again gets a lease from the leader only by a report that ends this. Without the leader it
+    /// needs a grant of this member, which the member's report shows. This assumes that a call is not on its way for
+    /// longer than a reboot takes.
+    pub(super) fn has_last_round(
+        &self,
+        view: &Store,
+        group: &Group<'_>,
+        member: &Member,
+        now: Duration,
+    ) -> bool {
+        let notes = self.groups.get(&group.state.term);
+        let Some((since, complete)) = notes.and_then(|it| it.primary.complete.as_ref()) else {
+            return false;
+        };
+        // The two clocks' rates may differ by 5%.
+        let elapsed = now.saturating_sub(*since).mul_f64(1.06);
+        let report = self.current_report(view, member, now);
+        shuts_down(view, group)
+            && complete.contains(&member.id)
+            && report.is_some_and(|it| it.since_grant >= elapsed)
+    }
+}
