@@ -9,10 +9,10 @@ use crate::{Api, ApiError, Peer};
 use api_types::starling::VolumeReinstated;
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
-use model::control::{Query, Selector};
+use model::control::{Query, Selector, TaskSelector};
 use model::feature::{Outdated, Release};
 use model::validate::is_volume_name;
-use model::{Node, constraint};
+use model::{Claim, Node, constraint};
 
 /// The bytes that are read of a node's answer, which has one volume's name.
 const MAX_ANSWER_BYTES: usize = 4096;
@@ -100,6 +100,10 @@ async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError
                 "the tasks of volume {name} are stopped for a backup: try again in a moment"
             ));
         }
+        let stays = claim.node == node.id || loss(&found, claim).is_some();
+        if !stays && !call.query.flag("dryRun") {
+            ensure_unused(&call.api, claim).await?;
+        }
         if let Some(lost) = loss(&found, claim).filter(|_| !call.query.flag("force")) {
             return refuse(format!(
                 "volume {name} is claimed on {}, which {lost} and may still be writing: make sure that it is off, and use --force",
@@ -113,6 +117,24 @@ async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError
         )),
         None => Ok(()),
     }
+}
+
+/// The leader would keep the claim where it is, after the copy has got a mark that succeeds it.
+async fn ensure_unused(api: &Api, claim: &Claim) -> Result<(), ApiError> {
+    let on_node = TaskSelector::Nodes(vec![claim.node.clone()]);
+    let found = api.swarm.query(Query::Tasks(on_node)).await?;
+    let (volume, host) = (&claim.volume, &claim.host);
+    let mut tasks = found.tasks.iter().map(|found| &found.task);
+    let user = tasks.find(|task| {
+        task.holds_resources() && task.local_volumes().iter().any(|it| it.name == *volume)
+    });
+    user.map_or(Ok(()), |task| {
+        let service = &task.service_name;
+        let why = format!(
+            "service {service} has a task with volume {volume} on {host}: stop it, or wait until it has ended"
+        );
+        Err(ApiError::new(StatusCode::CONFLICT, why))
+    })
 }
 
 /// A service that mounts the volume, and whose constraints exclude the node.

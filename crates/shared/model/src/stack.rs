@@ -19,10 +19,12 @@ pub const SHARED_LABEL: &str = "starling.shared-with";
 /// Compose selects its containers, volumes and networks by labels with this prefix.
 const COMPOSE_LABELS: &str = "com.docker.compose.";
 
-/// Whether a label assigns its object to a stack or a Compose project, or shares it. Neither a deployer nor an image
-/// may choose these freely.
+/// Whether a label assigns its object to a stack or a Compose project, shares it, or makes it a copy of another volume.
+/// Neither a deployer nor an image may choose these freely.
 pub fn is_reserved_label(key: &str) -> bool {
-    [STACK_LABEL, SHARED_LABEL].contains(&key) || key.starts_with(COMPOSE_LABELS)
+    use crate::volume::copies::{DAMAGED_LABEL, RETIRED_LABEL};
+    [STACK_LABEL, SHARED_LABEL, RETIRED_LABEL, DAMAGED_LABEL].contains(&key)
+        || key.starts_with(COMPOSE_LABELS)
 }
 
 /// The stack of an object with these labels.

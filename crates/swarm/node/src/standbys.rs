@@ -65,11 +65,10 @@ async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
     let file = data_root.join(stored::NAME);
     with_engine(engine, move |engine| {
         stored::remove(&file)?;
-        engine.discard_unused_incoming()?;
-        engine
-            .standby_copies()?
-            .iter()
-            .try_for_each(|it| engine.retire_standby(&it.id))
+        for copy in engine.standby_copies()? {
+            engine.retire_standby(&copy.id)?;
+        }
+        engine.discard_unused_incoming()
     })
     .await
 }

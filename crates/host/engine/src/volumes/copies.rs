@@ -14,10 +14,8 @@ use std::io::{self, Read};
 use std::path::Path;
 use tokio::sync::watch;
 
-/// The label of a retired copy. Its value is the name that the volume had.
-pub(super) const RETIRED_LABEL: &str = "starling.retired";
-/// The label of a retired copy that was damaged, which says how.
-pub(super) const DAMAGED_LABEL: &str = "starling.damaged";
+pub(super) use model::volume::copies::{DAMAGED_LABEL, RETIRED_LABEL};
+
 const CHAIN: &str = "chain";
 /// The bytes that are read of a file with marks, which is more than the longest chain.
 const MAX_BYTES: u64 = 4096;

@@ -209,10 +209,14 @@ async fn only_an_intact_retired_copy_of_a_volume_takes_its_place_and_both_are_ke
     let retired = ("starling.retired", "data");
     for (name, labels) in [
         ("data", vec![]),
-        ("plain", vec![]),
-        ("foreign", vec![("starling.retired", "other")]),
-        ("damaged", vec![retired, ("starling.damaged", "cut")]),
-        ("old", vec![retired]),
+        ("data.retired-plain", vec![]),
+        ("data.retired-foreign", vec![("starling.retired", "other")]),
+        (
+            "data.retired-damaged",
+            vec![retired, ("starling.damaged", "cut")],
+        ),
+        ("data.retired-old", vec![retired]),
+        ("planted", vec![retired]),
     ] {
         let labels = labels
             .into_iter()
@@ -231,21 +235,34 @@ async fn only_an_intact_retired_copy_of_a_volume_takes_its_place_and_both_are_ke
         follows: vec!["first".into()],
         ..VolumeImport::default()
     };
-    for copy in ["data", "missing", "plain", "foreign", "damaged"] {
+    for copy in [
+        "data",
+        "missing",
+        "planted",
+        "data.retired-plain",
+        "data.retired-foreign",
+        "data.retired-damaged",
+    ] {
         let refused = host.engine().reinstate_volume("data", copy, how.clone());
         assert!(refused.await.is_err(), "{copy}");
     }
-    let kept = host.engine().reinstate_volume("data", "old", how).await;
+    let kept = host
+        .engine()
+        .reinstate_volume("data", "data.retired-old", how)
+        .await;
     let kept = kept.unwrap().unwrap();
     restart(&mut host).await;
-    for (name, rows, marks) in [("data", "old", "second first"), (&kept, "data", "first")] {
+    for (name, rows, marks) in [
+        ("data", "data.retired-old", "second first"),
+        (&kept, "data", "first"),
+    ] {
         let volume = host.engine().volume(name).unwrap().volume;
         let copy = host.engine().as_copy(&volume).unwrap().unwrap();
         let found = std::fs::read_to_string(volume.mountpoint.join("rows")).unwrap();
         let chain = Vec::from_iter(copy.marks().cloned()).join(" ");
         assert_eq!((&*found, &*chain, &*copy.volume), (rows, marks, "data"));
     }
-    assert!(host.engine().volume("old").is_err());
+    assert!(host.engine().volume("data.retired-old").is_err());
 }
 
 #[tokio::test]

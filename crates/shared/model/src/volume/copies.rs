@@ -33,6 +33,10 @@ use crate::{Claim, StandbyId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// The label of a retired copy. Its value is the name that the volume had.
+pub const RETIRED_LABEL: &str = "starling.retired";
+/// The label of a retired copy that was damaged, which says how.
+pub const DAMAGED_LABEL: &str = "starling.damaged";
 /// The copies that are known of one node. Its report then stays well below the largest log entry.
 pub const MAX_COPIES: usize = 1_000;
 /// The marks that a copy remembers. One that is further behind counts as unrelated, which leaves it to an operator.

@@ -60,6 +60,8 @@ async fn join_lists(
     outbound: &Outbound,
 ) -> Result<(), Status> {
     let mut joined = JoinedLists::new(known);
+    // The node would take a list without the moves for the end of those that it is to resume.
+    let mut has_moves = false;
     loop {
         let of_backups = async {
             match &mut backups {
@@ -68,8 +70,11 @@ async fn join_lists(
             }
         };
         let orders = tokio::select! {
-            list = moves.message() => list?.map(|list| joined.take_moves(list)),
-            list = of_backups => list?.map(|list| joined.take_backups(list)),
+            list = moves.message() => {
+                has_moves = true;
+                list?.map(|list| joined.take_moves(list))
+            }
+            list = of_backups, if has_moves => list?.map(|list| joined.take_backups(list)),
         };
         let Some(orders) = orders else {
             return Ok(());

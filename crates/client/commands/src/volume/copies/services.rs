@@ -55,16 +55,19 @@ pub(super) fn companions<'a>(
     inventory.claims.iter().filter(is_companion).collect()
 }
 
-/// Runs `work` while the services have no task on these nodes. They are started again whatever happens, also after Ctrl-C.
+/// Runs `work` while the services have no task on these nodes. They are started again whatever happens, also after Ctrl-C
+/// or the end of the terminal.
 pub(super) async fn while_stopped<T>(
     session: &mut Session,
     services: &[String],
     nodes: &[&str],
     work: impl AsyncFnOnce(&mut Session) -> Result<T>,
 ) -> Result<T> {
-    // From here on, the signal does not end the process. A request that is under way gets its answer.
-    let mut interrupt =
-        signal(SignalKind::interrupt()).map_err(Error::file("cannot handle Ctrl-C"))?;
+    // From here on, these signals do not end the process. A request that is under way gets its answer.
+    let catch = |kind| signal(kind).map_err(Error::file("cannot handle signals"));
+    let mut interrupt = catch(SignalKind::interrupt())?;
+    let mut terminate = catch(SignalKind::terminate())?;
+    let mut hangup = catch(SignalKind::hangup())?;
     let mut to_start = Vec::new();
     let result: Result<T> = async {
         for name in services {
@@ -78,6 +81,8 @@ pub(super) async fn while_stopped<T>(
         let ended = tokio::select! {
             biased;
             _ = interrupt.recv() => None,
+            _ = terminate.recv() => None,
+            _ = hangup.recv() => None,
             ended = wait_until_ended(session, services, nodes) => ended?,
         };
         ended.ok_or_else(|| Error::Failed("interrupted: the volume is unchanged".into()))?;

@@ -249,6 +249,7 @@ pub(crate) fn build(
     stored: &BTreeMap<Hash, Hash>,
     scratch: &File,
     salvages: bool,
+    step: Step<'_>,
 ) -> io::Result<()> {
     let Frame::Enter { metadata, .. } = next(listing)?.0 else {
         return Err(invalid());
@@ -261,6 +262,7 @@ pub(crate) fn build(
     let (mut stack, mut lost) = (Stack::new(), BTreeSet::new());
     stack.push(b"", root, metadata)?;
     while let Some(level) = stack.top() {
+        step()?;
         let (name, key, metadata) = match next(listing)?.0 {
             Frame::Enter { name, metadata } => {
                 let directory = enter(advance(level, None)?, &name)?;

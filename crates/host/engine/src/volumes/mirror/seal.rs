@@ -5,7 +5,7 @@
 
 use super::chunk::CHUNK;
 use super::send::{Found, read, walk};
-use super::{Hash, fast_hash, hash, stack};
+use super::{Hash, Step, fast_hash, hash, stack};
 use rustix::fs::{Advice, OFlags};
 use rustix::io::Errno;
 use std::fs::File;
@@ -50,11 +50,11 @@ fn mark_damage(error: io::Error) -> io::Error {
 }
 
 impl Outline {
-    pub(crate) fn of(directory: &Path) -> io::Result<Outline> {
+    pub(crate) fn of(directory: &Path, step: Step<'_>) -> io::Result<Outline> {
         let mut outline = Outline::default();
         walk(&File::open(directory.join("_data"))?, &|| false, |found| {
             found.iter().for_each(|it| outline.add(it));
-            Ok(())
+            step()
         })?;
         Ok(outline)
     }
@@ -126,7 +126,7 @@ pub(crate) fn is_broken(directory: &Path) -> io::Result<bool> {
     if !directory.join("_data").try_exists()? {
         return Ok(true);
     }
-    match Outline::of(directory)?.seal(directory) {
+    match Outline::of(directory, &|| Ok(()))?.seal(directory) {
         Err(error) if error.kind() == ErrorKind::InvalidData => Ok(true),
         found => Ok(found? != seal),
     }

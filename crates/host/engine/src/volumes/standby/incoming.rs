@@ -112,7 +112,8 @@ impl IncomingCopy {
             }
             self.round(Kind::Last, socket, directory, progress)?;
             let record = Record::read(directory)?.unwrap_or_default();
-            let (contents, is_small) = promote::build(directory, &record, false)?;
+            let (contents, is_small) =
+                promote::build_in_steps(directory, &record, false, &|| step(&self.transfer))?;
             // After the seal, which would otherwise vouch for damage from between the two readings.
             if is_small {
                 verify(directory, &contents)?;
@@ -126,6 +127,10 @@ impl IncomingCopy {
                 &self.transfer,
             )?;
             // The trash is emptied later, and the volume's programs would count these hard links.
+            for entry in std::fs::read_dir(directory.join(FILES))? {
+                self.transfer.steps.fetch_add(1, Relaxed);
+                std::fs::remove_file(entry?.path())?;
+            }
             remove(&directory.join(FILES))
         })?;
         self.discard()

@@ -6,8 +6,8 @@ use super::{Standbys, remove};
 use crate::engine::Engine;
 use crate::volumes::Volume;
 use crate::volumes::copies::{as_retired, write_unmarked_chain};
-use crate::volumes::mirror::listing;
 use crate::volumes::mirror::seal::{self, Outline};
+use crate::volumes::mirror::{Step, listing};
 use model::volume::copies::VolumeCopy;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -39,10 +39,20 @@ pub(super) fn build(
     record: &Record,
     salvages: bool,
 ) -> io::Result<(Contents, bool)> {
+    build_in_steps(directory, record, salvages, &|| Ok(()))
+}
+
+/// As [`build`], with a step for each file. The leader ends a move that shows no progress while its tasks are stopped.
+pub(super) fn build_in_steps(
+    directory: &Path,
+    record: &Record,
+    salvages: bool,
+    step: Step<'_>,
+) -> io::Result<(Contents, bool)> {
     if record.snapshot.is_none() {
         return Err(incomplete());
     }
-    let (contents, damage) = check::copy(directory, record, Depth::Unknown, &|| Ok(()))?;
+    let (contents, damage) = check::copy(directory, record, Depth::Unknown, step)?;
     if let Some(damage) = damage.filter(|_| !salvages || contents.listing.is_empty()) {
         return Err(io::Error::other(format!(
             "the standby copy is damaged ({damage}): bring its primary back, which repairs it, or use another standby or a backup"
@@ -64,14 +74,14 @@ pub(super) fn build(
     let mut rest = &contents.listing[..];
     for name in record.volumes.keys() {
         let root = make(tree(directory, name).join("_data"))?;
-        listing::build(&mut rest, root, &store, &stored, &scratch, salvages)?;
+        listing::build(&mut rest, root, &store, &stored, &scratch, salvages, step)?;
     }
     remove(&tree(directory, SCRATCH))?;
     rustix::fs::syncfs(store)?;
     let mut is_small = !salvages;
     for name in record.volumes.keys().filter(|_| !salvages) {
         let tree = tree(directory, name);
-        let outline = Outline::of(&tree)?;
+        let outline = Outline::of(&tree, step)?;
         outline.write_seal(&tree)?;
         is_small &= outline.is_small();
     }

@@ -21,6 +21,7 @@ impl Engine {
     ///
     /// # Errors
     /// When `copy` is not an intact retired copy of that volume, or a container uses either of them. Both are then unchanged.
+    /// After a later error, the volume is already retired, and the error says under which name.
     pub fn reinstate_volume(
         &self,
         name: &str,
@@ -71,7 +72,22 @@ impl Engine {
         }
         let retired = self.vacate(name, is_same_volume);
         let retired = retired.map_err(|error| FilesError::Conflict(error.to_string()))?;
+        match (self.take_name(volume, name, how), retired) {
+            (Err(error), Some(retired)) => Err(FilesError::Conflict(format!(
+                "{error}; the data that volume {name} had is now in {retired}: choose again from 'starling volume copies {name}'"
+            ))),
+            (renamed, retired) => renamed.map(|()| retired),
+        }
+    }
 
+    /// Gives a retired copy the vacant `name`.
+    fn take_name(
+        &self,
+        mut volume: Volume,
+        name: &str,
+        how: &VolumeImport,
+    ) -> Result<(), FilesError> {
+        let (store, copy) = (&self.0.volumes, &volume.name.clone());
         let (old, new) = (store.directory(copy)?, store.directory(name)?);
         (volume.name, volume.mountpoint) = (name.into(), new.join("_data"));
         volume.labels.remove(RETIRED_LABEL);
@@ -92,13 +108,15 @@ impl Engine {
         store.emit(event(copy, "destroy", None));
         store.emit(event(name, "create", None));
         rewrite_record(&new, &volume, META)?;
-        Ok(retired)
+        Ok(())
     }
 
     /// The record of `copy`, if it can become the volume `name`.
     fn unused_copy(&self, name: &str, copy: &str) -> Result<Volume, FilesError> {
         let volume = lock(&self.0.volumes.index).unused(copy)?.volume.clone();
-        if copy == name || volume.labels.get(RETIRED_LABEL).is_none_or(|of| of != name) {
+        // Whoever may create a volume of any name may have set the label.
+        let has_name = copy.starts_with(&model::volume::moves::retired_name(name, ""));
+        if !has_name || volume.labels.get(RETIRED_LABEL).is_none_or(|of| of != name) {
             return Err(FilesError::Invalid(format!(
                 "volume {copy} is not an old copy of {name}: see 'starling volume copies {name}'"
             )));
