@@ -48,7 +48,7 @@ static VARIABLE: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
             r"\d{4}-?\d\d-?\d\d[T -]\d\d:?\d\d(:?\d\d)?(\.\d+)?( ?(Z|UTC|\+00:?00))*|\d{4}-\d\d-\d\d",
             "TIME",
         ),
-        (r"\bretired-[0-9a-z]{8}\b", "retired-ID"),
+        (r"\b(retired-|[mw]\d:)[0-9a-z]{8}\b", "${1}ID"),
         (r"\b([0-9a-z]{25,}|[0-9a-f]{8,}|[0-9a-z]{12})\b", "ID"),
         (
             r"(?i)\b(less than a|about an?|\d+) (second|minute|hour|day|week|month)s?\b",

@@ -9,9 +9,9 @@ use cluster_tests::hosts::{Cluster, Host, eventually};
 use test_support::DEADLINE;
 
 /// A stall of a busy machine must not make a node count as down: this allows a minute.
-pub(super) const PATIENT: &str = "starling swarm update --dispatcher-heartbeat 20s";
+const PATIENT: &str = "starling swarm update --dispatcher-heartbeat 20s";
 /// For a page that shows a lost host. The test waits for three of these periods.
-pub(super) const ALERT: &str = "starling swarm update --dispatcher-heartbeat 2s";
+const ALERT: &str = "starling swarm update --dispatcher-heartbeat 2s";
 
 /// A reader for whom the hosts have the manual's addresses and version.
 pub(super) fn reader(cluster: &Cluster) -> Result<Reader<'_>> {
@@ -20,7 +20,6 @@ pub(super) fn reader(cluster: &Cluster) -> Result<Reader<'_>> {
     let [a, b, c, _] = cluster.host("m1").address().octets();
     reader.stand_in("10.0.0.", format!("{a}.{b}.{c}."));
     reader.stand_in("0.5.0", env!("CARGO_PKG_VERSION"));
-    reader.sh(PATIENT)?;
     Ok(reader)
 }
 
@@ -58,6 +57,7 @@ fn the_guides_on_nodes_show_what_their_commands_print() -> Result<()> {
     let [m1, m2, m3, w1] = ["m1", "m2", "m3", "w1"].map(|name| cluster.host(name));
     m1.cli_words("swarm init --advertise-addr", &[&m1.address().to_string()])?;
     let mut reader = reader(&cluster)?;
+    reader.sh(PATIENT)?;
     let token = m1.cli_words("swarm join-token -q worker", &[])?;
     for host in [m2, m3] {
         host.cli_words("swarm join --token", &[token.trim(), &m1.cluster_address()])?;

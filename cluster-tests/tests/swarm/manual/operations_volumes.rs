@@ -6,16 +6,19 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::{Cluster, Host};
 
-use super::operations::{ALERT, PATIENT, reader, until};
+use super::operations::{reader, until};
 
 /// The manual's name for the backup.
 const BACKUP: &str = "backup:4f2a91c3";
+/// The test waits twice for three of these periods, and a stall of a busy machine must be shorter than that.
+const HEARTBEAT: &str = "starling swarm update --dispatcher-heartbeat 4s";
 
 #[test]
 fn the_guides_on_volumes_show_what_their_commands_print() -> Result<()> {
     let cluster = Cluster::builder().workers(2).start()?;
     let [w1, w2] = ["w1", "w2"].map(|name| cluster.host(name));
     let mut reader = reader(&cluster)?;
+    reader.sh(HEARTBEAT)?;
     reader.sh("starling node drain m1 w2
         starling service create -d --name db --init --mount source=data,target=/data busybox sleep 100000")?;
     write(&reader, "first")?;
@@ -74,13 +77,23 @@ fn reboot(reader: &Reader<'_>, host: &Host) -> Result<()> {
 
 /// Cuts a host's power, and waits until it counts as down.
 fn lose(reader: &Reader<'_>, host: &Host) -> Result<()> {
-    reader.sh(ALERT)?;
     host.crash()?;
     let name = host.name();
-    until(reader, &format!("starling node ls | grep '{name} .*Down'"))?;
-    reader.sh(PATIENT)?;
-    // On a busy machine, the other worker may have counted as down too.
-    until(reader, "starling node ls | grep 'w. .*Ready'").map(drop)
+    until(reader, &format!("starling node ls | grep '{name} .*Down'")).map(drop)
+}
+
+/// Waits until the standby on `host` has a copy from after this call.
+fn await_round(reader: &Reader<'_>, host: &str) -> Result<()> {
+    let now = reader.sh("date -u +%FT%TZ")?;
+    let is_later = format!(
+        r#"$1 == "{host}:standby" && $5 ~ /Z$/ && $5 > "{}""#,
+        now.trim()
+    );
+    until(
+        reader,
+        &format!("starling volume copies data | awk '{is_later}' | grep ."),
+    )
+    .map(drop)
 }
 
 fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
@@ -92,10 +105,10 @@ fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
     w1.start()?;
     remove_retired(reader, "w1")?;
     reader.follows(&page, "Fail over automatically")?;
-    until(
-        reader,
-        "starling volume copies data | grep 'w1:standby.*Z '",
-    )?;
+    // Only a copy from after the primary has got its lease is promoted automatically.
+    let leased = w2.dir().join("data/volumes/data/leased");
+    until(reader, &format!("test -e {}", leased.display()))?;
+    await_round(reader, "w1")?;
     write(reader, "last")?;
     w2.shut_down()?;
     reader.follows(&page, "Reboot a primary")?;
@@ -120,7 +133,7 @@ fn choosing_a_copy(reader: &mut Reader<'_>) -> Result<()> {
     let printed = reader.follows(&page, "Use one")?;
     has_files(reader, &["first", "last"])?;
     let replaced = printed.split_whitespace().last().context("no output")?;
-    reader.stand_in("w1:8h3n5p0w2zcd", replaced);
+    reader.stand_in("w1:8h3n5p0w", replaced);
     reader.follows(&page, "Go back")?;
     has_files(reader, &["first", "last", "migrated"])?;
     page.finish()
