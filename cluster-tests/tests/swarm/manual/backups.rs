@@ -85,10 +85,12 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
             reader.stand_in("4f2a91c3", ids.lines().last().unwrap_or_default());
             reader.follows(&volumes, "Look at old data")?;
             has_rows(w1, "before", "good")?;
-            reader.sh("starling volume release before; starling volume rm --node w1 before")?;
+            // It has no backup, so a restore of all hosts would wait for it.
+            reader.sh("starling volume release before")?;
+            // Before the switch, after which a backup may lock the repository.
+            reader.follows(&volumes, "Check the backups")?;
             reader.follows(&volumes, "Go back")?;
-            has_rows(w1, "shop_data", "good")?;
-            reader.follows(&volumes, "Check the backups")
+            has_rows(w1, "shop_data", "good")
         },
     )?;
     story.step("a clone can neither save nor read states", || {
