@@ -126,7 +126,7 @@ impl Planner<'_> {
 
     fn path(&self, word: &str) -> Result<String, String> {
         self.word(word).map_err(|why| {
-            if why.ends_with("-quote") {
+            if notation::reason::released::is_unclosed_quote(&why) {
                 why + r#": write paths with spaces as ["a b", "/c"]"#
             } else {
                 why

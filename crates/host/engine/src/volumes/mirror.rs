@@ -92,7 +92,7 @@ pub(super) fn converge(mut pass: impl FnMut() -> io::Result<u64>) -> io::Result<
 pub(super) fn explain(error: io::Error) -> io::Error {
     let text = match error.kind() {
         // This one has the figures.
-        ErrorKind::StorageFull if error.get_ref().is_some_and(|it| it.is::<NoRoom>()) => {
+        ErrorKind::StorageFull if error.get_ref().is_some_and(|it| it.is::<LackOfRoom>()) => {
             return error;
         }
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
@@ -108,7 +108,7 @@ pub(super) fn explain(error: io::Error) -> io::Error {
 
 #[derive(Debug, thiserror::Error)]
 #[error("the target's disk is full: the volume needs {needed} MB, and {free} MB are free")]
-struct NoRoom {
+struct LackOfRoom {
     needed: u64,
     free: u64,
 }
@@ -121,7 +121,7 @@ pub(super) fn check_fits(needed: u64, free: u64) -> io::Result<()> {
     let (needed, free) = (needed.div_ceil(1_000_000), free / 1_000_000);
     Err(io::Error::new(
         ErrorKind::StorageFull,
-        NoRoom { needed, free },
+        LackOfRoom { needed, free },
     ))
 }
 

@@ -173,6 +173,17 @@ pub fn without_task_prefix(error: &str) -> &str {
     error.strip_prefix("task: ").unwrap_or(error)
 }
 
+/// The message of a task without the state with which agents begin that of a health check.
+pub fn without_state<'a>(message: &'a str, state: &str) -> &'a str {
+    let rest = message.strip_prefix(state);
+    rest.and_then(|it| it.strip_prefix(": ")).unwrap_or(message)
+}
+
+/// Whether a word of a Dockerfile lacks its closing quote.
+pub fn is_unclosed_quote(error: &str) -> bool {
+    error.ends_with("-quote")
+}
+
 /// Whether the volume of a request does not exist.
 pub fn is_missing_volume(message: &str) -> bool {
     message.ends_with("no such volume")

@@ -47,6 +47,7 @@ settings! {
     volume_template_with_a_label: "template", |s| volume(s, "shop_{{.Service.Labels.x}}");
     volume_template_without_the_prefix: "start it with shop_", |s| volume(s, "{{.Node.Hostname}}");
     volume_label_of_another_stack: "the label", |s| volume_with(s, None, of_stack("bank"));
+    volume_that_poses_as_an_old_copy: "the label", |s| volume_with(s, None, labels(&[("starling.retired", "bank_db")]));
     volume_that_shares_itself: "the label", |s| volume_with(s, None, labels(&[(SHARED_LABEL, "*")]));
     tmpfs_with_devices: "tmpfs option dev", |s| {
         let options = TmpfsOptions { options: vec![vec!["dev".into()]], ..TmpfsOptions::default() };

@@ -498,6 +498,8 @@ fn a_restored_claim_ends_its_move_and_deletes_no_copy() {
 fn another_target_is_tried_because_of_the_recorded_fault_and_not_of_a_text() {
     for (node, may_succeed) in [("a", false), ("b", true)] {
         let (mut h, _) = harness_with_db();
+        let format = model::Feature::MoveFaults.format();
+        h.write(vec![Change::RaiseFormat { format }]);
         h.move_until(Phase::Copying, "b");
         h.tell(node, "data", News::Failed("the disk is full".into()));
         let mut failed = h.moved("data");

@@ -193,9 +193,8 @@ fn overdue(
     let reason = match (task.status.error.as_str(), task.status.message.as_str()) {
         ("", "") => String::new(),
         ("", message) => {
-            // The agent prefixes its health check message with the state.
-            let prefix = format!("{}: ", task.status.state);
-            format!(" ({})", message.strip_prefix(&prefix).unwrap_or(message))
+            let message = model::reason::released::without_state(message, task.status.state.name());
+            format!(" ({message})")
         }
         (error, _) => format!(" ({error})"),
     };
