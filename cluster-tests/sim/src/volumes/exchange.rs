@@ -1,11 +1,10 @@
 //! The only place where the hosts meet the leader's code: a report goes in, and orders come out.
 
-use leader::volumes::standbys::Coordinator;
-use model::volume::backup::{self as volume_backup, Phase};
+use leader::volumes::orders::{Now, Planner};
+use model::volume::backup::{self as volume_backup, Access, Phase};
 use model::volume::copies::Copies;
-use model::{BackupRunId, Change, NodeId, Timestamp, volume::moves, volume::standby};
-use std::collections::BTreeMap;
-use std::time::Duration;
+use model::volume::orders::{self, Part};
+use model::{BackupRunId, Change, NodeId, volume::moves, volume::standby};
 use store::Store;
 
 /// All that a node says about its volumes.
@@ -39,40 +38,33 @@ pub(super) struct Answer {
     pub(super) may_prune: Vec<BackupRunId>,
 }
 
-/// `in_office` is the time since the leader took office, and `now` that of its wall clock.
-pub(super) fn exchange(
-    view: &Store,
-    coordinator: &mut Coordinator,
-    (in_office, now): (Duration, Timestamp),
-    report: Report,
-) -> Answer {
-    let (node, ports) = (&report.node, BTreeMap::new());
-    let copies = (report.copies).and_then(|it| leader::volumes::copies::report(view, node, &it));
-    let (mut proposals, mut may_prune) = (vec![Vec::from_iter(copies)], Vec::new());
-    for news in report.news {
-        match news {
-            News::Move(news) => {
-                proposals.push(Vec::from_iter(leader::volumes::moves::report(
-                    view, node, news,
-                )));
+/// Takes each part of a report as a manager does.
+pub(super) fn exchange(view: &Store, planner: &mut Planner, now: Now, report: Report) -> Answer {
+    let news = report.news.into_iter().map(|news| match news {
+        News::Move(news) => Part::Move(news),
+        News::Backup(news) => Part::Backup(news),
+    });
+    let copies = report.copies.map(Part::Copies).into_iter();
+    let (mut proposals, mut may_prune, mut standbys) = (Vec::new(), Vec::new(), None);
+    for part in copies.chain(news).chain([Part::Standbys(report.standbys)]) {
+        let decision = planner.take(view, &report.node, &part, now);
+        match (part, decision.answer) {
+            (Part::Backup(told), Some(orders::Answer::Recorded)) => {
+                let prunes = matches!(told.news, volume_backup::News::Progress(Phase::Pruning, _));
+                may_prune.extend(prunes.then_some(told.id));
             }
-            News::Backup(news) => {
-                let prunes = matches!(news.news, volume_backup::News::Progress(Phase::Pruning, _));
-                let run = prunes.then(|| news.id.clone());
-                if let Ok(changes) = leader::volumes::backups::report(view, now, node, news) {
-                    may_prune.extend(run);
-                    proposals.push(changes);
-                }
-            }
+            (_, Some(orders::Answer::Standbys(orders))) => standbys = Some(orders),
+            _ => {}
         }
+        proposals.push(decision.changes);
     }
     proposals.retain(|changes| !changes.is_empty());
+    let all = planner.orders(view, |_, _| Access::default());
+    let list = all.of(&report.node).clone();
     let orders = Orders {
-        moves: Some(
-            (leader::volumes::moves::orders(view, &ports).remove(node)).unwrap_or_default(),
-        ),
-        standbys: coordinator.exchange(view, &ports, node, report.standbys, in_office),
-        backups: (leader::volumes::backups::orders(view).remove(node)).unwrap_or_default(),
+        moves: Some(list.moves),
+        standbys,
+        backups: list.backups,
     };
     Answer {
         orders,

@@ -9,7 +9,7 @@ use super::network::{Call, LEADER, Message};
 use crate::events::{Event, Id};
 use crate::world::World;
 use crate::{HOSTS, MANAGERS};
-use leader::volumes::standbys::Coordinator;
+use leader::volumes::orders::{Now, Planner};
 use model::assignment::AssignedTask;
 use model::container::{Mount, MountKind};
 use model::control::Write;
@@ -193,8 +193,11 @@ impl World {
         report.copies = None;
         let (at, node) = (self.clock_of(manager), report.node.clone());
         let (view, hosts) = (&self.managers[manager].store, &mut self.volumes.hosts);
-        let times = (Duration::ZERO, at);
-        let mut answer = exchange(view, &mut Coordinator::default(), times, report);
+        let now = Now {
+            in_office: Duration::ZERO,
+            wall: at,
+        };
+        let mut answer = exchange(view, &mut Planner::default(), now, report);
         hosts.check_answer(view, &node, &answer);
         // A node never follows an older list about moves after a newer one.
         (answer.orders.moves).take_if(|_| self.log.leader != Some(manager));

@@ -18,7 +18,7 @@ use super::network::{Call, LEADER, Message};
 use super::{Counts, Hosts, VOLUME};
 use crate::Failure;
 use crate::rng::Rng;
-use leader::volumes::standbys::Coordinator;
+use leader::volumes::orders::{Now, Planner};
 use leader::{Input, Leader, Limits, Output, ProposalToken, RequestToken};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
@@ -56,10 +56,17 @@ struct World {
 
 /// What one leader knows about standbys.
 struct Office {
-    coordinator: Coordinator,
+    planner: Planner,
     clock: Clock,
-    /// The coordinator's proposals that are not committed yet.
+    /// The planner's proposals that are not committed yet.
     proposed: Vec<Vec<Change>>,
+}
+
+impl Office {
+    fn now(&self, wall: Timestamp) -> Now {
+        let in_office = self.clock.read(wall);
+        Now { in_office, wall }
+    }
 }
 
 /// A cluster with volume claims.
@@ -159,7 +166,7 @@ impl World {
     fn elect(&mut self) {
         self.lose_quorum();
         self.office = Some(Office {
-            coordinator: Coordinator::default(),
+            planner: Planner::default(),
             clock: Clock::new(&mut self.rng, self.hosts.now),
             proposed: Vec::new(),
         });
@@ -178,8 +185,7 @@ impl World {
 
     /// What the leader has heard about the standbys.
     fn standbys(&self) -> Vec<Status> {
-        let status =
-            |it: &Office| (it.coordinator).status(&self.store, it.clock.read(self.hosts.now));
+        let status = |it: &Office| (it.planner).standby_status(&self.store, it.now(self.hosts.now));
         self.office.as_ref().map(status).unwrap_or_default()
     }
 
@@ -314,11 +320,8 @@ impl World {
         }
         hosts[host].is_heard |= report.copies.is_some();
         hosts.note_confirmation(view, &report.standbys.intact);
-        let (node, times) = (
-            report.node.clone(),
-            (office.clock.read(hosts.now), hosts.now),
-        );
-        let answer = exchange(view, &mut office.coordinator, times, report);
+        let (node, now) = (report.node.clone(), office.now(hosts.now));
+        let answer = exchange(view, &mut office.planner, now, report);
         hosts.check_answer(view, &node, &answer);
         hosts.send(LEADER, host, Message::Orders(period, answer.orders));
         for changes in answer.proposals {
@@ -334,8 +337,8 @@ impl World {
             return;
         };
         if office.proposed.is_empty() {
-            let (now, wall) = (office.clock.read(self.hosts.now), self.hosts.now);
-            let decided = (office.coordinator).decide(&self.store, now, wall, &mut self.ids);
+            let now = office.now(self.hosts.now);
+            let decided = (office.planner).decide_standbys(&self.store, now, &mut self.ids);
             office.proposed = decided.proposals;
         }
         // Leases are granted while a proposal is on its way.

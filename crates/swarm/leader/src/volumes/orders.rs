@@ -197,7 +197,7 @@ impl Planner {
         self.standbys.status(view, now.in_office)
     }
 
-    /// See [`ImageBackups::decide`].
+    /// Begins an attempt to store the pinned images, or gives up one that is stuck. `own` is the leader's node.
     pub fn decide_images(
         &mut self,
         view: &Store,
@@ -209,7 +209,7 @@ impl Planner {
         self.images.decide(view, directory, own, now.wall, ids)
     }
 
-    /// See [`ImageBackups::end`].
+    /// Ends that attempt, unless another has replaced it.
     pub fn end_images(&mut self, id: &BackupRunId) {
         self.images.end(id);
     }

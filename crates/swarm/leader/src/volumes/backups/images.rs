@@ -21,7 +21,7 @@ pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 
 /// What one leader remembers.
 #[derive(Debug, Default)]
-pub struct ImageBackups {
+pub(crate) struct ImageBackups {
     /// The attempt in progress.
     attempt: Option<Attempt>,
     /// When the last one began, or else when this leader first decided.
@@ -41,12 +41,12 @@ struct Attempt {
     since: Timestamp,
 }
 
-/// What the caller of [`ImageBackups::decide`] does next.
+/// What the caller of `Planner::decide_images` does next.
 #[derive(Debug, PartialEq)]
 pub enum Next {
     /// It decides again when the state or the directory changes, or at this time.
     Wait(Option<Timestamp>),
-    /// It commits this change, and then calls [`ImageBackups::end`].
+    /// It commits this change, and then calls `Planner::end_images`.
     Fail(BackupRunId, Box<Change>),
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn result(images: BTreeSet<String>, error: String) -> Change {
 impl ImageBackups {
     /// Begins an attempt if a ready node has a pinned image that the target lacks or may have lost, or gives up one that
     /// is stuck.
-    pub fn decide(
+    pub(crate) fn decide(
         &mut self,
         view: &Store,
         directory: &Directory,
@@ -145,7 +145,7 @@ impl ImageBackups {
     }
 
     /// The order of the attempt and its node, unless it began for another target.
-    pub fn order(&self, target: &Target) -> Option<(NodeId, Order)> {
+    pub(crate) fn order(&self, target: &Target) -> Option<(NodeId, Order)> {
         let attempt =
             (self.attempt.as_ref()).filter(|it| target.has_repositories_of(&it.target))?;
         let (id, images) = (attempt.id.clone(), attempt.images.clone());
@@ -156,7 +156,7 @@ impl ImageBackups {
     ///
     /// # Errors
     /// If the attempt is not the node's.
-    pub fn report(
+    pub(crate) fn report(
         &mut self,
         view: &Store,
         now: Timestamp,
@@ -187,7 +187,7 @@ impl ImageBackups {
     }
 
     /// Ends this attempt, unless another has replaced it.
-    pub fn end(&mut self, id: &BackupRunId) {
+    pub(crate) fn end(&mut self, id: &BackupRunId) {
         self.attempt.take_if(|it| it.id == *id);
     }
 }

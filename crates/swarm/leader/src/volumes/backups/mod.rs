@@ -9,7 +9,8 @@ mod policies;
 mod runs;
 mod starts;
 
-pub use orders::{NotOrdered, PROGRESS_PAUSE, orders, report};
+pub use orders::PROGRESS_PAUSE;
+pub(crate) use orders::{NotOrdered, orders, report};
 pub use runs::{DOWN_LIMIT, STALL_LIMIT};
 pub use starts::{RUNS_PER_NODE, obstacle};
 

@@ -18,7 +18,7 @@ pub const PROGRESS_PAUSE: Duration = Duration::from_secs(1);
 const ID_DIGITS: usize = 64;
 
 /// The orders for the volumes of all nodes that have any.
-pub fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
+pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
     let mut all: BTreeMap<NodeId, Vec<Order>> = BTreeMap::new();
     if active_target(view).is_none() {
         return all;
@@ -59,14 +59,14 @@ pub fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
 
 /// A report is about work that its node has no order for, or no longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotOrdered;
+pub(crate) struct NotOrdered;
 
 /// The changes for a report of `node` about a volume, as one proposal. There are none for progress that comes soon after
 /// the last. A report of [`Phase::Pruning`] always has one: only a commit proves that this leader is not deposed.
 ///
 /// # Errors
 /// If the run is not the node's, or the node has run ahead of its order.
-pub fn report(
+pub(crate) fn report(
     view: &Store,
     now: Timestamp,
     node: &NodeId,

@@ -6,7 +6,7 @@
 mod orders;
 
 pub(crate) use orders::{images, reason};
-pub use orders::{orders, report};
+pub(crate) use orders::{orders, report};
 
 use model::container::MountKind;
 use model::node::Away;

@@ -12,7 +12,7 @@ use store::Store;
 const MAX_REASON: usize = 1_000;
 
 /// The orders of all nodes that have any. `ports` has the port on which each node serves volumes.
-pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, Vec<Order>> {
+pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, Vec<Order>> {
     let mut all: BTreeMap<NodeId, Vec<Order>> = BTreeMap::new();
     let mut add = |node: &NodeId, order| all.entry(node.clone()).or_default().push(order);
     let is_copying =
@@ -135,7 +135,7 @@ pub(crate) fn reason(text: &str) -> String {
 }
 
 /// The change for a report of `node`, or `None` if it is stale or not that node's to make.
-pub fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
+pub(crate) fn report(view: &Store, node: &NodeId, report: Report) -> Option<Change> {
     let Report { id, volume, news } = report;
     let claim = view.claim(&volume)?;
     let moving = claim.moving().filter(|it| it.id == id);

@@ -11,7 +11,7 @@ mod orders;
 mod primary;
 
 pub(crate) use members::{misfit, unsuited};
-pub use orders::versions;
+pub(crate) use orders::versions;
 
 use groups::Group;
 use model::volume::moves::Image;
@@ -32,7 +32,7 @@ const REGROUPED: &str = "the services have changed since the last copy";
 
 /// What one leader has heard and granted.
 #[derive(Debug, Default)]
-pub struct Coordinator {
+pub(crate) struct Coordinator {
     /// By the term of the group.
     groups: BTreeMap<String, Notes>,
     /// The last report of each member, with its time.
@@ -64,7 +64,7 @@ struct Notes {
     obstacle: String,
 }
 
-/// The result of [`Coordinator::decide`].
+/// The result of [`Planner::decide_standbys`](super::orders::Planner::decide_standbys).
 #[derive(Debug, Default)]
 pub struct Decided {
     /// Each is applied or refused on its own. Their outcomes must be known before the next decision.
@@ -85,7 +85,7 @@ fn is_recovering(view: &Store) -> bool {
 
 impl Coordinator {
     /// Decides about members and failovers. `wall` is comparable with the times in the state.
-    pub fn decide(
+    pub(crate) fn decide(
         &mut self,
         view: &Store,
         now: Duration,
@@ -137,7 +137,7 @@ impl Coordinator {
     }
 
     /// The status of all groups.
-    pub fn status(&self, view: &Store, now: Duration) -> Vec<Status> {
+    pub(crate) fn status(&self, view: &Store, now: Duration) -> Vec<Status> {
         let status = |Group { state, .. }: Group<'_>| {
             let copy = |member: &Member| {
                 let report = self.report_of(member, now);

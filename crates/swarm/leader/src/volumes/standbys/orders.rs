@@ -66,7 +66,7 @@ fn job(group: &Group<'_>, member: &Member) -> Job {
 }
 
 /// For each node that has orders, a number that changes with them.
-pub fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
+pub(crate) fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
     let mut all = BTreeMap::<&NodeId, DefaultHasher>::new();
     for group in groups::recorded(view) {
         primary(view, ports, &group).hash(all.entry(group.node()).or_default());
@@ -92,7 +92,7 @@ pub fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
 impl Coordinator {
     /// Takes the report of `node`. Since it arrived, a quorum must have confirmed this leader. Returns `None` while a
     /// restored swarm waits for its nodes.
-    pub fn exchange(
+    pub(crate) fn exchange(
         &mut self,
         view: &Store,
         ports: &Ports,
