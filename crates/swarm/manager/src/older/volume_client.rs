@@ -59,7 +59,8 @@ async fn join_lists(
     known: Orders,
     outbound: &Outbound,
 ) -> Result<(), Status> {
-    let mut joined = JoinedLists::new(known);
+    // A node takes its first list as complete, and deletes the temporary copies of the moves that it lacks.
+    let (mut joined, mut has_moves) = (JoinedLists::new(known), false);
     loop {
         let of_backups = async {
             match &mut backups {
@@ -69,11 +70,12 @@ async fn join_lists(
         };
         let orders = tokio::select! {
             list = moves.message() => list?.map(|list| joined.take_moves(list)),
-            list = of_backups => list?.map(|list| joined.take_backups(list)),
+            list = of_backups, if has_moves => list?.map(|list| joined.take_backups(list)),
         };
         let Some(orders) = orders else {
             return Ok(());
         };
+        has_moves = true;
         let orders = orders.map_err(|error| Status::internal(error.to_string()))?;
         // The caller ends this once the node has hung up.
         let _ = outbound.send(Ok(FromLeader::Orders(orders))).await;
