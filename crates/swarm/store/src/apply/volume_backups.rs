@@ -161,7 +161,7 @@ impl Run<'_> {
             let is_tolerated = claim.failing_over().is_some() && claim.backup_run().is_none();
             ensure(
                 claim.allows(Intent::Backup) || is_tolerated,
-                "the volume is already being backed up or moved",
+                "the volume is being moved, or is already being backed up",
             )?;
             ensure(
                 claim.state != ClaimState::New,
