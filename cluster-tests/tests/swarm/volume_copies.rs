@@ -51,7 +51,10 @@ fn a_lost_host_is_replaced_as_the_manual_says_and_its_copy_is_kept() -> Result<(
             &m1.cli_refuses("volume import --force data", &[&archive])?,
             remedy,
         )?;
-        has(&m1.cli_refuses("volume move data w2", &[])?, remedy)?;
+        has(
+            &m1.cli_refuses("volume move data w2", &[])?,
+            "volume use data COPY",
+        )?;
         has(
             &m1.cli_refuses("volume import --node w2 data", &[&archive])?,
             "use --force",
@@ -198,9 +201,17 @@ fn a_restore_on_the_managers_host_keeps_its_place_and_finds_the_newest_copies() 
             w1.cli_words(&format!("swarm join {flags}"), &[])?;
             eventually("the warning", DEADLINE, || {
                 let warnings = m1.api().get("/info")?["Swarm"]["Warnings"].to_string();
-                has(&warnings, "starling volume claim data NODE")
+                has(&warnings, "starling volume use data COPY")
             })?;
-            m1.cli_words("volume claim data w1", &[])?;
+            // The claim's node was removed, and had the same host name.
+            let list = m1.cli_words(
+                "volume copies data --format",
+                &["{{.ID}} {{.Kind}} {{.Host}} {{.Name}}"],
+            )?;
+            let copy = list
+                .lines()
+                .find_map(|row| row.strip_suffix(" old copy w1 data"));
+            m1.cli_words("volume use --force data", &[copy.context(list.clone())?])?;
             has_started(w1, 4)
         },
     )?;

@@ -99,6 +99,8 @@ fn replicas_share_a_labelled_volume_once_an_operator_has_chosen_among_split_data
         "the remedies gather the replicas, and name the other half",
         || {
             manager.cli_words("volume claim cms_uploads w1", &[])?;
+            let services = manager.cli_words("volume ls --cluster --format {{.Service}}", &[])?;
+            ensure!(!services.contains("(imported)"), "{services}");
             let ids = ["volume-split/cms_uploads", "failover-at-risk/cms_web"];
             lists(manager, &ids, "tasks on m1 still write")?;
             manager.cli_words("service update -d --force cms_web", &[])?;

@@ -10,6 +10,8 @@ use test_support::DEADLINE;
 use crate::backup::has;
 use crate::volume_claims::{create, has_started, volume};
 
+const WITH_STANDBY: &str = "--mount source=data,target=/data --label starling.standby=every=1s";
+
 fn rows(host: &Host) -> PathBuf {
     volume(host).join("_data/rows")
 }
@@ -50,8 +52,7 @@ fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result
     let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
     let backup = story.step("a database on w1 has a backup and a standby", || {
         m1.cli_words("node update --availability pause m1", &[])?;
-        let flags = "--mount source=data,target=/data --label starling.standby=every=1s";
-        create(m1, "db", flags)?;
+        create(m1, "db", WITH_STANDBY)?;
         has_started(w1, 1)?;
         m1.cli_words("node activate m1", &[])?;
         set_target(&cluster)?;
@@ -111,6 +112,29 @@ fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result
         },
     )?;
     Ok(())
+}
+
+#[test]
+fn the_standby_of_a_lost_host_is_promoted() -> Result<()> {
+    let cluster = Cluster::builder().workers(1).start()?;
+    let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
+    m1.cli_words("node update --availability pause m1", &[])?;
+    create(m1, "db", WITH_STANDBY)?;
+    has_started(w1, 1)?;
+    fs::write(rows(w1), "copied")?;
+    // Only now is there a node for the standby, so its first round has the rows.
+    m1.cli_words("node activate m1", &[])?;
+    let standby = listed(m1, "standby on m1")?;
+    w1.crash()?;
+    eventually("the refusal", DEADLINE, || {
+        let refusal = m1.cli_refuses("volume use --dry-run data", &[&standby])?;
+        has(&refusal, "make sure that it is off")
+    })?;
+    let said = m1.cli_words("volume use --force data", &[&standby])?;
+    has(&said, "failed over data from w1 to m1")?;
+    has(&said, "volume data is on m1, and db runs")?;
+    ensure!(fs::read_to_string(rows(m1))? == "copied");
+    has_started(m1, 2)
 }
 
 #[test]

@@ -91,6 +91,6 @@ fn choose<'a>(
         .min_by_key(|it| it.age);
     youngest.map(|it| (&it.member, it.age)).ok_or_else(|| {
         let place = node.map_or("", |_| " on that node");
-        format!("no reachable standby{place} has reported a complete copy of volume {volume}: see 'starling volume ls' and try again, or {}", model::volume::restore::advice(volume))
+        format!("no reachable standby{place} has reported a complete copy of volume {volume}: try again, or {}", model::volume::restore::advice(volume))
     })
 }

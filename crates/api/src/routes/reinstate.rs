@@ -10,9 +10,9 @@ use api_types::starling::VolumeReinstated;
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use model::control::{Query, Selector, TaskSelector};
-use model::feature::{Outdated, Release};
+use model::feature::Outdated;
 use model::validate::is_volume_name;
-use model::{Claim, Node, constraint};
+use model::{Claim, Feature, Node, constraint};
 
 /// The bytes that are read of a node's answer, which has one volume's name.
 const MAX_ANSWER_BYTES: usize = 4096;
@@ -86,8 +86,11 @@ async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError
     }
     let node = nodes::find(&call.api, named).await?.node;
     let host = node.hostname();
-    if is_renamed && !node.features().has_all(Release::V0_5.features()) {
-        return refuse(Outdated::Node(host).refusal("how to keep the data that a copy replaces"));
+    if is_renamed && !node.has(Feature::Reinstatement) {
+        return refuse(format!(
+            "{}, or replace the data with 'starling volume backup restore' or 'starling volume import'",
+            Outdated::Node(host).refusal(Feature::Reinstatement.name())
+        ));
     }
     let found = call.api.swarm.query(Query::Claims).await?;
     let claim = copies::claim_of(&found, name);

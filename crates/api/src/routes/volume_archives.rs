@@ -59,9 +59,10 @@ impl Destination {
             && let Some(lost) = loss(&found, claim)
         {
             return Err(conflict(format!(
-                "volume {name} is claimed on {}, which {lost}: bring it back, or {}",
+                "volume {name} is claimed on {}, which {lost}: bring it back, {}, or put an archive in its place with {}",
                 claim.host,
-                restore::advice(name)
+                restore::advice(name),
+                restore::import_command(name)
             )));
         }
         let reference = match (named, &claim) {

@@ -134,6 +134,7 @@ features! {
     CodeRollbacks:    "rollbacks of only the code",           V0_5, Managers;
     MoveFaults:       "the faults of failed moves",           V0_5, Managers;
     StateInTarget:    "'starling backup set'",                V0_5, Managers;
+    Reinstatement:    "'starling volume use'",                V0_5, OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

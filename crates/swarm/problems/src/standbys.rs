@@ -1,6 +1,6 @@
 //! The standby copies of volumes.
 
-use crate::volumes::restore_advice;
+use crate::volumes::choice_advice;
 use crate::{Kind, on_host, since};
 use model::problem::Problem;
 use model::volume::standby::{CopyStatus, Status};
@@ -36,14 +36,14 @@ pub(crate) fn of_claim(
         _ => &status.obstacle,
     };
     if !why.is_empty() {
-        let (state, repair, force) = match is_lost {
-            true => ("is down", "bring the host back", ""),
-            false => ("cannot serve it", "repair the host", "--force "),
+        let (state, repair) = match is_lost {
+            true => ("is down", "bring the host back"),
+            false => ("cannot serve it", "repair the host"),
         };
         let text = format!("the host of {volume} {state}, but no standby takes over ({why})");
         let remedy = format!(
-            "{repair}, accept the loss of writes with 'starling volume failover {force}{volume}', or {}",
-            restore_advice(claim, now)
+            "{repair}, or accept the loss of writes and {}",
+            choice_advice(claim, now)
         );
         all.push(Kind::FailoverBlocked.error(volume, text, remedy));
     }

@@ -483,8 +483,8 @@ fn a_standby_and_a_backup_with_its_age_are_offered_for_a_lost_host() {
     claim.backups.get_or_insert_default().last_good = Some(Default::default());
     let found = volumes::stranded(&store, &claim, Timestamp(0) + 3 * HOUR);
     let remedy = found.unwrap().remedy;
-    let first = "bring the host back, promote a standby with 'starling volume failover data', restore its backup, which is 3 hours old, with 'starling volume backup restore --force --node NODE data'";
-    assert!(remedy.starts_with(first), "{remedy}");
+    let expected = "bring the host back, or choose a copy or a backup from 'starling volume copies data' with 'starling volume use data COPY' (it has a standby, and a backup that is 3 hours old)";
+    assert_eq!(remedy, expected);
 }
 
 #[test]

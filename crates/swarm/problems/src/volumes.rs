@@ -6,7 +6,7 @@ use model::problem::Problem;
 use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, VolumeBackups};
 use model::volume::claim::LocalVolume;
 use model::volume::copies::Doubt;
-use model::volume::restore::{advice, backup_command, import_command};
+use model::volume::restore::{advice, import_command};
 use model::volume::standby::{STANDBY_LABEL, Status};
 use model::{
     Availability, Claim, ClaimState, Cluster, Feature, NodeState, Service, Task, Timestamp,
@@ -136,18 +136,17 @@ pub(crate) fn on_inactive_node(view: &Store, task: &Task) -> Option<String> {
     })
 }
 
-/// Advises to restore the volume, with the age of its last backup if that is known.
-pub(crate) fn restore_advice(claim: &Claim, now: Timestamp) -> String {
-    let volume = &claim.volume;
-    let Some(saved) = claim.backups.as_ref().and_then(|it| it.last_good.as_ref()) else {
-        return advice(volume);
+/// Advises to choose other data, and names the standby and the last backup that the claim knows of.
+pub(crate) fn choice_advice(claim: &Claim, now: Timestamp) -> String {
+    let saved = claim.backups.as_ref().and_then(|it| it.last_good.as_ref());
+    let age = saved.map(|saved| human_duration(now.since(saved.at)).to_lowercase());
+    let known = match (has_standby(claim), age) {
+        (true, Some(age)) => format!(" (it has a standby, and a backup that is {age} old)"),
+        (false, Some(age)) => format!(" (it has a backup that is {age} old)"),
+        (true, None) => " (it has a standby)".into(),
+        (false, None) => String::new(),
     };
-    format!(
-        "restore its backup, which is {} old, with {} or an archive with {}",
-        human_duration(now.since(saved.at)).to_lowercase(),
-        backup_command(volume),
-        import_command(volume)
-    )
+    advice(&claim.volume) + &known
 }
 
 pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Problem> {
@@ -162,14 +161,13 @@ pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Pr
     let text = format!(
         "volume {volume} of service {service} is claimed on {host}, which is {status}: its tasks wait"
     );
-    let promote = match has_standby(claim) {
-        true => format!("promote a standby with 'starling volume failover {volume}', "),
-        false => String::new(),
-    };
-    let remedy = format!(
-        "bring the host back, {promote}{}, or choose another copy from 'starling volume ls' with 'starling volume claim {volume} NODE'; 'starling volume release {volume}' starts the tasks without the data",
-        restore_advice(claim, now)
-    );
+    let mut remedy = format!("bring the host back, or {}", choice_advice(claim, now));
+    if !has_standby(claim) && claim.backups.iter().all(|it| it.last_good.is_none()) {
+        remedy += &format!(
+            "; if there is none, use an archive with {}, or start without the data after 'starling volume release {volume}'",
+            import_command(volume)
+        );
+    }
     Some(since(
         at,
         on_host(host, Kind::VolumeStranded.warning(volume, text, remedy)),

@@ -12,7 +12,8 @@ use model::volume::moves::retired_name;
 use model::volume::restore::Import;
 use model::volume::standby::STANDBY_LABEL;
 use model::{
-    Availability, Change, Claim, Mark, Meta, Mode, Node, NodeId, NodeState, Role, ServiceSpec,
+    Availability, Change, Claim, Intent, Mark, Meta, Mode, Node, NodeId, NodeState, Role,
+    ServiceSpec,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,6 +22,15 @@ use store::Store;
 
 /// How long a restored swarm waits for its nodes.
 const NODE_WAIT: Duration = Duration::from_secs(8);
+
+/// What becomes of the files that others replace.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replacement {
+    /// They are deleted, if they are the claimed ones.
+    Import { force: bool },
+    /// They are retired, as by `volume use`.
+    Reinstate,
+}
 
 impl World {
     pub(super) fn operate(&mut self) {
@@ -160,6 +170,16 @@ impl World {
         files: Directory,
         force: bool,
     ) -> Result<(), String> {
+        self.put_files(host, files, Replacement::Import { force })
+    }
+
+    /// Makes the files the volume on the host.
+    pub(super) fn put_files(
+        &mut self,
+        host: usize,
+        files: Directory,
+        how: Replacement,
+    ) -> Result<(), String> {
         let (own, claim) = (&self.hosts[host], self.store.claim(VOLUME).cloned());
         let node = self
             .store
@@ -170,6 +190,9 @@ impl World {
             return Err(DEAD_DISK.into());
         }
         let replaces_claim = claim.as_ref().map_or(Ok(true), |claim| {
+            let Replacement::Import { force } = how else {
+                return claim.objection(Intent::Choose).map_or(Ok(true), Err);
+            };
             let holder = self.store.node(&claim.node);
             let import = Import {
                 claim,
@@ -187,7 +210,8 @@ impl World {
             let name = retired_name(VOLUME, &id);
             self.hosts[host].disk.volumes.insert(name, files.marked(""));
         }
-        if arrives {
+        if arrives || (how == Replacement::Reinstate && !self.hosts[host].disk.is_arriving(VOLUME))
+        {
             self.hosts.vacate(host, VOLUME)?;
         }
         let own = &self.hosts[host];

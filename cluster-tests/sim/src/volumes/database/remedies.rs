@@ -4,9 +4,10 @@
 //! volume has a backup.
 
 use super::World;
+use super::operator::Replacement;
 use crate::volumes::VOLUME;
-use model::Availability;
 use model::control::Write;
+use model::{Availability, NodeState};
 use problems::{Facts, Kind};
 use std::collections::BTreeSet;
 
@@ -139,7 +140,15 @@ impl World {
 
     /// Runs the commands in `text` until one is accepted. One that is in `done` has not helped with this claim.
     fn follow_advice(&mut self, text: &str, done: &mut BTreeSet<String>, refusals: usize) -> bool {
-        let mut all = Vec::from_iter(commands(text).flat_map(|command| {
+        let copies: &[&str] = match self.store.is_in_doubt(VOLUME) {
+            true => &["copy NODE", "standby NODE", "backup NODE"],
+            false => &["standby NODE", "backup NODE", "copy NODE"],
+        };
+        let chosen =
+            commands(text).flat_map(|it| copies.iter().map(|copy| it.replace("COPY", copy)));
+        let mut chosen = Vec::from_iter(chosen);
+        chosen.dedup();
+        let mut all = Vec::from_iter(chosen.iter().flat_map(|command| {
             let hosts = self.hosts.numbers().filter(|it| self.hosts[*it].is_up);
             hosts.map(|host| command.replace("NODE", &format!("host{host}")))
         }));
@@ -208,13 +217,78 @@ impl World {
         (0..MOMENT).for_each(|_| self.pass_time());
     }
 
+    /// `volume use` with the standby on the host, if it has one.
+    fn use_standby(
+        &mut self,
+        host: usize,
+        force: bool,
+    ) -> Option<(&'static str, Result<(), String>)> {
+        let claim = self.store.claim(VOLUME)?;
+        claim.standby_on(&self.hosts[host].node)?;
+        let primary = self.store.node(&claim.node);
+        let works = primary.is_some_and(|it| it.status.state == NodeState::Ready)
+            && self.standbys().iter().all(|it| it.obstacle.is_empty());
+        Some(match works {
+            true => ("remedy: move", self.move_to(host)),
+            false => ("remedy: failover", self.fail_over(Some(host), force)),
+        })
+    }
+
+    /// `volume use` with an old copy or a backup: the client's conditions, and its stop of the service during `work`.
+    fn switch(
+        &mut self,
+        host: usize,
+        force: bool,
+        work: impl FnOnce(&mut World) -> Result<(), String>,
+    ) -> Result<(), String> {
+        let claim = self.store.claim(VOLUME);
+        let primary = claim.map(|it| self.store.node(&it.node));
+        let is_lost =
+            primary.is_some_and(|it| it.is_none_or(|it| it.status.state == NodeState::Down));
+        if is_lost && !force {
+            return Err("make sure that it is off, and use --force".into());
+        }
+        let node = self
+            .store
+            .node(&self.hosts[host].node)
+            .ok_or("no such node")?;
+        if node.spec.availability != Availability::Active {
+            return Err(format!(
+                "it starts no tasks: 'starling node activate host{host}'"
+            ));
+        }
+        if is_lost {
+            return work(self);
+        }
+        self.stop();
+        let result = work(self);
+        self.deploy(1);
+        result
+    }
+
     /// Returns `None` for a command that only shows something, gives up data, or needs an archive.
     fn execute(&mut self, command: &str) -> Option<Result<(), String>> {
         let words = Vec::from_iter(command.split(' ').filter(|it| !it.starts_with("--")));
         let force = command.contains("--force");
         let host = (words.iter()).find_map(|it| it.strip_prefix("host")?.parse().ok());
         let (kind, result) = match (&words[..], host) {
-            (["volume", "failover", ..], _) => ("remedy: failover", self.fail_over(host, force)),
+            (["volume", "use", _, "standby", _], Some(host)) => self.use_standby(host, force)?,
+            (["volume", "use", _, "copy", _], Some(host)) => {
+                let (node, copies) = (&self.hosts[host].node, self.store.copies_of(VOLUME));
+                copies
+                    .iter()
+                    .find(|(at, it)| at.id == *node && !it.is_retired())?;
+                (
+                    "remedy: claim",
+                    self.switch(host, force, |world| world.choose(host)),
+                )
+            }
+            (["volume", "use", _, "backup", _], Some(host)) => {
+                let files = self.hosts.stored.clone();
+                let restore =
+                    |world: &mut World| world.put_files(host, files, Replacement::Reinstate);
+                ("remedy: restore", self.switch(host, force, restore))
+            }
             (["volume", "backup", "restore", ..], _) => {
                 let files = self.hosts.stored.clone();
                 let host = host.or_else(|| self.primary())?;

@@ -153,7 +153,8 @@ fn a_release_and_the_removal_of_a_node_name_what_is_given_up() {
     assert_eq!((cmd.code, cmd.out.as_str()), (0, "data\n"));
     let named = "services db, dump will start with an empty volume";
     assert!(cmd.err.contains(named), "{}", cmd.err);
-    let backup = "years old, in its place, stop the services that mount it, run 'starling volume backup restore --force --node NODE data'";
+    let backup =
+        "years old, in its place, or to go back to this data, see 'starling volume copies data'";
     assert!(cmd.err.contains(backup), "{}", cmd.err);
     let warnings = run(&daemon, &["node", "rm", "--force", "w1"]).err;
     assert!(

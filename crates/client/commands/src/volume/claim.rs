@@ -70,7 +70,7 @@ fn warning(volume: &str, claim: Option<&VolumeClaim>, now: Timestamp) -> String 
         None => "a backup".into(),
     };
     format!(
-        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore {backup} in its place, stop the services that mount it, run 'starling volume backup restore --force --node NODE {volume}', and start them again. For an archive, use 'starling volume import --force --node NODE {volume} FILE'."
+        "WARNING: the data of volume {volume} stays {data}, and {who} will start with an empty volume, unless it is placed {unless}. To restore {backup} in its place, or to go back to this data, see 'starling volume copies {volume}' and run 'starling volume use {volume} COPY'. For an archive, use 'starling volume import --force --node NODE {volume} FILE'."
     )
 }
 

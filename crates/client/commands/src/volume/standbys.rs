@@ -101,10 +101,11 @@ fn unfenced(claim: &VolumeClaim, failover: &VolumeFailover) -> Option<String> {
 /// The last lines about a failover that is done.
 fn outcome(group: &[VolumeClaim], it: &VolumeFailover) -> String {
     let volumes = Vec::from_iter(group.iter().map(|it| it.volume.as_str())).join(", ");
+    let first = group.first().map_or("VOLUME", |claim| &claim.volume);
     let (from, to, age) = (&it.from, &it.to, age(it.age.unwrap_or_default()));
     format!(
         "failed over {volumes} from {from} to {to}; the copy was {age} old\n\
-         the old copy, with any later writes, is kept on {from} as a retired volume: see 'starling volume ls'"
+         the old copy, with any later writes, is kept on {from}: see 'starling volume copies {first}'"
     )
 }
 

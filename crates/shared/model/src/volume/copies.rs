@@ -221,19 +221,18 @@ impl Doubt {
             None => format!("volume {volume} has no claim, but {hosts}"),
         };
         let has_standby = unsettled.iter().any(|(_, copy)| copy.source().is_some());
+        let advice = crate::volume::restore::advice(volume);
         let remedy = match unsettled.iter().all(|(_, copy)| copy.is_retired()) {
-            true if has_standby => format!(
-                "bring back the host that last had the volume, make an archive of the standby's copy with 'starling volume export', {}, or give up the data with 'starling volume release {volume}'",
-                crate::volume::restore::advice(volume)
-            ),
-            true => format!(
-                "bring back the host that it was moved to, {}, or give up the data with 'starling volume release {volume}'",
-                crate::volume::restore::advice(volume)
-            ),
-            false => format!(
-                "compare the copies in 'starling volume ls', and choose one with 'starling volume claim {volume} NODE'; if none is of use, {}",
-                crate::volume::restore::advice(volume)
-            ),
+            true => {
+                let host = match has_standby {
+                    true => "that last had the volume",
+                    false => "that it was moved to",
+                };
+                format!(
+                    "bring back the host {host}, {advice}, or give up the data with 'starling volume release {volume}'"
+                )
+            }
+            false => advice,
         };
         Some(Doubt { problem, remedy })
     }

@@ -3,26 +3,23 @@
 
 use crate::{Claim, Intent, Node};
 
-/// The command that puts a backup in the place of a volume whose host is lost.
-pub fn backup_command(volume: &str) -> String {
-    format!("'starling volume backup restore --force --node NODE {volume}'")
-}
-
-/// The same for an archive.
+/// The command that puts an archive in the place of a volume whose host is lost.
 pub fn import_command(volume: &str) -> String {
     format!("'starling volume import --force --node NODE {volume} FILE'")
 }
 
-/// Advises both. A claim does not know all backups: some are from before it, or on another target.
+/// Advises to choose other data. A claim does not know all backups, so this is offered even if it knows none.
 pub fn advice(volume: &str) -> String {
-    let (backup, import) = (backup_command(volume), import_command(volume));
-    format!("restore a backup with {backup} or an archive with {import}")
+    format!(
+        "choose a copy or a backup from 'starling volume copies {volume}' with 'starling volume use {volume} COPY'"
+    )
 }
 
 /// Why a task is rejected whose claimed volume is missing or was replaced, which `problem` says.
 pub fn unusable(Claim { volume, host, .. }: &Claim, problem: &str) -> String {
     format!(
-        "the claimed volume {volume} on host {host} {problem}: stop the service, and on a manager promote a standby with 'starling volume failover --force {volume}', choose a copy from 'starling volume ls' with 'starling volume claim {volume} NODE', restore it with 'starling volume backup restore --force {volume}' or 'starling volume import', or start without the data after 'starling volume release {volume}'"
+        "the claimed volume {volume} on host {host} {problem}: on a manager, {}, or start without the data after 'starling volume release {volume}'",
+        advice(volume)
     )
 }
 

@@ -68,7 +68,8 @@ pub(super) fn create(
         return not_found("node", node.as_str());
     };
     let mut changes = Vec::from_iter(settle_all(view, &volume));
-    let mut new = Claim::with_mark(volume, mark, "(imported)", node, ClaimState::Adopted);
+    let service = running_service(view, &volume).unwrap_or("(imported)");
+    let mut new = Claim::with_mark(volume, mark, service, node, ClaimState::Adopted);
     if let Some(old) = view.claim(&new.volume) {
         let volume = new.volume.clone();
         if old.node == node.id && (old.mark == new.mark || !replace) {
@@ -90,6 +91,17 @@ pub(super) fn create(
     }
     changes.push(Change::CreateClaim(Box::new(new)));
     Ok((changes, Written::Done))
+}
+
+/// A service that runs with the volume already, as the replicas of a split one do.
+fn running_service<'a>(view: &'a Store, volume: &str) -> Option<&'a str> {
+    let runs_with_it = |task: &Task| {
+        task.status.state == TaskState::Running
+            && task.local_volumes().iter().any(|it| it.name == volume)
+    };
+    let mut services = view.services();
+    let service = services.find(|it| view.tasks_of_service(&it.id).any(|task| runs_with_it(task)));
+    service.map(|it| it.spec.name.as_str())
 }
 
 /// Ends the claim's failover, if one is under way. It may never succeed, and an operator has chosen otherwise.

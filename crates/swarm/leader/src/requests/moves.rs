@@ -46,16 +46,6 @@ pub(super) fn begin(
     let source = view.node(&claim.node);
     let Some(source) = source.filter(|it| it.status.state != NodeState::Down) else {
         let state = source.map_or("was removed", |_| "is down");
-        if claim
-            .standbys
-            .as_ref()
-            .is_some_and(|it| !it.members.is_empty())
-        {
-            return precondition(format!(
-                "node {} {state}: bring it back, or promote a standby with 'starling volume failover {volume}'",
-                claim.host
-            ));
-        }
         return precondition(format!(
             "node {} {state}, and it has the volume: bring it back, or {}",
             claim.host,

@@ -184,7 +184,7 @@ fn no_task_starts_while_the_newest_copy_is_uncertain_or_absent() {
         let unrelated = copy("other", &[]);
         let (copies, remedy) = match is_moved {
             true => (vec![("a", &retired)], "import --force --node"),
-            false => (vec![("a", &first), ("b", &unrelated)], "volume claim data"),
+            false => (vec![("a", &first), ("b", &unrelated)], "volume use data"),
         };
         h.all_report(&lost, &copies);
         h.advance(Duration::from_secs(10));

@@ -55,7 +55,7 @@ fn evidence(feature: Feature) -> &'static str {
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
         NamedVolumes => "VolumeCopies.named ",
-        ClampedTimes | BucketHosts => "Change.clamp_times ",
+        ClampedTimes | BucketHosts | Reinstatement => "Change.clamp_times ",
         FormerTargets => "Backups.predates_target ",
         StateInTarget => "BackupChange.set_up ",
         LabelAuthors => "ServiceSpec.labels_of ",

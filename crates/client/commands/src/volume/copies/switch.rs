@@ -293,7 +293,15 @@ async fn carry_out(
         // The services run meanwhile, and a restore that fails changes nothing.
         Operation::Restore { id } => {
             let name = restored_name(plan.inventory, plan.entry);
-            backup::restore_as_retired(session, &volume, id, &name, node.as_deref()).await?;
+            let restored =
+                backup::restore_as_retired(session, &volume, id, &name, node.as_deref()).await;
+            if restored.is_err() && node.is_some() {
+                session.console.line_err(format!(
+                    "volume {volume} is unchanged; if {} cannot store the backup, choose another host with --node",
+                    place.host
+                ));
+            }
+            restored?;
             Some(name)
         }
     };
