@@ -52,7 +52,9 @@ fn only_the_listed_files_search_a_message() {
         if !is_product || READERS.iter().any(|end| name.ends_with(end)) {
             continue;
         }
-        let lines = content.lines().take_while(|it| !it.ends_with("mod tests {"));
+        let lines = content
+            .lines()
+            .take_while(|it| !it.ends_with("mod tests {"));
         let lines = lines.filter(|it| searches_a_message(it));
         found.extend(lines.map(|line| format!("{name}: {}", line.trim())));
     }
