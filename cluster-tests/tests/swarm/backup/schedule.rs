@@ -197,7 +197,7 @@ fn scheduled_backups_go_to_seaweedfs() -> Result<()> {
         host.cli_words("swarm leave --force", &[])?;
         fs::write(&unix, "wrong horse battery staple")?;
         has(&restore(&unix)?, "the passphrase is wrong")?;
-        fs::write(&unix, "correct horse battery staple")?;
+        fs::write(&unix, "correct horse battery staple \n")?;
         let said = restore(&unix)?;
         ensure!(said.contains("Autolock is on") && !said.contains("replace those"), "{said}");
         ensure!(host.cli_words("swarm unlock-key -q", &[])? == key);

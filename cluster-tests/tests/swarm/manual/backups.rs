@@ -94,8 +94,8 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         },
     )?;
     story.step("a clone can neither save nor read states", || {
-        // The last steps have changed the service, which the restores must not depend on.
-        reader.sh("starling swarm backup schedule run")?;
+        // The switch has made both kinds of backup due, and the restores must not depend on how far those are.
+        reader.sh("starling volume backup create shop_data; starling swarm backup schedule run")?;
         reader.follows(&restore, "Rehearse")?;
         has_rows(m4, "shop_data", "good")?;
         has(

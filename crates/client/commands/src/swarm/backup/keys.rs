@@ -161,7 +161,12 @@ impl OpenFlags {
             passphrase(session, self.passphrase_file.as_deref(), "Passphrase: ").await?;
         let name = path.display().to_string();
         let archive = isolation::plain::blocking::<_, Error>(move || {
-            Ok(backup::open_state(&name, &file, &passphrase))
+            // `backup set` refuses white space around a passphrase, so an editor has added it. Only the API allows it.
+            let trimmed = passphrase.trim();
+            Ok(match backup::open_state(&name, &file, &passphrase) {
+                Err(_) if trimmed != passphrase => backup::open_state(&name, &file, trimmed),
+                opened => opened,
+            })
         })
         .await?;
         archive.map_err(|why| unusable(path, why))
