@@ -60,9 +60,9 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         "swarm join --token",
         &[token.trim(), &m1.address().to_string()],
     )?;
-    let [backup, volumes, restore] = ["backup", "volume-backups", "restore"]
-        .map(|name| Page::read(&format!("docs/guides/{name}.md")));
-    let (backup, volumes, restore) = (backup?, volumes?, restore?);
+    let backup = Page::read("docs/guides/backup.md")?;
+    let volumes = Page::read("docs/guides/volume-backups.md")?;
+    let restore = Page::read("docs/guides/restore.md")?;
 
     story.step("one command, and a deploy is saved unasked", || {
         reader.follows(&backup, "Set it up")?;
