@@ -2,7 +2,9 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan};
 use model::volume::backup::Phase;
-use model::{Change, Claim, ClaimState, Feature, Service, Task, TaskState, Timestamp};
+use model::{
+    Change, Claim, ClaimState, Feature, Node, NodeState, Service, Task, TaskState, Timestamp,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
@@ -43,14 +45,24 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     plan.decision.changes.extend(changes);
 }
 
-/// Whether the slot's last task that ended has lost its volume to another node, by a failover, a move or a restore. Its
-/// failures, such as those on a dead disk, then predict nothing, and the back-off would only prolong the outage.
-pub(crate) fn has_moved_on(view: &Store, members: &[Member]) -> bool {
+/// Whether the failures of the slot's last task that ended, such as those on a dead disk, predict nothing, so that the
+/// back-off would only prolong the outage. Either it has lost its volume to another node, by a failover, a move or a
+/// restore. Or the volume's node has rejected it, and has since been away and returned, as for a new disk.
+pub(crate) fn skips_back_off(view: &Store, members: &[Member]) -> bool {
     let last = members.iter().rfind(|it| it.is_over());
     last.and_then(|it| it.task.as_ref()).is_some_and(|task| {
+        let has_returned = |node: &Arc<Node>| {
+            task.status.state == TaskState::Rejected
+                && node.status.state == NodeState::Ready
+                && node.status.since > task.status.applied_at
+        };
         let volumes = task.local_volumes();
         let mut claims = volumes.iter().filter_map(|it| view.claim(&it.name));
-        claims.any(|claim| task.placed_on().is_some_and(|node| *node != claim.node))
+        claims.any(|claim| {
+            task.placed_on().is_some_and(|node| {
+                *node != claim.node || view.node(node).is_some_and(has_returned)
+            })
+        })
     })
 }
 

@@ -81,7 +81,7 @@ pub(crate) fn renew(
             continue;
         }
         if let Some(turn) = member.start_after.filter(|at| *at > ctx.now && !displaced)
-            && !claims::has_moved_on(plan.view, &plan.slots[slot])
+            && !claims::skips_back_off(plan.view, &plan.slots[slot])
         {
             // It failed to prepare ahead of its start time. A successor would fail just as fast, so wait for
             // that time.
@@ -196,7 +196,7 @@ pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
                 continue;
             }
             if let Some(at) = member.start_after.filter(|at| *at > ctx.now)
-                && !claims::has_moved_on(plan.view, members)
+                && !claims::skips_back_off(plan.view, members)
             {
                 turns.push(at);
                 continue;

@@ -461,3 +461,28 @@ fn a_claim_on_the_same_node_gets_another_mark_only_if_that_is_asked_for() {
         assert_eq!(h.store.claim("data").unwrap().mark.as_str(), kept);
     }
 }
+
+#[test]
+fn a_rejected_task_does_not_wait_out_its_back_off_once_its_node_has_returned() {
+    let (mut h, id) = harness_with_db();
+    h.agents.get_mut("a").unwrap().missing_image = Some("image:2");
+    let newer = changed(&db(1), |task| task.container.image = "image:2".into());
+    h.update(&id, db(0)).unwrap();
+    h.settle();
+    h.update(&id, newer).unwrap();
+    for _ in 0..70 {
+        h.advance(LONG);
+    }
+    h.agents.get_mut("a").unwrap().missing_image = None;
+    h.advance(Duration::from_secs(1));
+    assert_eq!(h.placements(&id), "");
+    h.step(Input::Leaves {
+        node: "a".into(),
+        session: h.session("a"),
+        away: model::node::Away::Host,
+    });
+    h.settle();
+    h.reconnect("a");
+    h.advance(Duration::from_secs(1));
+    assert_eq!(h.placements(&id), "a:1");
+}
