@@ -152,7 +152,7 @@ impl Leader {
             };
             // A dismissal and its stop delay are two events, and the first alone would stop the task.
             let delayed = step.view.task(&task.id).filter(|it| it.is_stop_delayed());
-            let desired = self.leaving.desired(delayed.unwrap_or(task));
+            let desired = desired_on_node(step.view, &self.leaving, delayed.unwrap_or(task));
             let changes = session.learn(step.view, task, desired, *exists);
             if !changes.is_empty() {
                 news.entry(node.clone()).or_default().extend(changes);
@@ -201,7 +201,7 @@ impl Session {
         self.secrets_and_configs.clear();
         let (mut secrets_and_configs, mut tasks) = (Vec::new(), Vec::new());
         for task in view.tasks_on_node(node).filter(|t| concerns_its_node(t)) {
-            let desired = leaving.desired(task);
+            let desired = desired_on_node(view, leaving, task);
             self.sent_states.insert(task.id.clone(), desired);
             if task.may_run() {
                 secrets_and_configs.extend(self.secrets_and_configs.take(view, task));
@@ -276,6 +276,16 @@ impl Session {
 /// container. Orphaned tasks, whose node was lost permanently, are excluded.
 fn concerns_its_node(task: &Task) -> bool {
     task.status.state >= TaskState::Assigned && task.status.state != TaskState::Orphaned
+}
+
+/// The desired state that the task's node is told. After a restore, the node may have deleted a task that had ended by the
+/// time of the backup. It would take that task for a new one and run it, unseen and perhaps on a volume without a claim.
+fn desired_on_node(view: &Store, leaving: &Leaving, task: &Task) -> DesiredState {
+    let is_restored = || (view.recovery()).is_some_and(|it| task.meta.version < it.epoch);
+    match !task.may_run() && is_restored() {
+        true => task.desired.max(DesiredState::Shutdown),
+        false => leaving.desired(task),
+    }
 }
 
 /// Builds an assignment with the service's current credentials, which may have changed since the task was created.

@@ -246,3 +246,22 @@ fn a_claim_follows_a_volume_that_has_moved_since_the_backup() {
     assert_eq!((&claim.node, &claim.mark), (&moved.node, &moved.mark));
     assert_eq!(h.running(&id), before);
 }
+
+#[test]
+fn a_task_that_had_ended_does_not_run_again_on_a_node_that_has_deleted_it() {
+    for state in [TaskState::Failed, TaskState::Complete] {
+        let mut h = Harness::new(&["a", "b"]);
+        h.start(super::claims::on(&replicated("db", 1), "a"));
+        let mut backup = h.store.snapshot();
+        let task = Arc::make_mut(&mut backup.tasks[0]);
+        task.status.state = state;
+        let id = task.id.clone();
+        h.restore(backup);
+        let agent = h.agents.get_mut("a").unwrap();
+        agent.tasks.clear();
+        agent.states.clear();
+        h.come_back(&Store::new(), "a");
+        assert!(h.store.task(&id).unwrap().is_wanted(), "b is awaited");
+        assert_eq!(h.agents["a"].tasks[&id].desired, DesiredState::Shutdown);
+    }
+}
