@@ -57,7 +57,10 @@ impl Hosts {
                 mark,
                 name,
             } => {
-                if !disk.has_mark(volume, mark) {
+                if let Some(files) = disk.sealed.remove(&(volume.clone(), mark.clone())) {
+                    disk.volumes.insert(name.clone(), files.marked(""));
+                    self.note("retired the copy of a failed move", (host, mark));
+                } else if !disk.has_mark(volume, mark) {
                     if !disk.volumes.contains_key(name) {
                         self.tell_of_move(host, id, volume, News::Gone);
                     }

@@ -106,7 +106,7 @@ impl Hosts {
         self.note(kind, host);
         let stored = self.all.iter_mut().flat_map(|host| {
             let standbys = host.disk.standbys.values_mut().map(|it| &mut it.files);
-            host.disk.volumes.values_mut().chain(standbys)
+            (host.disk.volumes.values_mut().chain(standbys)).chain(host.disk.sealed.values_mut())
         });
         let sent = (self.network.packets.iter_mut()).filter_map(|it| match &mut it.message {
             Message::Round(_, _, Some(copy), _) => Some(&mut copy.files),

@@ -313,6 +313,21 @@ async fn a_failed_move_overwrites_nothing_and_leaves_nothing() {
 }
 
 #[tokio::test]
+async fn the_sealed_copy_of_a_failed_move_can_be_retired() {
+    let (a, b) = (Host::new().await, Host::new().await);
+    a.engine().create_volume(request()).await.unwrap();
+    let incoming = begin(&a, &b, "move1", Arc::default()).unwrap();
+    leave(&a).await;
+    incoming.finish().unwrap();
+    b.engine().retire_volume("data", "other", "old").unwrap();
+    assert!(b.engine().has_copy("move1", "data").unwrap());
+    b.engine().retire_volume("data", "move1", "old").unwrap();
+    assert!(b.names_in("incoming").is_empty());
+    let copies = b.engine().volume_copies().unwrap();
+    assert!(matches!(&copies[..], [copy] if copy.volume == "data" && copy.is_retired()));
+}
+
+#[tokio::test]
 async fn a_volume_that_is_replaced_after_the_grant_is_not_sealed() {
     let (a, b) = (Host::new().await, Host::new().await);
     a.engine().create_volume(request()).await.unwrap();

@@ -1,5 +1,6 @@
 //! Moves of volumes. The tests play the part of the nodes that copy.
 
+mod disposal;
 mod limits;
 mod restored;
 mod services;

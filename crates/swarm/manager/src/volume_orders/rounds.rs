@@ -29,6 +29,7 @@ async fn keep_ordering(here: &LocalControl, own: &NodeId) {
     let concerns = |event: &Event| {
         use Event::{Claim, Cluster, Node, Service};
         matches!(event, Claim(_) | Cluster(_) | Node(_) | Service(_))
+            || leader::volumes::moves::may_allow_discard(&here.machine.view(), event)
     };
     let mut wake: Option<Timestamp> = None;
     loop {

@@ -438,6 +438,7 @@ impl Engine {
     }
 
     /// Renames the volume to `retired` and removes its mark, if it has this one. Returns whether `retired` exists.
+    /// A sealed copy with that mark becomes a retired volume too, under a name of its own.
     ///
     /// # Errors
     /// When that name is taken, or on an I/O error.
@@ -446,6 +447,13 @@ impl Engine {
         let (old, new) = (store.directory(name)?, store.directory(retired)?);
         let (mark_text, mark) = (mark, VolumeMark::Marked(mark.into()));
         let mut index = lock(&store.index);
+        // A mark that is no valid move ID has no sealed copy.
+        if let Ok(sealed) = store.sealed_copy(mark_text, name)
+            && sealed.try_exists()?
+        {
+            store.retire_copy(&mut index, &sealed, name, None)?;
+            let _ = fs::remove_dir(store.paths.incoming().join(name));
+        }
         if self.volume_mark(name)? == mark {
             write_chain(&old, mark_text, &[]);
             store.rename_retired(&mut index, name, retired)?;

@@ -3,8 +3,10 @@
 //! All progress is in the claims, so a new leader resumes every move. While a claim is paused, the orchestrator stops
 //! the tasks that mount the volume and the scheduler holds back their replacements.
 
+mod disposal;
 mod orders;
 
+pub use disposal::may_allow_discard;
 pub(crate) use orders::{images, reason};
 pub use orders::{orders, report};
 

@@ -1,5 +1,6 @@
 //! The orders that follow from the moves in the state, and the changes that follow from the nodes' reports.
 
+use super::disposal;
 use model::volume::moves::{Fault, Image, Move, MoveChange, News, Order, Pass, Report, Source};
 use model::{Change, Claim, Meta, NodeId, Operation};
 use scheduler::Mounter;
@@ -44,15 +45,16 @@ pub fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<NodeId, V
             add(&copy.node, retire);
         }
         for copy in &claim.discarded {
-            let (id, volume) = (copy.id.clone(), volume());
-            add(&copy.node, Order::Discard { id, volume });
+            if let Some(order) = disposal::order(view, claim, copy) {
+                add(&copy.node, order);
+            }
         }
         // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
         // has stopped the tasks can tell whether that copy has become the volume.
         let is_leaving = matches!(claim.paused_for(), Some(Operation::Move(_)));
         if !is_leaving && !epoch.is_some_and(|it| claim.is_unproven(it)) {
             let (volume, mark) = (volume(), claim.mark.to_string());
-            let follows = claim.follows.clone();
+            let follows = disposal::chain_to_record(view, claim);
             add(
                 &claim.node,
                 Order::Own {

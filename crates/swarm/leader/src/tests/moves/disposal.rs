@@ -1,0 +1,115 @@
+//! The copy on the target of a failed move, which may be the only one.
+
+use super::*;
+use model::volume::copies::{Copies, VolumeCopy};
+
+impl Harness {
+    /// `a` reports the volume with this chain, or that it has none.
+    fn source_has(&mut self, follows: Option<Vec<String>>) {
+        let copy = follows.map(|follows| VolumeCopy {
+            follows,
+            ..VolumeCopy::of(self.store.claim("data").unwrap())
+        });
+        let copies = Copies {
+            is_reported: true,
+            list: copy.into_iter().collect(),
+            named: None,
+        };
+        let change = crate::volumes::copies::report(&self.store, &"a".into(), &copies);
+        self.write(Vec::from_iter(change));
+        self.settle();
+    }
+
+    fn ordered_chain(&self) -> Vec<String> {
+        match &self.orders_of("a")[..] {
+            [Order::Own { follows, .. }] => follows.clone(),
+            orders => panic!("{orders:?}"),
+        }
+    }
+
+    fn cancel_in_last_pass(&mut self) {
+        self.move_until(Phase::Finishing, "b");
+        self.execute(Write::CancelMove("data".into())).unwrap();
+        self.settle();
+    }
+
+    fn discards(&self) -> usize {
+        let orders = self.orders_of("b").into_iter();
+        let discards = orders.filter(|it| matches!(it, Order::Discard { .. }));
+        discards.count()
+    }
+}
+
+/// `db` has this many replicas, and `a` has reported its volume.
+fn reported(replicas: u64) -> Harness {
+    let (mut h, id) = harness_with_db();
+    let format = model::Feature::FullDisks.format();
+    let format = format.max(model::Feature::Copies.format());
+    h.write(vec![Change::RaiseFormat { format }]);
+    h.source_has(Some(Vec::new()));
+    h.update(&id, db(replicas)).unwrap();
+    h.settle();
+    h
+}
+
+#[test]
+fn the_copy_stays_until_a_task_runs_on_the_source_again() {
+    let mut h = reported(1);
+    h.move_until(Phase::Finishing, "b");
+    h.agents.get_mut("a").unwrap().fails = true;
+    h.tell("a", "data", News::Failed("Input/output error".into()));
+    assert_eq!(h.orders_of("b"), []);
+    h.agents.get_mut("a").unwrap().fails = false;
+    h.advance(Duration::from_secs(10));
+    assert_eq!(h.discards(), 1);
+}
+
+#[test]
+fn the_source_of_a_stopped_service_proves_its_volume_after_each_failure() {
+    let mut h = reported(0);
+    for failures in 1..=2 {
+        h.cancel_in_last_pass();
+        assert_eq!(h.discards(), failures - 1);
+        let chain = h.ordered_chain();
+        assert_eq!(chain.len(), failures);
+        h.source_has(Some(chain));
+        assert_eq!(h.discards(), failures);
+    }
+    h.fill_disk("a");
+    assert_eq!(h.orders_of("b"), [], "its disk may have failed since");
+}
+
+#[test]
+fn the_copy_is_retired_once_the_volume_is_known_to_be_lost() {
+    for is_removed in [false, true] {
+        let mut h = reported(0);
+        let target = h.store.node(&"b".into()).unwrap();
+        let (id, mut description) = (target.id.clone(), target.description.clone().unwrap());
+        description.features = model::feature::Release::CURRENT.features();
+        let description = Box::new(description);
+        h.write(vec![Change::SetNodeDescription { id, description }]);
+        h.cancel_in_last_pass();
+        if is_removed {
+            h.cut_off("a");
+            assert_eq!(h.orders_of("b"), [], "the source may return");
+            let (id, force) = ("a".into(), true);
+            h.execute(Write::RemoveNode { id, force }).unwrap();
+        } else {
+            h.source_has(None);
+        }
+        let (orders, id) = (h.orders_of("b"), h.moved("data").id);
+        assert!(
+            matches!(&orders[..], [Order::Retire { mark, .. }] if mark == id.as_str()),
+            "{orders:?}"
+        );
+    }
+}
+
+#[test]
+fn a_kept_copy_hinders_no_move_and_is_deleted_after_it() {
+    let mut h = reported(0);
+    h.cancel_in_last_pass();
+    assert_eq!(h.discards(), 0);
+    h.move_data_to("b");
+    assert_eq!(h.discards(), 1);
+}

@@ -1,0 +1,109 @@
+//! Decides about the copy that a failed move may have left on its target.
+//!
+//! The target may have sealed that copy just before the source lost its disk. So it is deleted only once the source has
+//! shown that it still has the volume: a task runs with it, or the source has written the move's ID into the volume's
+//! chain and reported that. If the volume is known to be lost, the copy is retired, and an operator can choose it.
+
+use model::feature::Release;
+use model::volume::copies::{MAX_CHAIN, VolumeCopy};
+use model::volume::moves::{Leftover, Order};
+use model::{Claim, Node, NodeState, TaskState};
+use store::{Changed, Event, Store};
+
+/// What is known of the volume that a failed move has copied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Original {
+    Intact,
+    Lost,
+    Unknown,
+}
+
+/// The claimed copy, as `node` has last reported it.
+fn reported<'a>(node: &'a Node, claim: &Claim) -> Option<&'a VolumeCopy> {
+    let mut copies = node.copies.list.iter();
+    copies.find(|copy| copy.name == claim.volume && copy.mark == claim.mark.as_str())
+}
+
+fn original(view: &Store, claim: &Claim, copy: &Leftover) -> Original {
+    let Some(node) = view.node(&claim.node) else {
+        return Original::Lost;
+    };
+    if copy.mark != claim.mark.as_str() {
+        // A move has taken every write along, which a failover may not have.
+        let is_moved = (claim.moved.as_ref())
+            .is_some_and(|moved| moved.id.as_str() == claim.mark.as_str())
+            && VolumeCopy::of(claim).follows.first() == Some(&copy.mark);
+        return match is_moved {
+            true => Original::Intact,
+            false => Original::Lost,
+        };
+    }
+    let own = reported(node, claim);
+    if node.copies.is_reported && own.is_none() {
+        return Original::Lost;
+    }
+    // No task runs during a last pass, so this one has started after any seal.
+    let runs = (view.tasks_using(claim)).any(|task| task.status.state == TaskState::Running);
+    // The proof for a later move counts for the earlier ones too.
+    let later = claim.discarded.iter().take_while(|it| it.id != copy.id);
+    let mut proofs = later.chain([copy]).map(|it| it.id.to_string());
+    let is_proven = own.is_some_and(|own| proofs.any(|id| own.follows.contains(&id)));
+    // A node whose data root has failed reports a full disk, and its last list of copies stays.
+    let has_it = runs || (is_proven && !node.disk_nearly_full());
+    match has_it && node.status.state == NodeState::Ready {
+        true => Original::Intact,
+        false => Original::Unknown,
+    }
+}
+
+/// Nodes of 0.4.0 and earlier retire only installed volumes.
+fn retires_sealed(node: &Node) -> bool {
+    node.features().has_all(Release::V0_5.features())
+}
+
+/// The order for the node of one of the claim's discarded copies. Without one, a sealed copy stays.
+pub(super) fn order(view: &Store, claim: &Claim, copy: &Leftover) -> Option<Order> {
+    let (id, volume) = (copy.id.clone(), claim.volume.clone());
+    match original(view, claim, copy) {
+        Original::Intact => Some(Order::Discard { id, volume }),
+        Original::Lost if retires_sealed(view.node(&copy.node)?) => {
+            let (mark, name) = (id.to_string(), copy.name(&volume));
+            Some(Order::Retire {
+                id,
+                volume,
+                mark,
+                name,
+            })
+        }
+        Original::Lost | Original::Unknown => None,
+    }
+}
+
+/// The chain that the claim's node is to record. It asks for the proof about the last failed move, if that has room.
+pub(super) fn chain_to_record(view: &Store, claim: &Claim) -> Vec<String> {
+    let last = claim.discarded.first();
+    let unproven = last.filter(|copy| original(view, claim, copy) == Original::Unknown);
+    let own = view.node(&claim.node).and_then(|it| reported(it, claim));
+    let Some((copy, own)) = unproven.zip(own) else {
+        return claim.follows.clone();
+    };
+    // A node records only a chain that is longer than its own.
+    let mut chain = std::cmp::max_by_key(&claim.follows, &own.follows, |it| it.len()).clone();
+    let id = copy.id.to_string();
+    if chain.len() < MAX_CHAIN && !chain.contains(&id) {
+        chain.push(id);
+    }
+    chain
+}
+
+/// Whether the event is of a task that runs with the volume of a failed move. No other task changes the orders.
+pub fn may_allow_discard(view: &Store, event: &Event) -> bool {
+    let Event::Task(Changed {
+        new: Some(task), ..
+    }) = event
+    else {
+        return false;
+    };
+    task.status.state == TaskState::Running
+        && (view.claims_held_by(task).iter()).any(|claim| !claim.discarded.is_empty())
+}
