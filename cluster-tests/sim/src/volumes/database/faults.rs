@@ -57,10 +57,27 @@ impl World {
         if !is_ending || self.office.is_none() || self.hosts.violation.is_some() {
             return;
         }
+        let is_sealed = self.hosts.all.iter().any(|it| !it.disk.sealed.is_empty());
+        let host = self.rng.below(self.agents.len());
+        let primary = self.primary().unwrap_or(host);
+        let is_failing_over = claim.is_some_and(|it| it.failing_over().is_some());
         match self.rng.below(100) {
             0..3 => self.backup = self.store.snapshot(),
             3..5 => self.restore(),
             5..7 => drop(self.request(Write::CancelMove(VOLUME.into()))),
+            7..11 if is_failing_over => {
+                let files = self.hosts.stored.clone();
+                drop(self.import(host, files, true));
+            }
+            // The sealed copy may be the only one by the time that the move fails.
+            chance @ 11..31 if is_sealed => {
+                match chance {
+                    11..17 => self.set_disk(primary, true),
+                    17..21 => self.lose_volume(primary),
+                    _ => {}
+                }
+                self.request(Write::CancelMove(VOLUME.into()));
+            }
             _ => {}
         }
     }
@@ -79,6 +96,7 @@ impl World {
             55..65 => self.hosts[primary].fails_snapshots = is_on,
             65..68 => self.lose_volume(primary),
             68..72 => self.set_disk(primary, true),
+            72..74 if self.hosts[primary].disk.is_dead => self.replace_disk(primary),
             72..76 => self.set_disk(host, false),
             76..83 => drop(self.fail_over(None, true)),
             83..90 => self.relabel(),
@@ -241,6 +259,7 @@ impl World {
 
     /// The host restarts with an empty disk in the place of its dead one.
     pub(super) fn replace_disk(&mut self, host: usize) {
+        self.shut_down(host);
         self.set_disk(host, false);
         self.lose_volume(host);
         self.hosts[host].disk = Disk::default();

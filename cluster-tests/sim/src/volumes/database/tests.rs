@@ -36,6 +36,7 @@ const EVENTS: &[&str] = &[
     "retired a standby",
     "retired a stray",
     "retired for a move",
+    "retired the copy of a failed move",
     "revoked",
     "started",
     "stopped for a backup",
