@@ -96,11 +96,6 @@ impl World {
         }
     }
 
-    fn primary_with_dead_disk(&self) -> Option<usize> {
-        let host = self.primary()?;
-        (self.hosts[host].is_up && self.hosts[host].disk.is_dead).then_some(host)
-    }
-
     /// Whether a new task could start with the claimed volume.
     fn is_settled(&self) -> bool {
         let claimed = self.primary().zip(self.store.claim(VOLUME));
@@ -190,13 +185,6 @@ impl World {
                 .find(|it| why.contains(&format!("container own{it}")));
             if let Some(host) = holder.filter(|it| self.hosts[*it].holds_stray) {
                 self.hosts[host].holds_stray = false;
-            } else if let Some(host) = self
-                .primary_with_dead_disk()
-                .filter(|_| why.contains("turn it off"))
-            {
-                self.lose_power(host);
-                self.hosts.note("remedy: turn off", host);
-                (0..PATIENCE).for_each(|_| self.pass_time());
             } else if why.contains("--force") && !command.contains("--force") {
                 command += " --force";
             } else if asks_to_stop(why) && !is_stopped {

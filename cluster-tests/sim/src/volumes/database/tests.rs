@@ -30,7 +30,6 @@ const EVENTS: &[&str] = &[
     "remedy: failover",
     "remedy: move",
     "remedy: restore",
-    "remedy: turn off",
     "removed",
     "retired a sealed copy",
     "retired a standby",
