@@ -130,6 +130,19 @@ fn the_standby_of_a_lost_host_is_promoted() -> Result<()> {
         let refusal = m1.cli_refuses("volume use --dry-run data", &[&standby])?;
         has(&refusal, "make sure that it is off")
     })?;
+    // The daemon does not rely on the client's checks.
+    let check = "/volumes/data/reinstate?copy=old&node=m1&dryRun=1";
+    let refusal = |path: &str| format!("{:?}", m1.api().post(path, &serde_json::Value::Null));
+    has(&refusal(check), "make sure that it is off")?;
+    m1.cli_words(
+        "service update -d --constraint-add node.labels.db==1 db",
+        &[],
+    )?;
+    has(&refusal(&format!("{check}&force=1")), "exclude m1")?;
+    m1.cli_words(
+        "service update -d --constraint-rm node.labels.db==1 db",
+        &[],
+    )?;
     let said = m1.cli_words("volume use --force data", &[&standby])?;
     has(&said, "failed over data from w1 to m1")?;
     has(&said, "volume data is on m1, and db runs")?;
