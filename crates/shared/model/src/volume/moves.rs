@@ -313,7 +313,7 @@ pub enum Order {
         /// The volume.
         volume: String,
     },
-    /// The volume has moved away: if it has this mark here, rename it.
+    /// The volume has moved away, or its source was lost in a move: if it or a sealed copy has this mark here, rename it.
     Retire {
         /// The move.
         id: MoveId,
