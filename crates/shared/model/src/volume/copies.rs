@@ -341,16 +341,16 @@ mod tests {
             (
                 copy("data", "next", &["mark"]),
                 "has a newer copy",
-                "choose one",
+                "volume use",
             ),
-            (copy("data", "mark", &[]), "has that copy", "choose one"),
+            (copy("data", "mark", &[]), "has that copy", "volume use"),
             (
                 copy("data", "x", &[]),
                 "has a copy that may be newer",
-                "choose one",
+                "volume use",
             ),
             (copy("data.old", "mark", &[]), "has retired", "was moved to"),
-            (standby, "has a standby's copy", "volume export"),
+            (standby, "has a standby's copy", "last had the volume"),
         ] {
             let doubt = Doubt::of(Some(&claim), &[("w2", &other)]).unwrap();
             assert!(

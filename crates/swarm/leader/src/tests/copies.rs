@@ -103,7 +103,7 @@ fn an_import_takes_the_place_of_a_lost_hosts_volume_in_one_step() {
     assert!(refusal.contains("service db has a task"), "{refusal}");
     h.cut_off("a");
     let refusal = h.ask_move("data", Some("b"));
-    assert!(refusal.contains("import --force --node"), "{refusal}");
+    assert!(refusal.contains("volume use data"), "{refusal}");
     h.choose("c", "import").unwrap();
     h.advance(Duration::from_secs(10));
     assert_eq!(h.placements(&id), "c:1");
@@ -182,10 +182,11 @@ fn no_task_starts_while_the_newest_copy_is_uncertain_or_absent() {
             ..first.clone()
         };
         let unrelated = copy("other", &[]);
-        let (copies, remedy) = match is_moved {
-            true => (vec![("a", &retired)], "import --force --node"),
-            false => (vec![("a", &first), ("b", &unrelated)], "volume use data"),
+        let copies = match is_moved {
+            true => vec![("a", &retired)],
+            false => vec![("a", &first), ("b", &unrelated)],
         };
+        let remedy = "volume use data";
         h.all_report(&lost, &copies);
         h.advance(Duration::from_secs(10));
         assert_eq!(h.placements(&id), "");
