@@ -35,8 +35,8 @@ Examples:
   starling swarm restore swarm.age --identity key.txt --dry-run
   starling swarm restore swarm.age --identity key.txt --advertise-addr eth0
   starling swarm restore /mnt/backups --passphrase-file pass.txt --clone --at 2h
-  starling swarm restore s3://backups/shop --passphrase-file pass.txt --hosts-lost \\
-      --s3-endpoint https://s3.example.com";
+  starling swarm restore s3://backups/shop --passphrase-file pass.txt \\
+      --hosts-lost --s3-endpoint https://s3.example.com";
 
 /// Flags of `swarm restore`.
 #[derive(Debug, Clone, Args)]

@@ -447,7 +447,7 @@ impl Engine {
         let (old, new) = (store.directory(name)?, store.directory(retired)?);
         let (mark_text, mark) = (mark, VolumeMark::Marked(mark.into()));
         let mut index = lock(&store.index);
-        // A mark that is no valid move ID has no sealed copy.
+        // Only the ID of a move can name a sealed copy.
         if let Ok(sealed) = store.sealed_copy(mark_text, name)
             && sealed.try_exists()?
         {
