@@ -76,7 +76,9 @@ fn things(host: &Host) -> Result<BTreeMap<&'static str, usize>> {
             std::fs::read_dir(format!("/proc/{}/fd", process.pid))?.count(),
         );
     }
-    let files = format!("find {}/data /run/starling", host.dir().display());
+    // The audit log has a record of each run, up to its own limit.
+    let data = format!("{}/data", host.dir().display());
+    let files = format!("find {data} /run/starling -not -path '{data}/audit/*'");
     let groups = format!(
         "find /sys/fs/cgroup -type d -path '*{}/*' | wc -l",
         host.cgroup()

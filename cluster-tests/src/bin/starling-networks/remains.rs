@@ -16,6 +16,8 @@ const ROUNDS: usize = 1_000;
 /// Warm-up rounds, after which the daemon's one-time resources exist.
 const FIRST_ROUNDS: usize = 50;
 const AT_ONCE: u64 = 24;
+/// The time without a change after which a host has finished cleaning up.
+const AT_REST: Duration = Duration::from_secs(2);
 
 /// What a host has.
 #[derive(Debug, PartialEq)]
@@ -26,6 +28,15 @@ struct Things {
     mounts: usize,
     /// The open descriptors of the daemon and of its supervisor.
     files: [usize; 2],
+}
+
+impl Things {
+    /// Whether nothing was added. Descriptors may be fewer, since idle connections end.
+    fn is_within(&self, before: &Things) -> bool {
+        (&self.devices, &self.rules) == (&before.devices, &before.rules)
+            && (self.containers, self.mounts) == (before.containers, before.mounts)
+            && std::iter::zip(self.files, before.files).all(|(now, before)| now <= before)
+    }
 }
 
 fn things(host: &Host) -> Result<Things> {
@@ -84,10 +95,16 @@ pub(crate) fn nothing(story: &Story, cluster: &Cluster) -> Result<()> {
             })
         })?;
         let now = match &before {
-            None => things(host)?,
+            // The daemon closes a task's files some time after its container has gone.
+            None => eventually("the host is at rest", LIMIT, || {
+                let first = things(host)?;
+                std::thread::sleep(AT_REST);
+                ensure!(things(host)? == first, "it had {first:#?}");
+                Ok::<_, anyhow::Error>(first)
+            })?,
             Some(before) => eventually("nothing is left of them", LIMIT, || {
                 let now = things(host)?;
-                ensure!(now == *before, "{now:#?}\ninstead of {before:#?}");
+                ensure!(now.is_within(before), "{now:#?}\ninstead of {before:#?}");
                 Ok::<_, anyhow::Error>(now)
             })?,
         };
