@@ -3,10 +3,23 @@
 MUTANTS_VERSION=27.1.0
 MUTATED_CRATES="store access orchestrator scheduler leader model"
 # Of `model`, only the rules of claims, copies, moves, standbys and leases are mutated. The crates that decide by them test
-# them too. The simulator would exceed the limit of CPU time, and so seem to catch everything.
+# them too. The simulator would take too long.
 MUTATED_IN_MODEL=crates/shared/model/src/volume
 TESTERS_OF_MODEL="model store orchestrator scheduler leader problems"
 LEAST_CAUGHT_PERCENT=90
+# Tests that take this many times as long as the slowest without a mutant are in an endless loop. Shared machines vary twofold.
+CPU_LIMIT_FACTOR=3
+
+# time_tests CRATE  Runs its tests, and adds their seconds of CPU time to the file `seconds`.
+time_tests() {
+    set -- cargo test --quiet --locked --profile mutants --lib --package "$1"
+    "$@" --no-run
+    (
+        run "$@"
+        times >"$work/times"
+    )
+    awk -F '[ms ]+' 'NR == 2 { print int(60 * ($1 + $3) + $2 + $4) + 1 }' "$work/times" >>"$work/seconds"
+}
 
 # mutants_of CRATE ARGUMENT...  Runs cargo-mutants on the files of CRATE that are mutated.
 mutants_of() {
@@ -46,15 +59,20 @@ test_mutants() {
     unset STARLING_SEED
     export CARGO_TARGET_DIR="$work/target" RUST_BACKTRACE=0 STARLING_SEEDS=30
     export PROPTEST_CASES=32 PROPTEST_RNG_SEED=1 PROPTEST_MAX_SHRINK_ITERS=0 PROPTEST_DISABLE_FAILURE_PERSISTENCE=1
-    # An endless loop ends at a limit of CPU time or memory, which the machine's load does not affect. The variable lets
-    # the test program accept --fail-fast.
-    host=$(rustc -vV | sed -n 's/^host: //p' | tr a-z- A-Z_)
-    export "CARGO_TARGET_${host}_RUNNER=prlimit --cpu=30 --as=4000000000 --core=0 env RUSTC_BOOTSTRAP=1"
+    runner=CARGO_TARGET_$(rustc -vV | sed -n 's/^host: //p' | tr a-z- A-Z_)_RUNNER
+    limits="--as=4000000000 --core=0 env RUSTC_BOOTSTRAP=1"
+    export "$runner=prlimit $limits"
     : >"$work/all"
+    : >"$work/seconds"
     # Tests that fail anyway would seem to catch everything.
     for crate in $(echo "$MUTATED_CRATES $TESTERS_OF_MODEL" | tr ' ' '\n' | sort -u); do
-        run cargo test --quiet --locked --profile mutants --lib --package "$crate"
+        time_tests "$crate"
     done
+    # An endless loop ends at a limit of CPU time or memory, which the machine's load does not affect. The variable lets
+    # the test program accept --fail-fast.
+    cpu_limit=$(($(sort -n "$work/seconds" | tail -n 1) * CPU_LIMIT_FACTOR))
+    echo "a test program may take $cpu_limit s of CPU"
+    export "$runner=prlimit --cpu=$cpu_limit $limits"
     for crate in $MUTATED_CRATES; do
         # Each mutant is a shard of its own, because --re would also select all deletions of fields.
         mutants_of "$crate" --list "$@" >"$work/list"
@@ -73,7 +91,7 @@ test_mutants() {
         while read -r crate shard name; do
             tried=$((tried + 1))
             rm -rf "$work/mutants.out"
-            # The status is not 0 for a survivor either. The skipped test takes a third of the time of its crate's.
+            # The status is not 0 for a survivor either. The skipped test is the slowest of its crate.
             mutants_of "$crate" "$@" --sharding round-robin --shard "$shard" \
                 --in-place --baseline skip --timeout 600 --output "$work" \
                 -- -- -Zunstable-options --fail-fast --skip exceed_one_log_entry </dev/null >"$work/log" 2>&1 || true
