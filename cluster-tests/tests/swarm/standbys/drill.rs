@@ -146,7 +146,7 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
     let shop = story.step("the guide's stack is deployed", || {
         Shop::deploy(&swarm, role == Role::Holder, fault == Fault::Unplugged)
     })?;
-    let client = Client::new(&shop);
+    let client = Client::new(&shop, role == Role::Holder);
     let (run, victim) = client.writing(|| {
         let (primary, standby) = story.step("the standby has the first rows", || {
             client.writes_again()?;

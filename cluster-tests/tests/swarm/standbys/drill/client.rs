@@ -43,6 +43,9 @@ impl Run {
 
 pub(super) struct Client<'a> {
     shop: &'a Shop<'a>,
+    /// Whether a request begins while earlier ones wait. Otherwise an outage in which requests hang is rounded up to a
+    /// multiple of [`PATIENCE`], which is too coarse for the short ones.
+    overlaps: bool,
     run: Mutex<Run>,
 }
 
@@ -56,27 +59,38 @@ impl Drop for Stop<'_> {
 }
 
 impl<'a> Client<'a> {
-    pub(super) fn new(shop: &'a Shop<'a>) -> Client<'a> {
-        let run = Mutex::default();
-        Client { shop, run }
+    pub(super) fn new(shop: &'a Shop<'a>, overlaps: bool) -> Client<'a> {
+        Client {
+            shop,
+            overlaps,
+            run: Mutex::default(),
+        }
     }
 
     /// Writes while `work` runs.
     pub(super) fn writing<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(Run, T)> {
-        let is_over = AtomicBool::new(false);
+        let is_over = &AtomicBool::new(false);
         let result = std::thread::scope(|scope| {
-            let _stop = Stop(&is_over);
-            scope.spawn(|| {
+            let _stop = Stop(is_over);
+            scope.spawn(move || {
                 for row in (1..).take_while(|_| !is_over.load(Relaxed)) {
                     std::thread::sleep(PAUSE);
-                    if self.shop.ask("POST", &format!("/{row}"), PATIENCE).is_ok() {
-                        self.run().acknowledged.push((row, Instant::now()));
+                    if self.overlaps {
+                        scope.spawn(move || self.write(row));
+                    } else {
+                        self.write(row);
                     }
                 }
             });
             work()
         })?;
         Ok((self.run().clone(), result))
+    }
+
+    fn write(&self, row: u64) {
+        if self.shop.ask("POST", &format!("/{row}"), PATIENCE).is_ok() {
+            self.run().acknowledged.push((row, Instant::now()));
+        }
     }
 
     fn run(&self) -> std::sync::MutexGuard<'_, Run> {
@@ -93,7 +107,8 @@ impl<'a> Client<'a> {
         let before = self.run().acknowledged.len();
         eventually("the site accepts writes", 2 * DEADLINE, || {
             std::thread::sleep(PAUSE);
-            let rows = Vec::from_iter(self.run().acknowledged[before..].iter().map(|it| it.0));
+            let mut rows = Vec::from_iter(self.run().acknowledged[before..].iter().map(|it| it.0));
+            rows.sort_unstable();
             let last = rows.last_chunk::<IN_A_ROW>();
             ensure!(
                 last.is_some_and(|it| it[IN_A_ROW - 1] - it[0] < IN_A_ROW as u64),
