@@ -76,6 +76,42 @@ fn hosts_join_with_labels_and_receive_tasks() -> Result<()> {
     cluster.take_down()
 }
 
+#[test]
+fn a_managers_join_outlasts_a_stall_of_the_leader() -> Result<()> {
+    let hosts = Cluster::builder().managers(2).without_swarm();
+    let cluster = hosts.without_image().start()?;
+    let (leader, joiner) = (cluster.host("m1"), cluster.host("m2"));
+    let address = leader.address().to_string();
+    leader.cli_words("swarm init --advertise-addr", &[&address])?;
+    let token = leader.cli_words("swarm join-token -q manager", &[])?;
+    let nft = |command: &str| {
+        let output = joiner.exec(&["nft", command])?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    };
+    // The joiner's last call stays open while the leader cannot connect back.
+    nft(&format!(
+        "add table ip held; add chain ip held input {{ type filter hook input priority -10; }}; \
+         add rule ip held input ip saddr {address} tcp dport 2377 counter drop"
+    ))?;
+    let daemon = leader.daemon().context("no daemon")?;
+    std::thread::scope(|scope| {
+        let joined = scope.spawn(|| ensure_joins(joiner, &token));
+        eventually("the leader connects back", DEADLINE, || {
+            let rules = nft("list table ip held")?;
+            ensure!(!rules.contains("packets 0 "), "{rules}");
+            Ok(())
+        })?;
+        daemon.signal(Signal::SIGSTOP)?;
+        nft("delete table ip held")?;
+        std::thread::sleep(STALL);
+        daemon.signal(Signal::SIGCONT)?;
+        joined.join().map_err(|_| anyhow!("it panicked"))?
+    })?;
+    cluster.wait_all_ready()?;
+    cluster.take_down()
+}
+
 fn state(host: &Host) -> Result<String> {
     host.docker_words("info --format {{.Swarm.LocalNodeState}}", &[])
 }

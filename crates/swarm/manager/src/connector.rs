@@ -75,6 +75,11 @@ const JOIN: KeepAlive = KeepAlive {
     unacknowledged: Some(Duration::from_secs(5)),
     queued: Duration::from_secs(20),
 };
+/// The later calls of a manager's join. Other managers are known by then, so a handshake gets no extra time.
+const JOIN_AS_MANAGER: KeepAlive = KeepAlive {
+    queued: Duration::ZERO,
+    ..JOIN
+};
 /// Raft heartbeats detect dead managers within 0.3 to 0.6 s, or up to 4.8 s under load. These limits only clean up
 /// connections left over from a partition.
 const RAFT: KeepAlive = KeepAlive {
@@ -184,6 +189,14 @@ impl Connector {
     /// Fails if the peer cannot be reached within three seconds or is not a manager of this cluster.
     pub fn channel<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Channel>> {
         Box::pin(async move { self.open(addr, MANAGER_UNIT, CALL).await })
+    }
+
+    /// As [`Connector::channel`], for the calls that make this node a manager. They outlast a stall of the other side.
+    ///
+    /// # Errors
+    /// As [`Connector::channel`].
+    pub fn join_channel<'a>(&'a self, addr: &'a str) -> BoxFuture<'a, io::Result<Channel>> {
+        Box::pin(async move { self.open(addr, MANAGER_UNIT, JOIN_AS_MANAGER).await })
     }
 
     /// As [`Connector::channel`], for an agent's session.

@@ -282,7 +282,7 @@ async fn query_at(
     manager: &str,
     query: &Query,
 ) -> Result<Found, SwarmError> {
-    let channel = connector.channel(manager).await;
+    let channel = connector.join_channel(manager).await;
     let mut client = manager::control_client(channel.map_err(SwarmError::refused)?);
     let question = timed(wire::pb::control::QueryRequest::from(query));
     let answer: Result<Result<Found, ControlError>, wire::DecodeError> =

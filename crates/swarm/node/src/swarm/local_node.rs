@@ -249,7 +249,7 @@ impl LocalNode {
         let mut failure = SwarmError::Refused("no manager is known".into());
         for manager in managers.iter().filter(|addr| **addr != request.addr) {
             let joined = async {
-                let channel = self.connector.channel(manager).await;
+                let channel = self.connector.join_channel(manager).await;
                 let channel = channel.map_err(SwarmError::refused)?;
                 let mut request = tonic::Request::new(request.clone());
                 request.set_timeout(JOIN_TIMEOUT);
