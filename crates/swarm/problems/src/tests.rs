@@ -286,6 +286,17 @@ fn fail(store: &mut Store, id: &str) {
 }
 
 #[test]
+fn a_stranded_volume_without_copies_leads_to_an_archive() {
+    let (mut store, service) = with_service(Mode::default());
+    assign(&mut store, &service, "a");
+    apply(&mut store, vec![set_task("a", TaskState::Running, "")]);
+    set_node(&mut store, NodeState::Down);
+    let all = list(&store, &Facts::default(), HOUR);
+    let command = "'starling volume import --force --node NODE data FILE'";
+    assert!(all.iter().any(|it| it.remedy.contains(command)), "{all:?}");
+}
+
+#[test]
 fn a_failure_is_a_problem_until_a_task_runs_but_a_start_or_an_election_is_none() {
     for mode in [Mode::default(), Mode::Global] {
         let (mut store, service) = with_service(mode);

@@ -132,6 +132,16 @@ fn sessions_share_their_batches() {
 }
 
 #[test]
+fn a_snapshot_is_shared_until_a_quarter_of_its_facts_has_changed() {
+    let mut log = log::Log::new(changes(0, 0..100, 1).1);
+    let first = log.all().remove(0);
+    for (services, is_shared) in [(0..25, true), (25..26, false)] {
+        log.apply(changes(0, services, 2).1);
+        assert_eq!(Arc::ptr_eq(&log.all()[0], &first), is_shared);
+    }
+}
+
+#[test]
 fn a_new_leader_sends_only_the_networks_that_differ_and_its_own_changes() {
     let mut case = Case::new(100);
     assert_eq!(case.count(0), 300);

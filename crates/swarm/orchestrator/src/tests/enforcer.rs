@@ -192,6 +192,25 @@ fn a_node_that_shrinks_keeps_its_oldest_tasks() {
 }
 
 #[test]
+fn a_successor_on_another_node_needs_room_of_its_own() {
+    let mut world = World::with_nodes(&["n1 mem:4", "n2 mem:1"]);
+    world.create(1, |s| reserve(s, 3, &[]));
+    world.describe("n2", "mem:4");
+    world.silent = vec![NodeId::from("n2")];
+    world.update(force);
+    let wanted = |world: &World| {
+        let on = |node: &str| {
+            let tasks = world.store.tasks_on_node(&NodeId::from(node));
+            tasks.filter(|task| task.is_wanted()).count()
+        };
+        (on("n1"), on("n2"))
+    };
+    assert_eq!(wanted(&world), (1, 1), "{}", world.show());
+    world.describe("n2", "mem:1");
+    assert_eq!(wanted(&world), (1, 0), "{}", world.show());
+}
+
+#[test]
 fn removing_a_generic_resource_evicts_its_task() {
     let mut world = World::with_nodes(&["n1 gpu:a,b disks:2", "n2"]);
     world.create(2, |s| reserve(s, 0, &["gpu", "disks"]));

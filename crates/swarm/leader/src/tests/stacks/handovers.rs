@@ -118,6 +118,18 @@ fn hosts_learn_of_the_new_tasks_before_the_route_moves() {
 }
 
 #[test]
+fn routers_learn_of_the_move_before_the_former_service_goes() {
+    let mut h = start_current();
+    deploy(&mut h, &[site("web", "v1")], &[]);
+    h.execute(deployment(&h, &[site("app", "v2")], &["web"], None))
+        .unwrap();
+    assert_eq!(watch(&mut h, Duration::from_secs(4)), "web app");
+    assert_eq!(images(&h), "app=v2 web=v1");
+    watch(&mut h, LONG);
+    is_over(&h, "deploy succeeded", "app=v2");
+}
+
+#[test]
 fn two_services_swap_their_routes_and_no_route_has_two() {
     let other = |name| routing(smooth(name, "v1"), "http://other.test,port=8000");
     let mut h = start_current();
@@ -225,22 +237,30 @@ fn a_route_that_its_owner_removes_ends_at_once() {
 #[test]
 fn routers_get_both_services_at_once_if_the_state_is_ahead() {
     let mut h = start_current();
-    let spare = routing(smooth("b", "v1"), "http://other.test,port=8000");
-    deploy(&mut h, &[site("a", "v1"), spare], &[]);
-    let (a, b) = (id(&h, "a"), id(&h, "b"));
-    let mut update = |id: &ServiceId, spec| {
-        let change = Change::UpdateService {
-            id: id.clone(),
-            if_version: h.service(id).meta.version,
-            spec: Arc::new(spec),
-            cause: model::service::RevisionCause::Update,
-            status: None,
-        };
-        h.apply(vec![change])
-    };
-    for entry in [update(&a, smooth("a", "v1")), update(&b, site("b", "v1"))] {
-        h.step(entry);
-        assert_eq!(server(&h, "shop.test").0, "b");
+    let spare = |name, host| routing(smooth(name, "v1"), &format!("http://{host}.test,port=8000"));
+    deploy(&mut h, &[site("a", "v1"), spare("b", "b")], &[]);
+    // The first entry concerns the service that loses the route, or the one that gets it.
+    for (from, to, first) in [("a", "b", "a"), ("b", "a", "a"), ("a", "b", "b")] {
+        let updates = [
+            (first, spare(first, "other")),
+            (from, spare(from, from)),
+            (to, site(to, "v1")),
+        ];
+        let entries = updates.map(|(name, spec)| {
+            let id = id(&h, name);
+            let change = Change::UpdateService {
+                if_version: h.service(&id).meta.version,
+                id,
+                spec: Arc::new(spec),
+                cause: model::service::RevisionCause::Update,
+                status: None,
+            };
+            h.apply(vec![change])
+        });
+        for entry in entries {
+            h.step(entry);
+            assert_eq!(server(&h, "shop.test").0, to);
+        }
     }
 }
 

@@ -82,6 +82,16 @@ fn a_standby_of_a_later_primary_is_retired_after_a_restore_and_no_task_starts() 
 }
 
 #[test]
+fn a_current_standby_stays_although_its_node_has_an_unrelated_copy() {
+    let mut s = Swarm::with(AUTO);
+    s.deploy(labelled(db(0), AUTO));
+    let id = s.state().members[0].id.clone();
+    let unrelated = VolumeCopy::of_standby("data", "other", &["unknown".into()]).unwrap();
+    s.restore(Some(&[s.standby_after(&[]), unrelated]));
+    assert_eq!(s.fate(copy(&id)), (0, 0));
+}
+
+#[test]
 fn a_standby_gets_no_round_after_a_restore_until_its_node_has_reported() {
     let mut s = Swarm::with(AUTO);
     let id = s.state().members[0].id.clone();
