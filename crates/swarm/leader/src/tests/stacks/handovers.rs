@@ -121,8 +121,10 @@ fn hosts_learn_of_the_new_tasks_before_the_route_moves() {
 fn routers_learn_of_the_move_before_the_former_service_goes() {
     let mut h = start_current();
     deploy(&mut h, &[site("web", "v1")], &[]);
-    h.execute(deployment(&h, &[site("app", "v2")], &["web"], None))
-        .unwrap();
+    // The default watch would keep the former service for longer.
+    let mut app = site("app", "v2");
+    app.update.get_or_insert_default().monitor = Some(Duration::from_secs(1));
+    h.execute(deployment(&h, &[app], &["web"], None)).unwrap();
     assert_eq!(watch(&mut h, Duration::from_secs(4)), "web app");
     assert_eq!(images(&h), "app=v2 web=v1");
     watch(&mut h, LONG);
