@@ -31,7 +31,7 @@ struct Things {
 }
 
 impl Things {
-    /// Whether nothing was added. Descriptors may be fewer, since idle connections end.
+    /// Whether nothing was added. Fewer descriptors are no leak.
     fn is_within(&self, before: &Things) -> bool {
         (&self.devices, &self.rules) == (&before.devices, &before.rules)
             && (self.containers, self.mounts) == (before.containers, before.mounts)
