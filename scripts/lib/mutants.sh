@@ -2,10 +2,12 @@
 
 MUTANTS_VERSION=27.1.0
 MUTATED_CRATES="store access orchestrator scheduler leader model"
-# Of `model`, only the rules of claims, copies, moves, standbys and leases are mutated. The crates that decide by them test
-# them too. The simulator would take too long.
+# Of `model`, only the rules of claims, copies, moves, standbys and leases are mutated.
 MUTATED_IN_MODEL=crates/shared/model/src/volume
-TESTERS_OF_MODEL="model store orchestrator scheduler leader problems"
+# These test the rules of the crates below them too. The simulator would take too long.
+DEPENDENTS="store orchestrator scheduler leader problems"
+# Two thirds of the time of the tests of `leader`, which most mutants do not need.
+SLOW_TESTS="tests::large:: tests::limits:: many_names_take_turns over_weeks a_plan_predicts"
 LEAST_CAUGHT_PERCENT=90
 # Tests that take this many times as long as the slowest without a mutant are in an endless loop. Shared machines vary twofold.
 CPU_LIMIT_FACTOR=3
@@ -25,13 +27,26 @@ time_tests() {
 mutants_of() {
     if [ "$1" = model ]; then
         shift
-        set -- model --file "$MUTATED_IN_MODEL/**" --test-package "$(echo "$TESTERS_OF_MODEL" | tr ' ' ,)" "$@"
+        set -- model --file "$MUTATED_IN_MODEL/**" "$@"
     fi
     cargo mutants --package "$@"
 }
 
-# test_mutants COUNT SEED [BASE]  Tests random mutants until COUNT have compiled, each with the tests of its own crate,
-# or with those of TESTERS_OF_MODEL.
+# try_mutant TESTERS SKIPPED ARGUMENT...  Sets `outcome` for the mutant `shard` of `crate`.
+try_mutant() {
+    testers=$(echo "$1" | tr ' ' ,) skips=$(for name in $2; do echo "--skip $name"; done)
+    shift 2
+    rm -rf "$work/mutants.out"
+    # The status is not 0 for a survivor either.
+    # shellcheck disable=SC2086 # words on purpose
+    mutants_of "$crate" "$@" --test-package "$testers" --sharding round-robin --shard "$shard" \
+        --in-place --baseline skip --timeout 86400 --output "$work" \
+        -- -- -Zunstable-options --fail-fast $skips </dev/null >"$work/log" 2>&1 || true
+    outcome=$(find "$work/mutants.out" -maxdepth 1 -name '*.txt' -size +0 -exec basename {} .txt \; || true)
+}
+
+# test_mutants COUNT SEED [BASE]  Tests random mutants until COUNT have compiled. Each gets the quick tests of its own
+# crate, and a survivor then all tests of the crates that use it.
 # It changes the directory and the environment, so call it in a subshell.
 test_mutants() {
     count=$1 seed=$2 base=$3
@@ -65,7 +80,7 @@ test_mutants() {
     : >"$work/all"
     : >"$work/seconds"
     # Tests that fail anyway would seem to catch everything.
-    for crate in $(echo "$MUTATED_CRATES $TESTERS_OF_MODEL" | tr ' ' '\n' | sort -u); do
+    for crate in $(echo "$MUTATED_CRATES $DEPENDENTS" | tr ' ' '\n' | sort -u); do
         time_tests "$crate"
     done
     # An endless loop ends at a limit of CPU time or memory, which the machine's load does not affect. The variable lets
@@ -90,15 +105,16 @@ test_mutants() {
         tail -n "+$((tried + 1))" "$work/order" | head -n "$((count - viable))" | sort >"$work/round"
         while read -r crate shard name; do
             tried=$((tried + 1))
-            rm -rf "$work/mutants.out"
-            # The status is not 0 for a survivor either. The skipped test is the slowest of its crate.
-            mutants_of "$crate" "$@" --sharding round-robin --shard "$shard" \
-                --in-place --baseline skip --timeout 600 --output "$work" \
-                -- -- -Zunstable-options --fail-fast --skip exceed_one_log_entry </dev/null >"$work/log" 2>&1 || true
-            outcome=$(find "$work/mutants.out" -maxdepth 1 -name '*.txt' -size +0 -exec basename {} .txt \; || true)
+            case $crate in
+            leader) skipped=$SLOW_TESTS users=leader ;;
+            model | store) skipped='' users=$DEPENDENTS ;;
+            *) skipped='' users="leader problems" ;;
+            esac
+            try_mutant "$crate" "$skipped" "$@"
+            [ "$outcome" != missed ] || try_mutant "$users" '' "$@"
             case $outcome in
             unviable) continue ;;
-            caught | timeout) caught=$((caught + 1)) ;;
+            caught) caught=$((caught + 1)) ;;
             missed) echo "$name" >>"$work/missed" ;;
             *) die "cargo-mutants gave no result for $name: see $work/log" ;;
             esac

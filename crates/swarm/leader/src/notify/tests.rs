@@ -324,3 +324,18 @@ fn remedies_come_with_the_start_and_displace_no_problem() {
     assert_eq!(count(Format::Slack, 0, "Remedy"), 4);
     assert_eq!(count(Format::Slack, 1, "Remedy"), 0);
 }
+
+#[test]
+fn a_summary_has_none_of_the_texts_that_were_rejected() {
+    let rejected = Message {
+        begun: vec![notice("a", "begun")],
+        ended: vec![notice("b", "ended")],
+        ..Message::default()
+    };
+    let Message { begun, ended, .. } = summary(rejected);
+    let texts = Vec::from_iter(begun.into_iter().chain(ended).map(|notice| notice.text));
+    assert_eq!(
+        texts,
+        ["a message about 1 new and 1 ended problems was rejected"]
+    );
+}

@@ -248,3 +248,19 @@ fn attempts_for_a_name_that_was_given_up_become_rare_again() {
     assert!(w.server.invalid.len() - before <= 4);
     w.assert_within_the_limits_of_lets_encrypt();
 }
+
+#[test]
+fn a_further_certificate_of_one_server_does_not_displace_those_of_another() {
+    let mut w = shop();
+    w.run(MOMENT);
+    use_up(&mut w);
+    use_server(&mut w, PRIVATE);
+    use_server(&mut w, "");
+    w.run(34 * HOUR);
+    let directories = w.site(SHOP).history_directories;
+    let count = |server| directories.iter().filter(|by| *by == server).count();
+    assert_eq!(
+        [PRIVATE, model::routing::LETS_ENCRYPT].map(count),
+        [1, MAX_WEEKLY_CERTIFICATES]
+    );
+}

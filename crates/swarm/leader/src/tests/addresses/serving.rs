@@ -184,3 +184,20 @@ fn a_holder_of_0_4_is_not_checked() {
     update(&mut h, &web);
     stays(&mut h);
 }
+
+#[test]
+fn a_holder_is_not_checked_while_there_are_no_routes() {
+    let (mut h, web) = site();
+    h.execute(Write::RemoveService(web)).unwrap();
+    h.settle();
+    agent(&mut h, "a").check_fails = Some(Refused);
+    stays(&mut h);
+}
+
+#[test]
+fn the_leader_wakes_to_probe_a_holder_before_its_silence_is_over() {
+    let mut h = held();
+    let (now, holder, watches) = (h.now, "a".into(), &mut h.leader.addresses.holders);
+    watches.heard(&holder, now, 10 * SECOND);
+    assert_eq!(watches.due(), Some(now + 9 * SECOND));
+}
