@@ -154,6 +154,7 @@ impl World {
             backups: Default::default(),
             volume_backups: Default::default(),
             receivers: Vec::new(),
+            reboots: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),

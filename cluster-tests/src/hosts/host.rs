@@ -151,6 +151,16 @@ impl Host {
         Ok(())
     }
 
+    /// Starts a host that is off with a boot ID of its own. Otherwise all hosts have that of this machine.
+    pub fn start_with_new_boot_id(&self) -> Result<()> {
+        self.boot()?;
+        let script =
+            "cd /proc/sys/kernel/random; cat uuid >/run/boot_id; mount --bind /run/boot_id boot_id";
+        let output = self.exec(&["sh", "-ec", script])?;
+        ensure!(output.status.success(), "{output:?}");
+        self.start()
+    }
+
     fn boot(&self) -> Result<()> {
         let group = self.own_group();
         cgroups::create(&group)?;

@@ -27,6 +27,7 @@ mod keeper;
 pub mod manual;
 pub mod packets;
 mod process;
+pub mod reboots;
 pub mod registries;
 pub mod scrape;
 pub mod service;

@@ -4,6 +4,7 @@ mod backups;
 mod data;
 mod operations;
 mod operations_volumes;
+mod reboots;
 mod releases;
 mod sites;
 mod start;

@@ -72,6 +72,8 @@ impl node::Host for Host {
             peer_addr: config.peer_addr,
             nameservers: config.defaults.dns.nameservers.clone(),
             allow_privileged_services: config.allow_privileged_services,
+            reboot_command: config.reboot_command.clone(),
+            unlocks_itself: config.unlock_key.is_some(),
         }
     }
 

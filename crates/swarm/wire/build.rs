@@ -8,7 +8,7 @@ use std::path::Path;
 
 /// The large kinds of log changes. Every change takes as much memory as the largest kind that is not boxed, and an entry
 /// may have ten thousand small ones.
-const BOXED_CHANGES: [&str; 17] = [
+const BOXED_CHANGES: [&str; 18] = [
     "create_cluster",
     "update_cluster",
     "backup",
@@ -23,6 +23,7 @@ const BOXED_CHANGES: [&str; 17] = [
     "create_claim",
     "volume_move",
     "receivers",
+    "set_reboots",
     "routing",
     "volume_backups",
     "standbys",
@@ -102,7 +103,7 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
@@ -110,6 +111,7 @@ const FILES: [&str; 12] = [
     "stacks.proto",
     "move_state.proto",
     "notify.proto",
+    "reboots.proto",
     "routes.proto",
     "route_changes.proto",
     "backup_state.proto",

@@ -118,6 +118,11 @@ impl Hosts {
             let copy = self[host].disk.standbys.remove(id);
             self.check_deletion(id, copy.map(|it| it.files));
         }
+        // A real host also compares the copy with its own record of the last round.
+        for name in &orders.superseded {
+            let files = self[host].disk.volumes.remove(name);
+            self.check_loss("deleted a superseded copy", files);
+        }
         for id in &orders.retire {
             self.retire_standby(host, id);
         }

@@ -24,7 +24,7 @@ fn the_guides_on_volumes_show_what_their_commands_print() -> Result<()> {
     write(&reader, "first")?;
     reader.sh("starling node activate w2")?;
     moving_volumes(&mut reader)?;
-    reboot(&reader, w2)?;
+    maintenance(&reader, w2)?;
     standbys(&reader, w1, w2)?;
     choosing_a_copy(&mut reader)?;
     lost_host(&reader, w1)?;
@@ -64,8 +64,8 @@ fn moving_volumes(reader: &mut Reader<'_>) -> Result<()> {
     page.finish()
 }
 
-fn reboot(reader: &Reader<'_>, host: &Host) -> Result<()> {
-    let page = Page::read("docs/guides/reboot.md")?;
+fn maintenance(reader: &Reader<'_>, host: &Host) -> Result<()> {
+    let page = Page::read("docs/guides/maintenance.md")?;
     reader.follows(&page, "Move everything away first")?;
     host.shut_down()?;
     has_files(reader, &["first"])?;
@@ -113,6 +113,11 @@ fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
     w2.shut_down()?;
     reader.follows(&page, "Reboot a primary")?;
     has_files(reader, &["first", "last"])?;
+    // A copy that has changed since its last round stays, and the next guide lists it.
+    for volume in fs::read_dir(w2.dir().join("data/volumes"))? {
+        let file = volume?.path().join("_data/last");
+        fs::set_permissions(&file, file.metadata()?.permissions())?;
+    }
     w2.start()?;
     page.finish()
 }

@@ -1,6 +1,7 @@
 //! The table of `docs/reference/outages.md`: what each ordinary failure of each host costs a site with a database.
 
 mod client;
+mod reboots;
 mod shop;
 
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;
-use cluster_tests::hosts::{Cluster, Host, eventually};
+use cluster_tests::hosts::{Builder, Cluster, Host, eventually};
 use serde_json::Value;
 use test_support::DEADLINE;
 
@@ -73,11 +73,15 @@ impl Swarm {
 
     /// Each host gets a disk, with so many MB beyond the usual size, if `STARLING_FILE_SYSTEM` names a kind.
     pub(super) fn without_image(managers: u8, workers: u8, megabytes: u64) -> Result<Swarm> {
-        let cluster = Cluster::builder()
-            .managers(managers)
-            .workers(workers)
-            .without_start()
-            .start()?;
+        Swarm::of(
+            Cluster::builder().managers(managers).workers(workers),
+            megabytes,
+        )
+    }
+
+    /// The same, with any settings.
+    pub(super) fn of(hosts: Builder, megabytes: u64) -> Result<Swarm> {
+        let cluster = hosts.without_start().start()?;
         let mut disks = Vec::new();
         if let Ok(kind) = std::env::var("STARLING_FILE_SYSTEM") {
             for host in cluster.hosts() {

@@ -36,6 +36,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "plugin.list"
         | "system.disk_usage"
         | "swarm.doctor"
+        | "swarm.reboots"
         | "address.list"
         | "router.counters"
         | "volume.backups"
@@ -140,6 +141,7 @@ mod tests {
         -v- GET /swarm/backup/states
         -v- GET /swarm/doctor
         -vd GET /swarm/problems
+        -v- GET /swarm/reboots
         -vd GET /routes
         -vd GET /routes/ca
         -vd GET /routes/counters

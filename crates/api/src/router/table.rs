@@ -5,7 +5,6 @@ use crate::routes::backup;
 use crate::routes::copies;
 use crate::routes::managers;
 use crate::routes::moves;
-use crate::routes::notify;
 use crate::routes::reinstate;
 use crate::routes::stacks;
 use crate::routes::users;
@@ -17,6 +16,7 @@ use crate::routes::{
     network_endpoints, networks, node_engine, nodes, secrets_and_configs, service_actions,
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
+use crate::routes::{notify, reboots};
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
@@ -193,6 +193,11 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
     GET    "/swarm/problems"      "swarm.problems"     Read  Swarm Client |call| problems::list(call).await;
+    GET    "/swarm/reboots"        "swarm.reboots"              Read  Swarm Client |call| reboots::status(call).await;
+    POST   "/swarm/reboots"        "swarm.reboot"               Write Swarm Client |call| reboots::begin(call).await;
+    DELETE "/swarm/reboots"        "swarm.cancel_reboots"       Write Swarm Client |call| reboots::cancel(call).await;
+    POST   "/swarm/reboots/window" "swarm.set_reboot_window"    Write Swarm Client |call| reboots::set_window(call).await;
+    DELETE "/swarm/reboots/window" "swarm.remove_reboot_window" Write Swarm Client |call| reboots::remove_window(call).await;
     GET    "/swarm/images"        "swarm.images"       Read  Swarm Client |call| swarm_images::list(call).await;
     GET    "/swarm/unlockkey"     "swarm.unlock_key"   Read  Swarm Client |call| swarm::unlock_key(call).await;
     POST   "/swarm/unlock"        "swarm.unlock"       Write Swarm Client |call| swarm::unlock(call).await;

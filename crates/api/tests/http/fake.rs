@@ -117,6 +117,7 @@ fn initial_state() -> FakeState {
         backups: Default::default(),
         volume_backups: Default::default(),
         receivers: Vec::new(),
+        reboots: Default::default(),
         routing: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),
@@ -471,7 +472,7 @@ impl FakeState {
                 found.nodes.clone_from(&self.nodes);
             }
             Query::Plan(..) => found.plan = Some(plan()),
-            Query::Audit | Query::TestReceiver(_) | Query::Images(_) => {}
+            Query::Audit | Query::TestReceiver(_) | Query::Reboots(_) | Query::Images(_) => {}
             Query::Routes => found.routes.clone_from(&self.routes),
             Query::Problems(_) => {
                 let held = self

@@ -26,6 +26,7 @@ pub mod managers;
 pub mod mount;
 pub mod network;
 pub mod notify;
+pub mod reboot;
 pub mod routing;
 pub mod schedule;
 pub mod secret_or_config;

@@ -328,6 +328,8 @@ pub enum Change {
     VolumeBackups(crate::volume::backup::VolumeBackupChange),
     /// Changes the receivers of notifications.
     Receivers(Box<crate::notify::ReceiverChange>),
+    /// Replaces the state of reboots. Refused unless it has the next revision.
+    SetReboots(Box<crate::reboot::Reboots>),
     /// A change of the standbys of volumes, or a step of a failover.
     Standbys(crate::volume::standby::StandbyChange),
     /// Replaces the list of a node's copies of volumes. What was decided about a copy stays.

@@ -31,6 +31,8 @@ pub struct Cluster {
     pub volume_backups: crate::volume::backup::VolumeBackups,
     /// Where notifications go, and what has been sent.
     pub receivers: Vec<std::sync::Arc<crate::notify::Receiver>>,
+    /// The reboots of hosts.
+    pub reboots: crate::reboot::Reboots,
     /// The floating addresses, and what issues the certificates of routes.
     pub routing: crate::routing::RoutingState,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.

@@ -206,6 +206,8 @@ pub enum Write {
     CancelMove(String),
     /// Changes the receivers of notifications. Answers [`Written::Done`].
     Receivers(Box<crate::notify::ReceiverChange>),
+    /// Begins or ends reboots of hosts, or sets their window. Answers [`Written::Done`].
+    Reboots(crate::reboot::RebootWrite),
     /// Begins to promote a standby of a claimed volume, with the rest of its group. Answers [`Written::Done`].
     FailOver {
         /// Its name.
@@ -265,6 +267,8 @@ pub enum Query {
     Images(Option<String>),
     /// Sends a test to the receiver with this name, and fails unless it is accepted. Answers nothing.
     TestReceiver(String),
+    /// A dry run of reboots, for which the hosts are asked; answers [`Found::reboots`].
+    Reboots(crate::reboot::Selection),
     /// A dry run of a write; answers [`Found::plan`]. Only [`Write::CreateService`],
     /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be
     /// planned.
@@ -336,6 +340,8 @@ pub struct Found {
     pub images: Vec<crate::image::HeldImage>,
     /// The result of a dry run.
     pub plan: Option<WritePlan>,
+    /// The hosts to reboot, in the best order.
+    pub reboots: Vec<crate::reboot::Forecast>,
     /// The problems found between hosts.
     pub diagnosis: Option<Diagnosis>,
     /// What needs a person.

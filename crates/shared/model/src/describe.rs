@@ -3,6 +3,7 @@
 use crate::backup::BackupChange;
 use crate::control::Write;
 use crate::notify::ReceiverChange;
+use crate::reboot::RebootWrite;
 use crate::routing::RoutingWrite;
 use crate::stack::StackAction;
 use crate::user::UserAction;
@@ -137,6 +138,16 @@ impl Write {
                     }
                 };
                 ("receiver", verb, Name(name), Some(Feature::Notifications))
+            }
+            Write::Reboots(write) => {
+                let (verb, target) = match write {
+                    RebootWrite::Begin { nodes, .. } if nodes.len() == 1 => ("reboot", Node(&nodes[0])),
+                    RebootWrite::Begin { .. } => ("reboot", Name("")),
+                    RebootWrite::Cancel => ("cancel_reboots", Name("")),
+                    RebootWrite::SetWindow(_) => ("set_reboot_window", Name("")),
+                    RebootWrite::RemoveWindow => ("remove_reboot_window", Name("")),
+                };
+                ("swarm", verb, target, Some(Feature::Reboots))
             }
             Write::Routing(write) => match &**write {
                 RoutingWrite::AddAddress(spec) => ("address", "add", Address(spec.address.addr()), Some(Addresses)),

@@ -135,6 +135,8 @@ features! {
     MoveFaults:       "the faults of failed moves",           V0_5, Managers;
     StateInTarget:    "'starling backup set'",                V0_5, Managers;
     Reinstatement:    "'starling volume use'",                V0_5, OwnNode;
+    Reboots:          "'starling node reboot'",               V0_5, Managers | OwnNode;
+    LastRounds:       "the record of last rounds",            V0_5, Managers;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -31,6 +31,7 @@ pub mod node;
 pub mod notify;
 pub mod plan;
 pub mod problem;
+pub mod reboot;
 pub mod replicas;
 pub mod route;
 pub mod routing;

@@ -77,6 +77,8 @@ pub(crate) struct Config {
     pub(crate) peer_addr: std::net::SocketAddr,
     /// Where a locked manager gets its unlock key.
     pub(crate) unlock_key: Option<KeySource>,
+    /// The shell command with which the swarm may reboot this host.
+    pub(crate) reboot_command: Option<String>,
     /// The default settings of containers.
     pub(crate) defaults: ContainerDefaults,
     /// The default bridge and the address pools.
@@ -117,6 +119,7 @@ struct Raw {
     peer_addr: String,
     unlock_key_file: Option<PathBuf>,
     unlock_key_command: Option<String>,
+    reboot_command: Option<String>,
     log_driver: String,
     log_opts: BTreeMap<String, Value>,
     default_ulimits: BTreeMap<String, Value>,
@@ -310,6 +313,9 @@ fn understand(given: Given) -> anyhow::Result<Config> {
         advertise_addr: raw.swarm_default_advertise_addr,
         peer_addr: values::peer_addr(&raw.peer_addr)?,
         unlock_key,
+        reboot_command: raw
+            .reboot_command
+            .filter(|command| !command.trim().is_empty()),
         defaults: ContainerDefaults {
             log: values::log(&raw.log_driver, raw.log_opts, &mut warnings)?,
             ulimits: values::ulimits(raw.default_ulimits)?,

@@ -99,6 +99,7 @@ pub(super) const SETTINGS: &[Setting] = {
         setting("allow-privileged-services", "allow-privileged-services", Switch, "BOOL", "Allow services to request host devices and privileges; anyone who can create services then has root access to this host"),
         setting("swarm-default-advertise-addr", "swarm-default-advertise-addr", Text, "ADDRESS", "Default address or interface to advertise in 'swarm init' and 'swarm join'"),
         setting("peer-addr", "peer-addr", Text, "[IP]:PORT", "Address at which this node serves images to the other nodes of its swarm").or(":2378"),
+        setting("reboot-command", "reboot-command", Text, "COMMAND", "Shell command with which the swarm may reboot this host, such as 'systemctl reboot'"),
         setting("unlock-key-file", "unlock-key-file", Text, "PATH", "File with the swarm's unlock key, which a locked manager reads by itself"),
         setting("unlock-key-command", "unlock-key-command", Text, "COMMAND", "Shell command that prints the swarm's unlock key, which a locked manager runs by itself"),
         setting("log-driver", "log-driver", Text, "DRIVER", "Default driver for container logs: json-file, local, syslog, journald, fluentd, gelf or none").or("json-file"),

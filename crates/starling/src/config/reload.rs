@@ -25,6 +25,7 @@ pub(crate) fn reload(now: &Config, next: Config) -> Reloaded {
     let (old, new) = (&now.defaults, &next.defaults);
     for (name, same) in [
         ("labels", now.labels == next.labels),
+        ("reboot-command", now.reboot_command == next.reboot_command),
         ("log-level", now.log_level == next.log_level),
         ("log-format", now.json_log == next.json_log),
         (

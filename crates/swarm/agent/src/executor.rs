@@ -7,6 +7,7 @@ use model::assignment::AssignedTask;
 use model::doctor::{Examination, Problem, Symptoms};
 use model::logs::{KeptLog, LogOptions, LogStream};
 use model::network::Facts;
+use model::reboot::{HostStatus, Order};
 use model::route::Route;
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::task::ContainerStatus;
@@ -25,6 +26,10 @@ pub trait Executor: Send + Sync + 'static {
     /// Follows [`NodeDescription::disk_nearly_full`]. `None` if it never changes.
     fn disk_nearly_full(&self) -> Option<watch::Receiver<bool>> {
         None
+    }
+    /// Obeys the order, if there is one and this host allows reboots. Must not block.
+    fn reboot(&self, _order: Option<Order>) -> HostStatus {
+        HostStatus::default()
     }
     /// How long tasks keep running without this process before something else on the node stops them. `None` if
     /// nothing ever does.

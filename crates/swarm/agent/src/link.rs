@@ -43,6 +43,7 @@ pub(crate) struct Link {
 /// The state of the leader's requests other than assignments. It is dropped with the session.
 struct LeaderRequests {
     leader: String,
+    outbound: mpsc::Sender<pb::ToManager>,
     logs: Subscriptions,
     examining: Examining,
     routing: Routing,
@@ -188,6 +189,7 @@ impl Link {
         };
         let mut asked = LeaderRequests {
             leader: addr,
+            outbound: outbound.clone(),
             logs: Subscriptions::new(uplink, Arc::clone(&self.executor)),
             examining: Examining::new(Arc::clone(&self.executor), outbound.clone()),
             routing: Routing::new(Arc::clone(&self.executor), outbound.clone()),
@@ -280,6 +282,16 @@ impl Link {
             }
             ToAgent::Examine(examine) => {
                 asked.examining.start(examine);
+                return None;
+            }
+            ToAgent::Reboot(pb::Reboot { order }) => {
+                let status = self
+                    .executor
+                    .reboot(order.and_then(|order| order.try_into().ok()));
+                // Without an answer, the leader asks again.
+                let _ = asked
+                    .outbound
+                    .try_send(session::message(ToManager::RebootStatus((&status).into())));
                 return None;
             }
             ToAgent::OpenTunnel(open) => {

@@ -33,6 +33,7 @@ pub mod notify;
 pub mod pacing;
 mod plan;
 mod rebalance;
+pub mod reboots;
 pub mod recovery;
 mod reports;
 mod requests;

@@ -75,6 +75,7 @@ struct Running {
     images: JoinHandle<()>,
     volumes: JoinHandle<()>,
     certificates: JoinHandle<()>,
+    reboots: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -144,6 +145,8 @@ impl Manager {
             );
             let kept_logs = Arc::default();
             let here = LocalControl {
+                node: identity.node().clone(),
+                sessions: Arc::clone(&sessions),
                 kept_logs: Arc::clone(&kept_logs),
                 machine: Arc::clone(&machine),
                 raft: raft.clone(),
@@ -184,6 +187,7 @@ impl Manager {
             let notify = isolation::plain::spawn(crate::notify::run(here.clone()));
             let volumes = isolation::plain::spawn(volume_orders::run(here.clone(), node.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
+            let reboots = isolation::plain::spawn(crate::reboots::run(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
                 server,
@@ -193,6 +197,7 @@ impl Manager {
                 images,
                 volumes,
                 certificates,
+                reboots,
             });
             Ok(manager)
         })
@@ -494,6 +499,7 @@ impl Manager {
             volumes,
             images,
             certificates,
+            reboots,
         }) = running
         else {
             return;
@@ -503,6 +509,7 @@ impl Manager {
         images.abort();
         volumes.abort();
         certificates.abort();
+        reboots.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

@@ -18,6 +18,7 @@ use model::assignment::AssignedTask;
 use model::doctor::{Examination, Problem, Symptoms};
 use model::logs::{KeptLog, LogOptions};
 use model::network::Facts;
+use model::reboot::{HostStatus, Order};
 use model::routing::{RouterStatus, RoutingUpdate};
 use model::{NodeDescription, NodeId, ServiceId, TaskId};
 use std::io;
@@ -34,6 +35,7 @@ pub(crate) struct EngineExecutor {
     networks: Networks,
     copies: Copies,
     presence_port: Option<u16>,
+    rebooter: crate::reboot::Rebooter,
 }
 
 impl EngineExecutor {
@@ -54,6 +56,7 @@ impl EngineExecutor {
             networks,
             copies,
             presence_port,
+            rebooter: Default::default(),
         }
     }
 }
@@ -72,6 +75,15 @@ impl Executor for EngineExecutor {
 
     fn disk_nearly_full(&self) -> Option<watch::Receiver<bool>> {
         Some(self.host.disk_space().subscribe())
+    }
+
+    fn reboot(&self, order: Option<Order>) -> HostStatus {
+        let settings = self.host.settings();
+        HostStatus {
+            unlocks_itself: settings.unlocks_itself,
+            has_address: self.host.routing().has_address(),
+            ..self.rebooter.answer(settings.reboot_command, order)
+        }
     }
 
     fn absence_limit(&self) -> Option<Duration> {

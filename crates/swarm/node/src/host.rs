@@ -37,6 +37,10 @@ pub struct HostSettings {
     pub nameservers: Vec<String>,
     /// Whether services may request host devices and privileges.
     pub allow_privileged_services: bool,
+    /// The shell command that reboots this host, if the swarm may do that.
+    pub reboot_command: Option<String>,
+    /// Whether a locked manager has a source for its unlock key.
+    pub unlocks_itself: bool,
 }
 
 /// The current time in nanoseconds since 1970.

@@ -24,6 +24,7 @@ mod moves;
 mod networks;
 mod presence;
 mod problems;
+mod reboot;
 mod routing;
 mod sockets;
 mod standalone_containers;

@@ -243,7 +243,24 @@ impl Standbys {
     /// This may wait for a round, which no lease can. The next orders repeat whatever fails.
     async fn keep_disposing(&self, mut orders: watch::Receiver<Exchange>) {
         while orders.changed().await.is_ok() {
-            let (report, Orders { delete, retire, .. }) = orders.borrow_and_update().clone();
+            let (
+                report,
+                Orders {
+                    delete,
+                    retire,
+                    superseded,
+                    ..
+                },
+            ) = orders.borrow_and_update().clone();
+            for name in superseded {
+                if let Err(error) = with_engine(&self.moves.engine, move |engine| {
+                    engine.remove_handed_over(&name)
+                })
+                .await
+                {
+                    tracing::warn!(%error, "cannot remove a retired copy");
+                }
+            }
             for copy in report.copies {
                 let (id, is_dropped) = (copy.id.clone(), delete.contains(&copy.id));
                 if (is_dropped || retire.contains(&id))

@@ -5,8 +5,12 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan};
 use crate::{Context, updater};
+use model::container::Mount;
+use model::node::DrainConfig;
 use model::service::UpdateOrder;
-use model::{Availability, DesiredState, Node, NodeId, NodeState, SlotKey, Task, TaskState};
+use model::{
+    Availability, DesiredState, Node, NodeId, NodeState, ServiceSpec, SlotKey, Task, TaskState,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
@@ -43,9 +47,10 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         let Some(drain) = node.spec.drain else {
             continue;
         };
+        let order = order_on(plan, node, drain);
         if let Some(new) = members.iter().position(|m| m.is_wanted() && !m.is_stale()) {
             // The move has started. The order may have been changed since.
-            if drain.order == UpdateOrder::StopFirst {
+            if order == UpdateOrder::StopFirst {
                 plan.dismiss(&slot, DesiredState::Shutdown, Some(new));
             }
             continue;
@@ -56,7 +61,7 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         let under_way = plan.moves.under_way(plan.view, &node.id);
         if has_turn || drain.parallelism == 0 || *under_way < drain.parallelism {
             *under_way += u64::from(!has_turn);
-            updater::replace_slot(ctx, plan, drain.order, &slot);
+            updater::replace_slot(ctx, plan, order, &slot);
         }
     }
 }
@@ -66,7 +71,25 @@ pub(crate) fn order_of(plan: &ServicePlan<'_>, members: &[Member]) -> Option<Upd
     let leaving = members
         .iter()
         .find(|m| m.is_wanted() && m.placement == PlacementState::Leaving)?;
-    plan.node(leaving)?.spec.drain.map(|drain| drain.order)
+    let node = plan.node(leaving)?;
+    Some(order_on(plan, node, node.spec.drain?))
+}
+
+fn order_on(plan: &ServicePlan<'_>, node: &Node, drain: DrainConfig) -> UpdateOrder {
+    match plan.view.is_being_rebooted(&node.id)
+        && exclusive_mounts(&plan.service.spec).next().is_some()
+    {
+        true => UpdateOrder::StopFirst,
+        false => drain.order,
+    }
+}
+
+/// The mounts that must not get a second writer from a reboot's drain, whose order no operator has chosen.
+pub fn exclusive_mounts(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
+    let stops_first = spec.update_config().order == UpdateOrder::StopFirst;
+    let has_files = |mount: &Mount| !mount.source.is_empty() && !mount.source.ends_with(".sock");
+    let mounts = spec.task.container.mounts.iter();
+    mounts.filter(move |mount| stops_first && !mount.read_only && has_files(mount))
 }
 
 /// Counts the tasks that are moving off `node`. Global tasks and tasks with a claim do not move.

@@ -2,11 +2,13 @@
 
 use crate::{Kind, SWARM, on_host, since};
 use model::problem::{Problem, Severity};
+use model::reboot::Step;
 use model::{Availability, Node, NodeState};
 use store::Store;
 
 pub(crate) fn of_swarm(view: &Store, voters: &[(u64, bool)]) -> Vec<Problem> {
     let mut all = Vec::from_iter(of_quorum(voters));
+    all.extend(of_reboots(view));
     for node in view.nodes() {
         all.extend(of_node(node, voters).into_iter().map(|it| Problem {
             // Host names need not be unique.
@@ -15,7 +17,45 @@ pub(crate) fn of_swarm(view: &Store, voters: &[(u64, bool)]) -> Vec<Problem> {
             ..on_host(node.hostname(), it)
         }));
     }
+    let rebooting = view
+        .reboots()
+        .current()
+        .filter(|(run, _)| run.step == Step::Rebooting);
+    if let Some(node) = rebooting.and_then(|(_, host)| view.node(&host.node)) {
+        let own = node.manager.as_ref().map(|manager| manager.raft_id);
+        let is_alone = voters
+            .iter()
+            .all(|(id, is_reached)| *is_reached || Some(*id) == own);
+        let is_planned = |problem: &&mut Problem| match Kind::of(problem) {
+            Some(Kind::HostDown | Kind::ManagerUnreachable) => problem.node == node.id.as_str(),
+            kind => kind == Some(Kind::QuorumAtRisk) && is_alone,
+        };
+        // If it does not return in time, the run fails, and they count again.
+        for problem in all.iter_mut().filter(is_planned) {
+            problem.severity = Severity::Note;
+            problem.remedy = format!(
+                "wait for the reboot of {}: see 'starling node reboot --status'",
+                node.hostname()
+            );
+        }
+    }
     all
+}
+
+fn of_reboots(view: &Store) -> Option<Problem> {
+    let run = view
+        .reboots()
+        .run
+        .as_ref()
+        .filter(|run| run.step == Step::Failed)?;
+    let name = &run.queue.first()?.name;
+    let text = format!("the reboots have stopped at {name}: {}", run.reason);
+    let remedy =
+        "remove the cause, and run 'starling node reboot --cancel', so that the next window opens";
+    Some(since(
+        run.since,
+        on_host(name, Kind::RebootFailed.error(SWARM, text, remedy)),
+    ))
 }
 
 fn of_quorum(voters: &[(u64, bool)]) -> Option<Problem> {

@@ -52,6 +52,8 @@ kinds! {
         "the leader reaches it, or it is demoted";
     QuorumAtRisk "quorum-at-risk" "quorum" "Managers are missing, and the loss of one more would stop all changes"
         "the swarm can lose another manager, or all are reachable";
+    RebootFailed "reboot-failed" "node" "Reboots have stopped at a failure, and the window begins no other"
+        "you begin another reboot, or run `node reboot --cancel`";
     DiskFull "disk-full" "disk" "A node's disk is nearly full, so it gets no new tasks"
         "the node has space";
     ClockSkew "clock-skew" "clocks" "A node's clock differs from the leader's by over 10 s"

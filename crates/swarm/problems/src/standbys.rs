@@ -187,6 +187,7 @@ mod tests {
             node: "n".into(),
             host: "w1".into(),
             mark: "t".into(),
+            is_handed_over: false,
         });
         assert!(of_failover(&claim, Timestamp(0)).unwrap().counts());
         let note = of_failover(&claim, Timestamp(0) + FAILOVER_WARNING).unwrap();

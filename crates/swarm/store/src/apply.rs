@@ -9,6 +9,7 @@ mod moves;
 mod network;
 mod node;
 mod notify;
+mod reboots;
 mod routing;
 mod secret_or_config;
 mod service;
@@ -232,6 +233,7 @@ impl Run<'_> {
             Change::Standbys(change) => self.change_standbys(change),
             Change::Move(change) => self.change_move(change),
             Change::Receivers(change) => self.change_receivers(change),
+            Change::SetReboots(reboots) => self.set_reboots(reboots),
             Change::VolumeBackups(change) => self.change_volume_backups(change),
             Change::SettleCopies { volume, copies } => self.settle_copies(volume, copies),
             Change::ClampTimes => {

@@ -28,10 +28,11 @@ pub struct Dirty {
     pub room: bool,
 }
 
-fn differ_only_in_receivers(old: &model::Cluster, new: &model::Cluster) -> bool {
+fn differ_only_in_progress(old: &model::Cluster, new: &model::Cluster) -> bool {
     let mut expected = old.clone();
     (expected.meta, expected.receivers) = (new.meta, new.receivers.clone());
-    old.receivers != new.receivers && expected == *new
+    expected.reboots.clone_from(&new.reboots);
+    (old.receivers != new.receivers || old.reboots != new.reboots) && expected == *new
 }
 
 impl Dirty {
@@ -68,12 +69,12 @@ impl Dirty {
     /// Marks what `event` touched.
     pub fn note(&mut self, event: &Event) {
         match event {
-            // No task depends on notifications, which are written when the loops are busiest.
+            // Notifications and the steps of reboots change no task, and are written when the loops are busiest.
             Event::Cluster(Changed {
                 old: Some(old),
                 new: Some(new),
                 ..
-            }) if differ_only_in_receivers(old, new) => {}
+            }) if differ_only_in_progress(old, new) => {}
             Event::Cluster(_) => self.cluster = true,
             Event::Service(Changed { id, .. }) => {
                 self.services.insert(id.clone());

@@ -278,6 +278,7 @@ pub(crate) fn cluster() -> Change {
         backups: Default::default(),
         volume_backups: Default::default(),
         receivers: Vec::new(),
+        reboots: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

@@ -84,6 +84,7 @@ oneof! {
         ReleaseClaim.0 = ReleaseClaim,
         CancelMove.0 = CancelMove,
         Receivers.0 = Receivers: Boxed,
+        Reboots.0 = Reboots,
         VolumeBackups.0 = VolumeBackups,
         Routing.0 = Routing: Boxed,
     }

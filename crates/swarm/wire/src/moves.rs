@@ -15,7 +15,7 @@ use std::sync::Arc;
 messages! {
     Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault }
     Progress = objects::MoveProgress { bytes = received, total, checked }
-    Leftover = objects::MoveLeftover { id, node, host, mark }
+    Leftover = objects::MoveLeftover { id, node, host, mark, is_handed_over }
     Image = pb::Image { reference, id, registry_auth }
 }
 

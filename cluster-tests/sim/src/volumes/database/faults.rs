@@ -163,7 +163,7 @@ impl World {
         }
     }
 
-    fn restart_daemon(&mut self, host: usize) {
+    pub(super) fn restart_daemon(&mut self, host: usize) {
         self.hosts[host].restart_daemon();
         self.agents[host].session = None;
     }
@@ -181,7 +181,7 @@ impl World {
     }
 
     /// The host stops its tasks, and serves last rounds until it loses power.
-    fn shut_down(&mut self, host: usize) {
+    pub(super) fn shut_down(&mut self, host: usize) {
         if !self.hosts.is_on(host) {
             return;
         }

@@ -6,6 +6,8 @@
 
 mod faults;
 mod operator;
+#[cfg(test)]
+mod reboots;
 mod remedies;
 mod tasks;
 #[cfg(test)]
@@ -87,6 +89,7 @@ pub(crate) fn cluster() -> Cluster {
         backups: Default::default(),
         volume_backups: Default::default(),
         receivers: Vec::new(),
+        reboots: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("worker".into()),
         manager_token: JoinSecret("manager".into()),

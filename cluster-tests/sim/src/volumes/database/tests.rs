@@ -11,6 +11,7 @@ const EVENTS: &[&str] = &[
     "chosen",
     "claimed a report",
     "deleted a standby",
+    "deleted a superseded copy",
     "deleted an unwanted standby",
     "discarded",
     "ended a failover",

@@ -25,7 +25,7 @@ pub(super) fn has_driver() -> bool {
 }
 
 pub(super) struct Shop<'a> {
-    browser: Browser<'a>,
+    pub(super) browser: Browser<'a>,
 }
 
 impl<'a> Shop<'a> {

@@ -33,10 +33,14 @@ pub(super) fn of(method: &Method, uri: &Uri, body: &[u8]) -> (Kind, bool) {
         | ["users", _, "renew"]
         | ["receivers", _, "test"]
         | ["volume-backups", _, "check" | "repair"]
-        | ["swarm", "backup" | "tokens"] => Kind::Once,
+        | ["swarm", "backup" | "tokens" | "reboots"] => Kind::Once,
         ["services" | "stacks" | "secrets" | "configs" | "nodes", ..]
         | ["users" | "routes" | "addresses" | "receivers", ..]
-        | ["swarm", "update" | "claims" | "tokens" | "backup", ..]
+        | [
+            "swarm",
+            "update" | "claims" | "tokens" | "backup" | "reboots",
+            ..,
+        ]
         | ["volume-backups", "target"]
         | ["volume-backups", _, "run"] => Kind::Replicated,
         ["volume-backups", _, "restore"] | ["volumes", _, "reinstate"] if names_node(uri) => {

@@ -2,6 +2,7 @@
 
 mod drain;
 mod pretty;
+mod reboot;
 
 use crate::parse::lists::label;
 use crate::plan::PlanFlags;
@@ -62,6 +63,11 @@ pub enum NodeCommand {
     Drain(DrainArgs),
     /// Make one or more nodes available for tasks again
     Activate(ActivateArgs),
+    /// Reboot hosts one at a time, while their services run elsewhere
+    #[command(
+        after_help = "A host obeys only if its daemon has a reboot-command.\n\nExamples:\n  starling node reboot --all --if-needed\n  starling node reboot --window 'CRON_TZ=Europe/Berlin 0 3 * * *'"
+    )]
+    Reboot(reboot::RebootArgs),
 }
 
 /// Flags of `node ls`.
@@ -204,6 +210,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a NodeCommand) -> BoxedFutur
             NodeCommand::Promote(args) => change_role(session, &args.nodes, "manager").await,
             NodeCommand::Demote(args) => change_role(session, &args.nodes, "worker").await,
             NodeCommand::Drain(args) => drain::drain(session, args).await,
+            NodeCommand::Reboot(args) => reboot::run(session, args).await,
             NodeCommand::Activate(args) => {
                 session
                     .each(&args.nodes, async |session: &mut Session, name: &str| {

@@ -16,7 +16,7 @@
 //! made only for a promotion, so no round acts on a path that the peer chose.
 //!
 //! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
-//! keeps a temporary copy.
+//! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]).
 
 mod check;
 mod incoming;
@@ -26,6 +26,7 @@ mod promote;
 mod read_back;
 mod receive;
 mod record;
+mod seed;
 mod source;
 mod staging;
 #[cfg(test)]

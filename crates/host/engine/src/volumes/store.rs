@@ -1,10 +1,12 @@
 //! All volumes of this host, and the containers that use them.
 
+mod last_round;
 mod moves;
 mod reinstate;
 mod replace;
 mod vacate;
 
+pub(super) use last_round::LastRound;
 pub(super) use moves::Leaving;
 
 use super::standby::Standbys;
@@ -458,6 +460,7 @@ impl Store {
         // From now on its content is the container's.
         let directory = self.paths.volumes().join(&mount.name);
         end_filling(&directory).map_err(io_error(&directory))?;
+        last_round::forget(&directory);
         lock(&entry.mounted_for).insert(container.into());
         drop(busy);
         self.emit(VolumeEvent {

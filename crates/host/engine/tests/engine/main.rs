@@ -3,6 +3,7 @@
 
 mod create;
 mod damaged_copies;
+mod former_primary;
 mod health;
 mod leases;
 mod life;

@@ -37,6 +37,7 @@ pub(crate) fn fresh() -> RoundOptions {
         max_age: Duration::ZERO,
         term: "term".into(),
         is_last: false,
+        has_stopped: false,
     }
 }
 

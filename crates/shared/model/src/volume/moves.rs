@@ -152,6 +152,8 @@ pub struct Leftover {
     pub host: String,
     /// The claim's mark before the move.
     pub mark: String,
+    /// Whether a last round has given a standby all its writes. Only such a copy is deleted without an operator.
+    pub is_handed_over: bool,
 }
 
 impl Leftover {
@@ -446,6 +448,7 @@ mod tests {
             node: "w2".into(),
             host: "w2".into(),
             mark: "mark".into(),
+            is_handed_over: false,
         });
         assert!(!claim.is_unproven(7));
         claim.restore();

@@ -150,6 +150,19 @@ pub fn plan_as(
     Ok(plan)
 }
 
+/// The state at rest after `changes`, unless they are refused or that is too much work.
+pub(crate) fn outcome(
+    view: &Store,
+    now: Timestamp,
+    limits: &Limits,
+    changes: Vec<Change>,
+) -> Option<Store> {
+    let mut state = view.clone();
+    let mut world = Simulation::new(&mut state, now, limits, SequentialIds::default());
+    world.apply(changes).ok()?;
+    world.run().is_none().then_some(state)
+}
+
 /// A note on when a scheduled job would run, which lets the user check the expression.
 fn next_runs(spec: &model::ServiceSpec, now: Timestamp) -> Option<String> {
     let schedule = spec.schedule.as_ref().filter(|_| spec.stopped.is_none())?;
@@ -196,6 +209,7 @@ impl Subject {
             | Write::Record { .. }
             | Write::Backup(_)
             | Write::Receivers(_)
+            | Write::Reboots(_)
             | Write::VolumeBackups(_)
             | Write::Routing(_)
             | Write::ClaimVolume { .. }

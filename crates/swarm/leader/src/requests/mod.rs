@@ -8,6 +8,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod notify;
+mod reboots;
 mod route_secrets;
 mod routes;
 mod routing;
@@ -340,7 +341,29 @@ fn names_no_version(write: &Write) -> bool {
             | Write::FailOver { .. }
             | Write::VolumeBackups(_)
             | Write::Rebalance(_)
+            | Write::Reboots(_)
     )
+}
+
+/// The changes for a request that the leader makes itself, or its refusal.
+pub(crate) fn decide_own(
+    view: &Store,
+    now: Timestamp,
+    ids: &mut dyn IdSource,
+    write: Write,
+) -> Result<Vec<Change>, String> {
+    let mut context = RequestContext {
+        now,
+        view,
+        ids,
+        grant: &Grant::of(UserRole::Admin),
+        check_key: |_| Ok(()),
+        proposed_networks: &[],
+    };
+    match decide(&mut context, write) {
+        Ok((changes, _)) => Ok(changes),
+        Err(Rejected(error)) => Err(error.to_string()),
+    }
 }
 
 /// Computes the changes for a request, or rejects it. Does not modify the state.
@@ -410,6 +433,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
         } => claims::release_unused(context.view, volume, &node, force),
         Write::RemoveToken { name } => tokens::remove(context, &name),
         Write::Receivers(change) => notify::write(context, change),
+        Write::Reboots(write) => reboots::write(context, write),
         Write::ReleaseClaim(volume) => claims::release(context.view, volume),
         Write::MoveVolume {
             volume,

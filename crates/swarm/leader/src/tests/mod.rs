@@ -292,6 +292,7 @@ fn cluster() -> Cluster {
         backups: Default::default(),
         volume_backups: Default::default(),
         receivers: Vec::new(),
+        reboots: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

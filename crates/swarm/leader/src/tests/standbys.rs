@@ -3,6 +3,7 @@
 mod disposal;
 mod labels;
 mod outages;
+mod reboots;
 mod remedies;
 
 use super::claims::{db, harness_with_db, mounting, on};

@@ -35,6 +35,9 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Handles requests on the leader.
 #[derive(Clone)]
 pub(crate) struct LocalControl {
+    /// This manager's node.
+    pub(crate) node: NodeId,
+    pub(crate) sessions: Arc<crate::dispatcher::Sessions>,
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
     pub(crate) driver: DriverHandle,
@@ -121,6 +124,9 @@ impl LocalControl {
         if let Query::TestReceiver(name) = query {
             Box::pin(crate::notify::test(self, name)).await?;
             return Ok(Found::default());
+        }
+        if let Query::Reboots(selection) = query {
+            return Box::pin(crate::reboots::forecast(self, selection.clone())).await;
         }
         if let Query::Replicas(ids) = query {
             return Ok(self.count(ids).await);

@@ -52,6 +52,9 @@ pub(super) async fn answer(
         Query::TestReceiver(_) if !Feature::Notifications.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Notifications.name())))
         }
+        Query::Reboots(_) if !Feature::Reboots.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::Reboots.name())))
+        }
         Query::Audit if !Feature::Audit.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Audit.name())))
         }

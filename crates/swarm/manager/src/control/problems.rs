@@ -55,8 +55,7 @@ impl LocalControl {
             Some(it) => it,
             None => self.survey_tasks(index).await,
         });
-        let (now, members, mut voters) = (wall(), self.raft.members(), self.raft.reachability());
-        voters.retain(|(id, _)| members.iter().any(|it| it.voter && it.raft_id == *id));
+        let (now, voters) = (wall(), self.voters());
         let standbys = self.standby_status();
         let ready = |it: &Service| survey.ready.get(&it.id).cloned().unwrap_or_default();
         let routes = super::routes::with_counts(&self.machine.view(), now, &ready);
@@ -73,6 +72,13 @@ impl LocalControl {
         all.extend_from_slice(&survey.problems);
         problems::sort(&mut all);
         all
+    }
+
+    /// The Raft IDs of the managers that vote, and whether this leader reaches each.
+    pub(crate) fn voters(&self) -> Vec<(u64, bool)> {
+        let (members, mut voters) = (self.raft.members(), self.raft.reachability());
+        voters.retain(|(id, _)| members.iter().any(|it| it.voter && it.raft_id == *id));
+        voters
     }
 
     /// Locks the state for one service at a time, because a reader delays Raft's next entry.

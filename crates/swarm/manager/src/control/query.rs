@@ -75,6 +75,7 @@ pub(crate) fn answer(
         Query::Routes => found.routes = super::routes::list(view, now),
         Query::Plan(..)
         | Query::TestReceiver(_)
+        | Query::Reboots(_)
         | Query::Diagnosis
         | Query::Problems(_)
         | Query::Images(_)

@@ -384,6 +384,11 @@ impl DispatcherService {
                     self.doctor.take(&node, examined);
                     continue;
                 }
+                Some(Message::RebootStatus(status)) => {
+                    self.sessions
+                        .answer_about_reboot(session, status.try_into().unwrap_or_default());
+                    continue;
+                }
                 Some(Message::NeedComplete(_)) => Input::NeedComplete { node, session },
                 Some(Message::Report(report)) => {
                     let sequence = report.sequence;

@@ -7,17 +7,19 @@ use leader::SessionId;
 use leader::feed::{Delivery, Update};
 use leader::pacing::{self, Agent, Input, Output, Pacer, Swarm};
 use model::assignment::Assignments;
+use model::reboot::{HostStatus, Order};
 use model::routing::RoutingUpdate;
 use model::{NodeId, Role};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::pb::dispatcher::to_agent::Message;
-use wire::pb::dispatcher::{Left, Managers, Pace, Reported, RoleChanged, ToAgent};
+use wire::pb::dispatcher::{Left, Managers, Pace, Reboot, Reported, RoleChanged, ToAgent};
 
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
@@ -28,6 +30,8 @@ const ROUTING_PAUSE: Duration = Duration::from_millis(20);
 /// certificate has some kilobytes.
 const ROUTING_ROUND_ITEMS: usize = 1000;
 const ROUTING_ROUND_SESSIONS: usize = 100;
+/// The characters of each text in a host's answer about reboots, which may get into the log.
+const MAX_REBOOT_TEXT: usize = 200;
 
 /// The stream of messages to an agent.
 pub(crate) type Outbound = mpsc::Receiver<Result<ToAgent, Status>>;
@@ -82,6 +86,8 @@ struct Open {
     closed: CancellationToken,
     facts: FactsEncoder,
     routing: Option<UnsentRouting>,
+    /// Those who wait for its host's next answer about reboots.
+    askers: Vec<oneshot::Sender<HostStatus>>,
 }
 
 /// A session that was just opened.
@@ -141,6 +147,7 @@ impl Sessions {
                 closed: closed.clone(),
                 facts,
                 routing: None,
+                askers: Vec::new(),
             },
         );
         inner.step(Input::Opened(id, node.clone(), agent, held));
@@ -242,6 +249,43 @@ impl Sessions {
     /// Sends a message. Returns `false` if the session is not open.
     pub(crate) fn send(&self, session: SessionId, content: Message) -> bool {
         self.lock().send(session, content)
+    }
+
+    /// Asks a host for its status, with or without an order. Returns `None` if it has no session.
+    pub(crate) fn ask_about_reboot(
+        &self,
+        node: &NodeId,
+        order: Option<&Order>,
+    ) -> Option<oneshot::Receiver<HostStatus>> {
+        let (session, (asker, answer)) = (self.of_node(node)?, oneshot::channel());
+        let mut inner = self.lock();
+        let askers = &mut inner.open.get_mut(&session)?.askers;
+        askers.retain(|asker| !asker.is_closed());
+        askers.push(asker);
+        let order = order.map(Into::into);
+        inner
+            .send(session, Message::Reboot(Reboot { order }))
+            .then_some(answer)
+    }
+
+    pub(crate) fn answer_about_reboot(&self, session: SessionId, mut status: HostStatus) {
+        for text in [&mut status.boot_id, &mut status.obeyed, &mut status.error] {
+            *text = text
+                .chars()
+                .filter(|c| !c.is_control())
+                .take(MAX_REBOOT_TEXT)
+                .collect();
+        }
+        let mut inner = self.lock();
+        for asker in inner
+            .open
+            .get_mut(&session)
+            .into_iter()
+            .flat_map(|open| open.askers.drain(..))
+        {
+            // It may have given up.
+            let _ = asker.send(status.clone());
+        }
     }
 
     /// The newest session of a node.

@@ -106,6 +106,11 @@ impl Routing {
         lock(&self.0.known).is_member
     }
 
+    /// Whether the leader has given this node a floating address, or has yet to take one back.
+    pub(crate) fn has_address(&self) -> bool {
+        !self.0.addresses(|it| !it.only_probes).is_empty()
+    }
+
     /// Lets the requests at this node's addresses finish, before a shutdown. New connections wait for the next holder.
     pub(crate) async fn finish_requests(&self) {
         let addresses = self.0.addresses(|it| !it.only_probes);

@@ -133,9 +133,16 @@ impl Keeper {
 
     /// A new order interrupts rounds and waits, but no change of the reservation: its thread could undo a later one.
     async fn keep_working(&self) {
-        let mut retry = FIRST_RETRY;
+        let (mut retry, mut is_seeded) = (FIRST_RETRY, false);
         while self.order.has_changed().is_ok() {
             let (order, began) = (self.order.borrow().clone(), boot_time());
+            if !is_seeded && order.job == Job::Follow {
+                is_seeded = self
+                    .while_ordered(&order, self.seed(&order))
+                    .await
+                    .is_some();
+                continue;
+            }
             let done = match &order.job {
                 Job::Follow => self.follow(&order).await,
                 Job::Move { id, pass } => {
@@ -169,6 +176,22 @@ impl Keeper {
                     None => FIRST_RETRY,
                 };
             }
+        }
+    }
+
+    /// One attempt, since it only saves traffic.
+    async fn seed(&self, order: &Standby) {
+        let canceling = Canceling(Arc::default());
+        let (id, volumes, transfer) = (
+            order.primary.copy.to_string(),
+            order.volumes.clone(),
+            Arc::clone(&canceling.0),
+        );
+        let seeded = with_engine(&self.moves.engine, move |engine| {
+            engine.seed_standby(&id, &volumes, &transfer)
+        });
+        if let Err(error) = seeded.await {
+            tracing::warn!(%error, "cannot begin a standby copy from this host's old copy: fetching all of it");
         }
     }
 

@@ -254,6 +254,7 @@ impl StandbyState {
             },
             term: group.term.clone(),
             is_last: request.is_last,
+            has_stopped,
         };
         let (socket, relayed) = socket_pair()?;
         let mut sources = isolation::lock(&self.sources);

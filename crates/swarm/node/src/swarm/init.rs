@@ -205,6 +205,7 @@ impl InitialCredentials {
             backups: Default::default(),
             volume_backups: Default::default(),
             receivers: Vec::new(),
+            reboots: Default::default(),
             routing: Default::default(),
             worker_token: secret(),
             manager_token: secret(),

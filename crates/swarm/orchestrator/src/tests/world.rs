@@ -111,6 +111,7 @@ impl World {
             backups: Default::default(),
             volume_backups: Default::default(),
             receivers: Vec::new(),
+            reboots: Default::default(),
             routing: Default::default(),
             worker_token: cluster::JoinSecret(String::new()),
             manager_token: cluster::JoinSecret(String::new()),

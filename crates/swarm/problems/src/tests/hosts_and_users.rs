@@ -134,3 +134,62 @@ fn a_backup_of_the_swarm_that_names_a_former_target_is_a_problem() {
     apply(&mut store, vec![saved()]);
     assert_eq!(listed(&store), "");
 }
+
+#[test]
+fn a_host_that_is_rebooting_counts_as_a_problem_only_once_its_run_has_failed() {
+    use model::reboot::{Host, Reboots, Run, Step};
+    let mut store = swarm();
+    let status = model::NodeStatus {
+        state: NodeState::Down,
+        ..Default::default()
+    };
+    let manager = Some(model::node::ManagerStatus::default());
+    apply(
+        &mut store,
+        vec![
+            Change::SetNodeStatus {
+                id: "n".into(),
+                status,
+            },
+            Change::SetNodeManager {
+                id: "n".into(),
+                manager,
+            },
+        ],
+    );
+    for (revision, step, is_other_reached, expected) in [
+        (1, Step::Rebooting, true, ""),
+        (2, Step::Rebooting, false, "quorum-at-risk/swarm"),
+        (
+            3,
+            Step::Failed,
+            true,
+            "quorum-at-risk/swarm reboot-failed/swarm host-down/n",
+        ),
+    ] {
+        let queue = vec![Host {
+            node: "n".into(),
+            name: "n".into(),
+        }];
+        let (window, run) = (
+            None,
+            Some(Run {
+                step,
+                queue,
+                ..Run::default()
+            }),
+        );
+        apply(
+            &mut store,
+            vec![Change::SetReboots(Box::new(Reboots {
+                revision,
+                window,
+                run,
+            }))],
+        );
+        let mut all =
+            crate::hosts::of_swarm(&store, &[(0, false), (1, true), (2, is_other_reached)]);
+        all.retain(Problem::counts);
+        assert_eq!(ids(all), expected);
+    }
+}

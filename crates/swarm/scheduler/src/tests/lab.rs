@@ -216,6 +216,7 @@ impl Fixture {
             backups: Default::default(),
             volume_backups: Default::default(),
             receivers: Vec::new(),
+            reboots: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret(String::new()),
             manager_token: JoinSecret(String::new()),

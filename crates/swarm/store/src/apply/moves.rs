@@ -136,6 +136,7 @@ impl Run<'_> {
                 &moving.id,
                 &moving.from,
                 (&moving.target, &moving.to),
+                true,
             )?,
             Phase::Failed if moving.phase != Phase::Waiting => {
                 let discarded = leftover(&claim, &moving.id, &moving.target, &moving.to);
@@ -158,10 +159,17 @@ impl Run<'_> {
         id: &MoveId,
         from: &str,
         (node, host): (&NodeId, &str),
+        has_all_writes: bool,
     ) -> Result<(), Refusal> {
         self.tables.known_node(node)?;
         let former = VolumeCopy::of(claim);
-        claim.retired.push(leftover(claim, id, &claim.node, from));
+        let is_handed_over = has_all_writes
+            && claim.standby_on(node).is_some()
+            && Feature::LastRounds.is_in(self.format);
+        claim.retired.push(Leftover {
+            is_handed_over,
+            ..leftover(claim, id, &claim.node, from)
+        });
         (claim.node, claim.host) = (node.clone(), host.into());
         (claim.mark, claim.state) = (id.as_str().into(), ClaimState::Marked);
         if Feature::Copies.is_in(self.format) {
@@ -185,5 +193,6 @@ fn leftover(claim: &Claim, id: &MoveId, node: &NodeId, host: &str) -> Leftover {
         node: node.clone(),
         host: host.into(),
         mark: claim.mark.to_string(),
+        is_handed_over: false,
     }
 }

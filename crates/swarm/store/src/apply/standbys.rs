@@ -96,7 +96,7 @@ impl Run<'_> {
             )?;
             claim.fail_backup("a standby has taken over", self.at);
             let standby = (&failover.to.node, failover.to.host.as_str());
-            self.switch_claim(&mut claim, id, &failover.from, standby)?;
+            self.switch_claim(&mut claim, id, &failover.from, standby, age.is_zero())?;
             failover.age = Some(age);
             self.end_failover(claim, failover);
         }

@@ -20,6 +20,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Replicas(ids) => Kind::Tasks((&TaskSelector::Services(ids.clone())).into()),
             Query::Audit => Kind::Audit(pb::All {}),
             Query::TestReceiver(name) => Kind::TestReceiver(name.clone()),
+            Query::Reboots(selection) => Kind::Reboots(selection.to_wire()),
             Query::SecretsAndConfigs(kind, selector) => {
                 Kind::SecretsAndConfigs(pb::SecretOrConfigQuery {
                     kind: kind.to_wire(),
@@ -66,6 +67,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             },
             Kind::Audit(pb::All {}) => Query::Audit,
             Kind::TestReceiver(name) => Query::TestReceiver(name),
+            Kind::Reboots(selection) => Query::Reboots(Wire::from_wire(selection)?),
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
                 Wire::from_wire(query.kind)?,
                 need("the selector of secrets or configs", query.selector)?.try_into()?,

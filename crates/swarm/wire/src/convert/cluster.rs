@@ -15,7 +15,7 @@ messages! {
         spec: Required("the spec of the cluster"),
         ca: Required("the CA of the cluster"),
         users: OmitDefault, trust: OmitDefault, backups: OmitDefault, routing: OmitDefault,
-        volume_backups: OmitDefault, worker_token, manager_token, tokens, receivers,
+        volume_backups: OmitDefault, worker_token, manager_token, tokens, receivers, reboots: OmitDefault,
     }
     LabelledToken = pb::LabelledToken { name, role, labels, secret }
     RootCa = pb::RootCa { cert_pem, key_pem }

@@ -90,6 +90,7 @@ oneof! {
         Move.0 = VolumeMove: Boxed,
         VolumeBackups.0 = VolumeBackups: Boxed,
         Receivers.0 = Receivers: Boxed,
+        SetReboots.0 = SetReboots: Boxed,
         Standbys.0 = Standbys: Boxed,
         Routing.0 = Routing: Boxed,
     }

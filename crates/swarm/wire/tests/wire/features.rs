@@ -61,6 +61,8 @@ fn evidence(feature: Feature) -> &'static str {
         LabelAuthors => "ServiceSpec.labels_of ",
         MoveFaults => "VolumeMove.fault ",
         Readiness => "Route.ready ",
+        Reboots => "Change.set_reboots ",
+        LastRounds => "MoveLeftover.is_handed_over ",
     }
 }
 
@@ -172,6 +174,10 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         ),
         (Feature::Canaries, promote),
         (Feature::Users, user),
+        (
+            Feature::Reboots,
+            Write::Reboots(model::reboot::RebootWrite::Cancel),
+        ),
         (
             Feature::Notifications,
             Write::Receivers(model::notify::ReceiverChange::Remove("a".into()).into()),

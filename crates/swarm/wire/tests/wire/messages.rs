@@ -533,6 +533,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     tasks,
                     secrets_and_configs,
                     stack: None,
+                    reboots: Vec::new(),
                     plan: plan.0,
                     audit: plan.1,
                     images: plan.2,

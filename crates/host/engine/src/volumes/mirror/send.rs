@@ -97,12 +97,19 @@ pub(crate) fn measure(root: &File) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// A number that changes with any change that a program makes to a tree.
+/// A number that changes with any change that a program makes to a tree. It is stored, so it has no device number,
+/// which a reboot may change.
 pub(crate) fn fingerprint(root: &File) -> io::Result<Hash> {
     let mut sum = Hash::default();
     walk(root, &|| false, |found| {
         if let Some(Found { path, stat, .. }) = found {
-            sum = hash(&[&sum, &path, &stamp(stat).to_be_bytes()]);
+            let facts = [
+                stat.ino(),
+                stat.len(),
+                stat.ctime().cast_unsigned(),
+                stat.ctime_nsec().cast_unsigned(),
+            ];
+            sum = hash(&[&sum, &path, facts.map(u64::to_be_bytes).as_flattened()]);
         }
         Ok(())
     })?;

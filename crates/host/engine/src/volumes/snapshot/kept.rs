@@ -79,9 +79,11 @@ impl KeptSnapshot {
     }
 
     /// Takes the next version. The first one gets hashes from `other`, whose files must not change meanwhile.
+    /// With `is_down`, the writers have stopped, and their service waits for this version.
     pub(crate) async fn take(
         &mut self,
         max_pause: Duration,
+        is_down: bool,
         other: Option<Arc<Version>>,
     ) -> Result<Arc<Version>, FilesError> {
         let (prepared, earlier) = (&mut self.prepared, self.latest.clone());
@@ -90,7 +92,10 @@ impl KeptSnapshot {
             earlier.is_overwritten.store(true, SeqCst);
         }
         prepared.engine.check_snapshot(&prepared.volumes, false)?;
-        prepared.on_thread(copier::first_passes).await?;
+        // These only shorten a freeze, and without reflinks each reads all of every file that was just written.
+        if !is_down || earlier.is_none() {
+            prepared.on_thread(copier::first_passes).await?;
+        }
         let (_, pause) = prepared.take_frozen().await?;
         prepared.log(pause);
         let (mut copiers, area) = (std::mem::take(&mut prepared.copiers), prepared.area.share());

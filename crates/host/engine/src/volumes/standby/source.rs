@@ -9,7 +9,7 @@ use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::volumes::mirror::{BUFFER, Frame};
 use crate::volumes::snapshot::{KeptSnapshot, Version};
-use crate::volumes::store::Leaving;
+use crate::volumes::store::{LastRound, Leaving};
 use futures_util::future::BoxFuture;
 use model::volume::backup::SnapshotOptions;
 use sandbox::boot_time;
@@ -42,6 +42,14 @@ pub struct RoundOptions {
     pub term: String,
     /// The round fails unless all volumes are leaving, from before a new snapshot until the standby commits it.
     pub is_last: bool,
+    /// Whether the writers have stopped for a shutdown. As with `is_last`, the volumes then record this round.
+    pub has_stopped: bool,
+}
+
+impl RoundOptions {
+    fn is_down(&self) -> bool {
+        self.is_last || self.has_stopped
+    }
 }
 
 /// Serves the standbys of a group of volumes. Dropping it ends its rounds and deletes its snapshots.
@@ -140,6 +148,14 @@ impl Shared {
         let mut leaving = Vec::new();
         for name in self.volumes.iter().filter(|_| options.is_last) {
             leaving.push(Leaving::watch(&self.engine, name)?);
+        }
+        let mut last_rounds = Vec::new();
+        if options.is_down() {
+            last_rounds.extend(
+                self.volumes
+                    .iter()
+                    .filter_map(|name| LastRound::begin(&self.engine, name)),
+            );
             oldest = boot_time();
         }
         let version = self.await_version(options, oldest, Arc::downgrade(socket), out)?;
@@ -166,7 +182,9 @@ impl Shared {
         let confirm = || {
             version.check_volumes()?;
             let mut all = leaving.iter().zip(&version.volumes);
-            all.try_for_each(|(leaving, (_, root))| leaving.check(root))
+            all.try_for_each(|(leaving, (_, root))| leaving.check(root))?;
+            last_rounds.iter().for_each(LastRound::record);
+            Ok(())
         };
         wire::send(
             Kind::Snapshot,
@@ -178,6 +196,7 @@ impl Shared {
             &confirm,
         )
         .inspect_err(|error| {
+            last_rounds.iter().for_each(LastRound::withdraw);
             if error.get_ref().is_some_and(|it| it.is::<wire::Damaged>()) {
                 version.give_up(error.to_string());
             }
@@ -238,7 +257,7 @@ impl Shared {
         }
         let mut kept = self.choose(&mut all, options.is_last).await?;
         let other = all.last().and_then(|it| it.0.latest().cloned());
-        let taken = kept.take(options.max_pause, other).await;
+        let taken = kept.take(options.max_pause, options.is_down(), other).await;
         let is_recent = |it: &Arc<Version>| boot_time() < it.taken_at + SPARE_LIFETIME;
         all.retain(|(it, _)| !is_idle(it) || it.latest().is_some_and(is_recent));
         all.extend(kept.is_usable().then_some((kept, options.term)));

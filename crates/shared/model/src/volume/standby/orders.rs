@@ -76,6 +76,8 @@ pub struct Orders {
     pub delete: Vec<StandbyId>,
     /// Its copies that no claim knows. They may be the last, so they become retired volumes.
     pub retire: Vec<StandbyId>,
+    /// Its retired volumes that its standby copies supersede. It deletes those that are as their last round left them.
+    pub superseded: Vec<String>,
 }
 
 /// The order to serve rounds.

@@ -78,6 +78,7 @@ impl World {
             backups: Default::default(),
             volume_backups: Default::default(),
             receivers: Vec::new(),
+            reboots: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret("w".into()),
             manager_token: JoinSecret("m".into()),

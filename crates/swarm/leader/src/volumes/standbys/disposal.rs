@@ -78,6 +78,42 @@ impl Coordinator {
         }
     }
 
+    /// The retired volumes that a member has handed over to the present primary, once it has their data back as a standby.
+    pub(super) fn superseded(
+        &self,
+        view: &Store,
+        group: &Group<'_>,
+        member: &Member,
+        now: Duration,
+    ) -> Vec<String> {
+        let term = &group.state.term;
+        let snapshot = self
+            .current_report(view, member, now)
+            .and_then(|report| report.snapshot);
+        if snapshot.is_none_or(|snapshot| snapshot.term != *term)
+            || !self.is_intact(view, group.node(), term, now)
+        {
+            return Vec::new();
+        }
+        let name = |claim: &&Claim| {
+            // After any further change of the claim, such as a failover, the volume may lack this copy's writes.
+            let copy = claim
+                .retired
+                .iter()
+                .find(|copy| copy.id.as_str() == claim.mark.as_str())?;
+            // Until the service runs on the new primary, an operator may need this copy.
+            let runs = view
+                .tasks_using(claim)
+                .any(|task| task.status.state == model::TaskState::Running);
+            (runs
+                && copy.is_handed_over
+                && copy.node == member.node
+                && !view.is_in_doubt(&claim.volume))
+            .then(|| copy.name(&claim.volume))
+        };
+        group.claims.iter().filter_map(name).collect()
+    }
+
     /// Whether a dropped copy has no write that the group needs it for.
     ///
     /// The primary may lose its volumes just after any confirmation. So a group with members also needs one whose copy

@@ -85,13 +85,17 @@ impl<'a> Round<'a> {
         self.view
             .node(&member.node)
             .is_none_or(|node| match node.status.state {
-                NodeState::Ready => self.misfit(wanted, node).is_some(),
+                // The drain for a reboot ends soon, and a new member would need a whole copy.
+                NodeState::Ready => {
+                    !self.view.is_being_rebooted(&node.id) && self.misfit(wanted, node).is_some()
+                }
                 _ => self.wall.since(node.status.since) >= REPLACE_AFTER,
             })
     }
 
     /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks. Workers come first,
-    /// because they still grant leases when the managers are lost.
+    /// because they still grant leases when the managers are lost. A primary that a reboot has replaced precedes all,
+    /// because it has nearly all of the data.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view.node(primary).and_then(|it| outdated(it)) {
@@ -99,8 +103,11 @@ impl<'a> Round<'a> {
         }
         let is_free = |id: &NodeId| id != primary && members.iter().all(|it| it.node != *id);
         let mut nodes = Vec::from_iter(view.nodes().filter(|it| is_free(&it.id)));
+        let former = wanted.claims[0].retired.last().map(|copy| &copy.node);
+        let former = former.filter(|node| view.is_being_rebooted(node));
         nodes.sort_by_cached_key(|it| {
             (
+                former != Some(&it.id),
                 it.manager.is_some(),
                 self.load.get(&it.id).copied(),
                 view.node_usage(&it.id).active,
@@ -188,7 +195,23 @@ impl Coordinator {
             .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
         (state.members).retain(|it| !disposal::is_ahead(view, &wanted.claims, it));
         let mut kept = state.members.clone();
-        let is_blocked = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_blocked);
+        // A reboot has chosen its host, which may have no room for a copy beside the retired one.
+        let failed = view
+            .reboots()
+            .run
+            .as_ref()
+            .filter(|run| run.step == model::reboot::Step::Failed);
+        let failed = failed
+            .and_then(|run| run.queue.first())
+            .map(|host| &host.node);
+        let is_blocked = |member: &Member| {
+            self.report_of(member, now).is_some_and(|report| {
+                report.is_blocked
+                    || (failed == Some(&member.node)
+                        && report.snapshot.is_none()
+                        && !report.error.is_empty())
+            })
+        };
         kept.retain(|it| !round.needs_replacing(wanted, it) && !is_blocked(it));
         kept.sort_by_key(|it| !has_copy(it));
         kept.truncate(copies);

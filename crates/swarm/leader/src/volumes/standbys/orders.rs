@@ -140,6 +140,9 @@ impl Coordinator {
                         false => self.unconfirmed.remove(&member.id),
                     };
                 }
+                orders
+                    .superseded
+                    .extend(self.superseded(view, group, member, now));
                 orders.standbys.push(Standby {
                     primary: peer(view, ports, &member.id, group.node()),
                     term: state.term.clone(),

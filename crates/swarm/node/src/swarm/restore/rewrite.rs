@@ -197,12 +197,14 @@ fn rewrite_cluster(
         backups,
         mut volume_backups,
         mut receivers,
+        mut reboots,
         mut routing,
         // A token may have been rotated since the backup because it had leaked.
         worker_token: _,
         manager_token: _,
         mut tokens,
     } = saved;
+    reboots.restore(target.clone);
     if target.clone {
         // Nothing that opens the original opens the clone, and the clone does not reveal the original's unlock key.
         (users, trust, spec.unlock_key, spec.api_port) = Default::default();
@@ -249,6 +251,7 @@ fn rewrite_cluster(
         },
         volume_backups,
         receivers,
+        reboots,
         routing,
         worker_token: secret(),
         manager_token: secret(),
@@ -388,6 +391,7 @@ pub(super) mod tests {
             },
             trust: Default::default(),
             receivers: vec![Arc::default()],
+            reboots: Default::default(),
             backups: Backups {
                 schedule: Some(Schedule::default()),
                 ..Backups::default()

@@ -620,6 +620,7 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
                 backups,
                 volume_backups: Default::default(),
                 receivers: Vec::new(),
+                reboots: Default::default(),
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,

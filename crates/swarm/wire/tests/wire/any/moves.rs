@@ -69,9 +69,10 @@ pub fn volume_move() -> BoxedStrategy<Box<Move>> {
 }
 
 pub fn leftovers() -> BoxedStrategy<Vec<Leftover>> {
-    let one = (id(), id(), text(), text());
+    let one = (id(), id(), text(), text(), any::<bool>());
     vec(
-        one.prop_map(|(id, node, host, mark)| Leftover {
+        one.prop_map(|(id, node, host, mark, is_handed_over)| Leftover {
+            is_handed_over,
             id,
             node,
             host,

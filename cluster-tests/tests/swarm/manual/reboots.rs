@@ -1,0 +1,59 @@
+//! Runs the guide on reboots, on a manager and two workers.
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::Cluster;
+use cluster_tests::hosts::manual::Page;
+use cluster_tests::hosts::reboots::{ALLOWED, obey_during};
+
+use super::operations::{reader, until};
+
+#[test]
+fn the_guide_on_reboots_shows_what_its_commands_print() -> Result<()> {
+    let hosts = Cluster::builder()
+        .workers(2)
+        .host_args("m1", &ALLOWED)
+        .host_args("w1", &ALLOWED);
+    let cluster = hosts
+        .host_args("w2", &["--reboot-command", "exit 3"])
+        .start()?;
+    let (page, reader) = (Page::read("docs/guides/reboot.md")?, reader(&cluster)?);
+    reader.sh("starling swarm update --dispatcher-heartbeat 10s
+        starling node drain m1 w2
+        starling service create -d --name web --init busybox sleep 100000
+        starling service create -d --name db --init --label starling.standby=every=5s --mount source=data,target=/data busybox sleep 100000")?;
+    until(
+        &reader,
+        "starling service exec web.1 true && starling service exec db.1 touch /data/kept",
+    )?;
+    reader.sh("starling node activate w2")?;
+    until(&reader, "starling volume copies data | grep w2:standby")?;
+    let rebooted = obey_during(&cluster, || {
+        reader.completes(page)?;
+        let m1 = cluster.host("m1");
+        ensure!(m1.cli_words("node reboot --all --if-needed", &[])? == "No host needs a reboot.");
+        let refusal = m1.cli_refuses("node reboot m1", &[])?;
+        ensure!(
+            refusal.contains("without --accept-pause: the swarm has no quorum"),
+            "{refusal}"
+        );
+        let failure = m1.cli_refuses("node reboot w2", &[])?;
+        ensure!(
+            failure.contains("stopped at w2: its reboot-command has failed: exit code 3"),
+            "{failure}"
+        );
+        ensure!(
+            m1.api()
+                .get("/swarm/problems")?
+                .to_string()
+                .contains("reboot-failed")
+        );
+        reader.sh("starling node reboot --cancel; starling node reboot --window none")?;
+        // The only manager reboots itself, and completes the run afterwards.
+        m1.exec(&["touch", "/run/reboot-required"])?;
+        reader.sh("starling node reboot --window '* * * * *' --accept-pause")?;
+        until(&reader, "starling node reboot --status | grep 'm1: done'")?;
+        until(&reader, "starling service exec db.1 cat /data/kept")
+    })?;
+    ensure!(rebooted == ["w1", "m1"], "{rebooted:?}");
+    cluster.take_down()
+}

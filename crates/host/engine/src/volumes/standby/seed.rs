@@ -1,0 +1,120 @@
+//! Begins a standby copy from the old copies of its volumes on this host, so that its first round fetches only differences.
+//!
+//! This is a live round from this host to itself. It only reads the old copies, and makes no snapshot, so nothing of them
+//! can be promoted before the primary's hashes have confirmed it.
+
+use super::record::{Description, Record};
+use super::wire::{self, Header, Kind};
+use super::{receive, staging, step};
+use crate::engine::Engine;
+use crate::volumes::copies::RETIRED_LABEL;
+use crate::volumes::mirror::{BUFFER, Basis, Index};
+use crate::volumes::{Transfer, VolumeMark};
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter};
+use std::os::unix::net::UnixStream;
+
+fn serve(socket: &UnixStream, volumes: &[String], indexes: &[Index]) -> io::Result<()> {
+    let header = Header {
+        volumes: volumes
+            .iter()
+            .map(|name| (name.clone(), Description::default()))
+            .collect(),
+        term: String::new(),
+        taken_after: 0,
+        bytes: indexes.iter().map(|index| index.bytes).sum(),
+        listing_bytes: indexes.iter().map(|index| index.listing.len() as u64).sum(),
+    };
+    let (mut input, mut out) = (
+        BufReader::with_capacity(BUFFER, socket),
+        BufWriter::with_capacity(BUFFER, socket),
+    );
+    wire::expect(&mut input, Kind::Live as u64)?;
+    wire::send(
+        Kind::Live,
+        &header,
+        indexes,
+        &mut input,
+        &mut out,
+        &|| Ok(()),
+        &|| Ok(()),
+    )
+    .map_err(|error| wire::give_up(error, &mut out))
+}
+
+impl Engine {
+    /// The files of the copy that last was the volume here. The order to retire it may be on its way.
+    fn former_volume(&self, name: &str) -> Option<File> {
+        if matches!(self.volume_mark(name), Ok(VolumeMark::Marked(_)))
+            && let Ok(root) = File::open(self.0.volumes.directory(name).ok()?.join("_data"))
+        {
+            return Some(root);
+        }
+        let volumes = self.volumes().into_iter().map(|view| view.volume);
+        let retired = volumes.filter(|volume| {
+            // Anyone may set the label, but only the swarm writes a chain.
+            volume
+                .labels
+                .get(RETIRED_LABEL)
+                .is_some_and(|of| of == name)
+                && matches!(self.as_copy(volume), Ok(Some(copy)) if !copy.mark.is_empty())
+        });
+        let newest = retired
+            .max_by_key(|volume| volume.mountpoint.parent()?.metadata().ok()?.modified().ok())?;
+        File::open(newest.mountpoint).ok()
+    }
+
+    /// Does nothing if the copy has had a round, or this host lacks one of the volumes. This blocks.
+    ///
+    /// # Errors
+    /// When `transfer` is canceled, or on an I/O error. The first round then fetches whatever is missing.
+    pub fn seed_standby(
+        &self,
+        id: &str,
+        volumes: &[String],
+        transfer: &Transfer,
+    ) -> io::Result<()> {
+        let mut volumes = volumes.to_vec();
+        volumes.sort_unstable();
+        let (volumes, step) = (&volumes[..], || step(transfer));
+        self.0.volumes.standbys.change(id, |directory, progress| {
+            if Record::read_or_recover(directory)?.is_some_and(|record| record.round > 0) {
+                return Ok(());
+            }
+            let Some(roots) = volumes
+                .iter()
+                .map(|name| self.former_volume(name))
+                .collect::<Option<Vec<_>>>()
+            else {
+                return Ok(());
+            };
+            let indexes = volumes
+                .iter()
+                .zip(&roots)
+                .map(|(name, root)| Index::new(name, root, Basis::None, &step));
+            let indexes = indexes.collect::<io::Result<Vec<_>>>()?;
+            let bytes = indexes.iter().map(|index| index.bytes).sum();
+            disk::create_private_dir(&self.0.paths.standbys())?;
+            disk::create_private_dir(directory)?;
+            // A live round would take the reserves too.
+            staging::check_growth(Kind::Snapshot, &File::open(directory)?, bytes)?;
+            let (ours, theirs) = UnixStream::pair()?;
+            std::thread::scope(move |scope| {
+                // Its error arrives in the stream, and it ends when the socket is dropped.
+                std::thread::Builder::new()
+                    .spawn_scoped(scope, move || serve(&theirs, volumes, &indexes))?;
+                let round = receive::Round {
+                    kind: Kind::Live,
+                    directory,
+                    volumes,
+                    socket: &ours,
+                    transfer,
+                    step: &step,
+                };
+                round.run(progress)
+            })?;
+            tracing::info!(id, bytes, "began a standby copy from this host's old copy");
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,121 @@
+//! What becomes of a primary's volumes after a standby has taken over.
+
+use crate::snapshots::writer;
+use crate::standbys::{assert_fails, file, fresh, hosts, round};
+use crate::support::Host;
+use engine::{RoundOptions, Transfer};
+use std::fs;
+use std::os::unix::fs::FileExt as _;
+
+const NAMES: [&str; 2] = ["data", "logs"];
+
+fn last() -> RoundOptions {
+    RoundOptions {
+        has_stopped: true,
+        ..fresh()
+    }
+}
+
+fn retire(host: &Host, name: &str) -> String {
+    let retired = format!("{name}.retired-1");
+    assert!(host.engine().retire_volume(name, "old", &retired).unwrap());
+    retired
+}
+
+fn promote(host: &Host, id: &str, mark: &str) {
+    host.engine().reserve_standby(id, mark).unwrap();
+    for name in NAMES {
+        host.engine().install_copy(mark, name).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn it_fetches_only_the_differences_and_its_own_writes_stay_in_the_retired_copy() {
+    let (old, new, source) = hosts().await;
+    let change = |host: &Host, offset| {
+        fs::File::options()
+            .write(true)
+            .open(file(host, "data"))
+            .unwrap()
+            .write_all_at(b"changed", offset)
+            .unwrap()
+    };
+    fs::write(
+        file(&old, "data"),
+        Vec::from_iter((0..1_u32 << 20).flat_map(u32::to_be_bytes)),
+    )
+    .unwrap();
+    round(&source, &new, "one", fresh()).await.unwrap();
+    promote(&new, "one", "new");
+    change(&old, 0);
+    change(&new, 3 << 20);
+    // The other volume is not retired yet.
+    let retired = retire(&old, "data");
+    let names = NAMES.map(String::from);
+    old.engine()
+        .seed_standby("two", &names, &Transfer::default())
+        .unwrap();
+    assert_fails(
+        old.engine().reserve_standby("two", "back"),
+        "no complete copy",
+    );
+    let source = new.engine().standby_source(names.to_vec());
+    let bytes = round(&source, &old, "two", fresh()).await.unwrap();
+    assert!((1..100_000).contains(&bytes), "{bytes}");
+    // A restarted daemon tries again, which must not replace the snapshot.
+    old.engine()
+        .seed_standby("two", &names, &Transfer::default())
+        .unwrap();
+    retire(&old, "logs");
+    promote(&old, "two", "back");
+    assert!(fs::read(file(&old, "data")).unwrap() == fs::read(file(&new, "data")).unwrap());
+    assert!(!old.engine().remove_handed_over(&retired).unwrap());
+    assert!(
+        fs::read(file(&old, &retired))
+            .unwrap()
+            .starts_with(b"changed")
+    );
+}
+
+#[tokio::test]
+async fn only_a_retired_copy_that_is_as_its_last_round_left_it_is_removed() {
+    let (mut old, new, source) = hosts().await;
+    round(&source, &new, "one", last()).await.unwrap();
+    drop(source);
+    assert!(!old.engine().remove_handed_over("data").unwrap());
+    fs::write(file(&old, "logs"), "LOGS").unwrap();
+    let retired = NAMES.map(|name| retire(&old, name));
+    old.close();
+    old.open().await;
+    let has_times = rooted::has_reliable_times(fs::File::open(old.path("data")).unwrap()).unwrap();
+    assert_eq!(
+        retired
+            .each_ref()
+            .map(|name| old.engine().remove_handed_over(name).unwrap()),
+        [has_times, false]
+    );
+    assert_eq!(
+        retired.map(|name| file(&old, &name).exists()),
+        [!has_times, true]
+    );
+}
+
+#[tokio::test]
+async fn a_copy_stays_if_it_has_had_no_last_round_or_a_container_has_it() {
+    let (old, new, source) = hosts().await;
+    round(&source, &new, "one", fresh()).await.unwrap();
+    assert!(!old.path("data/volumes/data/last-round").exists());
+    round(&source, &new, "one", last()).await.unwrap();
+    let retired = retire(&old, "data");
+    let id = old
+        .engine()
+        .create(writer(&old, "reader", &retired, "true"))
+        .await
+        .unwrap();
+    assert!(!old.engine().remove_handed_over(&retired).unwrap());
+    old.engine().start(&id).await.unwrap();
+    assert!(
+        !old.path(&format!("data/volumes/{retired}/last-round"))
+            .exists()
+    );
+}

@@ -1,0 +1,131 @@
+//! The window.
+
+use super::*;
+use model::reboot::Window;
+
+fn window(cron: &str, seconds: u32) -> RebootWrite {
+    RebootWrite::SetWindow(Window {
+        cron: cron.into(),
+        length: SECOND * seconds,
+        options: OPTIONS,
+    })
+}
+
+/// The window has just opened, for the first time. `b` and `c` never stop asking, and `a` has no command.
+fn opened(seconds: u32) -> Site {
+    let mut site = Site::new();
+    site.hosts
+        .values_mut()
+        .for_each(|host| host.is_needed = true);
+    site.host("a").is_allowed = false;
+    let minute = (site.s.h.now.0 / 60_000_000_000 + 1) % 60;
+    assert_eq!(
+        site.ask(window(
+            &format!("CRON_TZ=Europe/Berlin {minute} * * * *"),
+            seconds
+        )),
+        ""
+    );
+    let Action::Sleep(Some(at)) = site.decide() else {
+        panic!("it does not wait for the window");
+    };
+    assert!(reboots::hosts_to_ask(&site.s.h.store, site.s.h.now).is_empty());
+    while site.s.h.now < at {
+        assert_eq!(site.s.h.store.reboots().run, None);
+        site.pass(1);
+    }
+    site
+}
+
+#[test]
+fn each_host_that_asks_and_allows_it_reboots_once_in_a_window() {
+    let mut site = opened(600);
+    site.pass(150);
+    assert_eq!((site.ordered.as_str(), site.run().done.len()), ("bc", 2));
+    assert_eq!(
+        site.decide(),
+        Action::Sleep(Some(site.s.h.now + SECOND * 30))
+    );
+    site.s.h.now = site.s.h.now + SECOND * 3600;
+    assert!(matches!(site.decide(), Action::Propose(_)));
+    site.hosts
+        .values_mut()
+        .for_each(|host| host.is_needed = false);
+    assert!(matches!(site.decide(), Action::Sleep(Some(_))));
+    site.ask(RebootWrite::RemoveWindow);
+    assert_eq!(site.decide(), Action::Sleep(None));
+}
+
+#[test]
+fn no_host_begins_after_the_window_or_after_a_cancellation_in_it() {
+    let mut short = opened(10);
+    short.pass(100);
+    assert_eq!(
+        (short.ordered.as_str(), short.run().step),
+        ("b", Step::Done)
+    );
+    let mut canceled = opened(600);
+    canceled.ask(RebootWrite::Cancel);
+    canceled.pass(40);
+    assert_eq!(
+        (canceled.ordered.as_str(), canceled.run().step),
+        ("", Step::Canceled)
+    );
+}
+
+#[test]
+fn a_failure_closes_the_window_until_it_is_cleared() {
+    let mut site = opened(600);
+    site.downtime = 70;
+    site.fails("it has not returned");
+    site.pass(30);
+    assert_eq!(site.decide(), Action::Sleep(None));
+    assert_eq!(site.ask(RebootWrite::Cancel), "");
+    assert!(matches!(site.decide(), Action::Sleep(Some(_))));
+    site.s.h.now = site.s.h.now + SECOND * 3600;
+    assert!(matches!(site.decide(), Action::Propose(_)));
+}
+
+#[test]
+fn invalid_requests_are_refused() {
+    let mut site = Site::new();
+    let begin = |nodes: &[&str], timeout| RebootWrite::Begin {
+        nodes: nodes.iter().copied().map(NodeId::from).collect(),
+        options: Options { timeout, ..OPTIONS },
+    };
+    for (write, start) in [
+        (window("at night", 60), "--window: \"at night\""),
+        (window("@every 1h", 60), "--window needs a time of day"),
+        (window(&"*".repeat(257), 60), "--window needs a time of day"),
+        (window("@daily", 9), "--window-length must"),
+        (begin(&["a"], SECOND), "--timeout must"),
+        (begin(&[], OPTIONS.timeout), "name from 1"),
+        (begin(&["x"], OPTIONS.timeout), "node x not found"),
+    ] {
+        let refusal = site.ask(write);
+        assert!(refusal.starts_with(start), "{refusal}");
+    }
+    let older = Swarm::with(AUTO)
+        .h
+        .execute(Write::Reboots(window("@daily", 60)));
+    assert!(
+        older
+            .unwrap_err()
+            .to_string()
+            .contains("upgrade all managers")
+    );
+}
+
+#[test]
+fn a_host_that_would_be_refused_comes_last() {
+    let mut site = opened(600);
+    site.host("a").is_allowed = true;
+    site.s
+        .h
+        .start(on(&mounting(&replicated("files", 1), "files", false), "c"));
+    site.pass(150);
+    assert_eq!(
+        (site.ordered.as_str(), site.run().step),
+        ("ba", Step::Failed)
+    );
+}

@@ -1,0 +1,158 @@
+//! Reboots hosts while this manager leads. [`leader::reboots`] decides each step.
+
+use crate::clock::wall;
+use crate::control::LocalControl;
+use crate::mailboxes;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use leader::reboots::{self, Action, Facts};
+use model::control::{ControlError, Found};
+use model::feature::Outdated;
+use model::reboot::{HostStatus, Order, Selection, Step};
+use model::{Feature, NodeId};
+use pki::random::OsIds;
+use std::time::{Duration, Instant};
+use store::Store;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::time::{sleep, timeout};
+
+/// How long a host has for its answer. A dry run must end before a follower repeats its query.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// The least time between two decisions of a run. It waits for hosts and standbys, whose news cause no event.
+const STEP_PAUSE: Duration = Duration::from_millis(250);
+/// The longest sleep before a window, so that a clock that is set does not make the swarm miss it.
+const LONGEST_SLEEP: Duration = Duration::from_secs(300);
+
+/// Runs until the manager stops.
+pub(crate) async fn run(here: LocalControl) {
+    here.while_leading(|| lead(&here).boxed()).await;
+}
+
+async fn lead(here: &LocalControl) {
+    let took_office = Instant::now();
+    loop {
+        let (revision, asked, is_checking) = {
+            let view = here.machine.view();
+            let is_checking = view
+                .reboots()
+                .current()
+                .is_some_and(|(run, _)| run.step == Step::Checking);
+            (
+                view.reboots().revision,
+                reboots::hosts_to_ask(&view, wall()),
+                is_checking,
+            )
+        };
+        let facts = gather(here, asked, took_office.elapsed()).await;
+        // The answers are those that this revision needs.
+        let decide = move |view: &Store| match view.reboots().revision == revision {
+            true => reboots::decide(view, &facts, &mut OsIds),
+            false => Action::Wait,
+        };
+        let began = Instant::now();
+        let action = match is_checking {
+            true => on_copy(here, decide).await.unwrap_or(Action::Wait),
+            false => decide(&here.machine.view()),
+        };
+        tokio::join!(
+            mailboxes::rest(began, STEP_PAUSE),
+            act(here, action, revision)
+        );
+    }
+}
+
+/// The next decision repeats whatever fails.
+async fn act(here: &LocalControl, action: Action, revision: u64) {
+    let is_unchanged = || here.machine.view().reboots().revision == revision;
+    match action {
+        Action::Wait => {}
+        Action::Propose(changes) => drop(here.driver.propose(changes).await),
+        Action::StepDown => {
+            // In a task of its own, because the end of the leadership cancels this one.
+            let raft = here.raft.clone();
+            drop(isolation::plain::spawn(async move { raft.step_down().await }).await);
+        }
+        Action::Order(node, order) => {
+            if here.raft.read_barrier().await.is_ok() && is_unchanged() {
+                ask(here, &node, Some(&order)).await;
+            }
+        }
+        Action::Sleep(until) => {
+            let mut events = here.machine.events();
+            let changed = async {
+                while is_unchanged() && !matches!(events.recv().await, Err(RecvError::Closed)) {}
+            };
+            let pause = until.map(|at| at.since(wall()).min(LONGEST_SLEEP));
+            tokio::select! {
+                () = changed => {}
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
+            }
+        }
+    }
+}
+
+async fn ask(here: &LocalControl, node: &NodeId, order: Option<&Order>) -> Option<HostStatus> {
+    here.machine
+        .view()
+        .node(node)
+        .filter(|node| node.has(Feature::Reboots))?;
+    let answer = here.sessions.ask_about_reboot(node, order)?;
+    timeout(ANSWER_LIMIT, answer).await.ok()?.ok()
+}
+
+async fn gather(here: &LocalControl, asked: Vec<NodeId>, in_office: Duration) -> Facts {
+    let answers = asked
+        .into_iter()
+        .map(|node| async { ask(here, &node, None).await.map(|status| (node, status)) });
+    let hosts = join_all(answers).await.into_iter().flatten().collect();
+    Facts {
+        now: wall(),
+        own: here.node.clone(),
+        in_office,
+        limits: here.driver.limits(),
+        voters: here.voters(),
+        standbys: here.standby_status(),
+        hosts,
+    }
+}
+
+/// Runs work that may take seconds, one at a time, without delaying the log.
+async fn on_copy<T: Send + 'static>(
+    here: &LocalControl,
+    work: impl FnOnce(&Store) -> T + Send + 'static,
+) -> Option<T> {
+    static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+    let turn = TURN.acquire().await;
+    let state = here.machine.view().clone();
+    let done = isolation::spawn_blocking(move || {
+        // The thread goes on if the caller leaves.
+        let _turn = turn;
+        work(&state)
+    });
+    done.await.ok()
+}
+
+/// Answers a dry run.
+pub(crate) async fn forecast(
+    here: &LocalControl,
+    selection: Selection,
+) -> Result<Found, ControlError> {
+    let all = {
+        let view = here.machine.view();
+        let outdated = (!view.has(Feature::Reboots))
+            .then(|| Outdated::SomeManager.refusal(Feature::Reboots.name()));
+        if let Some(why) = outdated.or_else(|| reboots::busy(&view)) {
+            return Err(ControlError::FailedPrecondition(why));
+        }
+        Vec::from_iter(view.nodes().map(|node| node.id.clone()))
+    };
+    let facts = gather(here, all, Duration::ZERO).await;
+    let reboots = on_copy(here, move |view| {
+        reboots::forecasts(view, &facts, &selection, &mut OsIds)
+    })
+    .await;
+    Ok(Found {
+        reboots: reboots.ok_or_else(|| ControlError::Internal(isolation::Panicked.to_string()))?,
+        ..Found::default()
+    })
+}
