@@ -75,7 +75,16 @@ pub(super) fn plot(results: &Results) -> String {
 fn section(results: &Results, rows: &[&Row], link: &str) -> String {
     let rounds = property(results, &Kind::BOTH, rows, |cell| cell.rounds().to_string());
     let cores = property(results, &Kind::BOTH, rows, |cell| cell.cores.to_string());
-    let caption = format!("Medians (ranges) of {rounds} rounds on {cores} cores; bold is better.");
+    let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
+    let model = info
+        .lines()
+        .find_map(|line| line.strip_prefix("model name")?.split_once(": "));
+    let processor = model
+        .map_or(std::env::consts::ARCH, |(_, name)| name)
+        .replace("(R)", "");
+    let caption = format!(
+        "Medians (ranges) of {rounds} rounds on {cores} cores ({processor}); bold is better."
+    );
     format!(
         "\n{caption}\n\n{}\n\n![All measurements]({link})\n\n",
         table(results, rows)
