@@ -486,3 +486,11 @@ fn a_rejected_task_does_not_wait_out_its_back_off_once_its_node_has_returned() {
     h.advance(Duration::from_secs(1));
     assert_eq!(h.placements(&id), "a:1");
 }
+
+#[test]
+fn an_update_of_the_swarm_adopts_no_volume_while_claims_stay_off() {
+    let mut harness = Harness::new(&["a"]);
+    harness.start(db(1));
+    harness.set_volume_claims(false).unwrap();
+    assert_eq!(harness.store.claims().len(), 0);
+}

@@ -176,7 +176,6 @@ fn a_volume_that_became_external_is_kept_despite_its_label() {
 
 #[test]
 fn a_failed_read_changes_nothing() {
-    let shop = running(DATA);
     for (args, read) in [
         ("up -d", "GET /containers/json"),
         ("up -d", "GET /containers/0"),
@@ -187,6 +186,8 @@ fn a_failed_read_changes_nothing() {
         ("down -v", "GET /networks"),
         ("down -v", "GET /volumes"),
     ] {
+        // A command that has failed leaves reads behind, one of which could take the next failure.
+        let shop = running(DATA);
         shop.fake().fail(read, 500);
         assert_eq!(shop.compose(args, 1, "injected failure"), NOTHING);
     }

@@ -144,6 +144,10 @@ fn images_that_the_target_has_lost_are_stored_again() {
     assert_eq!(failure.error, "the repository lacks image 1");
     case.h.skip(failure.retry_delay());
     assert_eq!(case.ordered(), "a");
+
+    // That backup brings no further check forward.
+    case.finish(&["1", "2"], "");
+    assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));
 }
 
 #[test]
