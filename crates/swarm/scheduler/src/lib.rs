@@ -3,6 +3,7 @@
 //! Tasks are scheduled in groups of one service and spec version. Nodes are ranked as in Docker: first the branch of
 //! the spread preferences with the fewest tasks of the service, then nodes without repeated recent failures of this
 //! version, then nodes with fewer tasks of the service, then nodes with fewer tasks in total, then by ID.
+//! Unlike in Docker, a task that is being replaced does not count, or an update could end with all tasks on one node.
 //! Running tasks are never moved; [`rebalance`] only reports which ones should be.
 //! A task with a claimed volume runs on that volume's node or waits. Its first placement creates the claim.
 //!

@@ -376,6 +376,29 @@ proptest! {
 }
 
 #[test]
+fn a_start_first_update_keeps_the_tasks_spread_evenly() {
+    for (nodes, each, parallelism) in [(2, 1, 1), (3, 1, 1), (3, 1, 2), (2, 2, 3), (3, 2, 0)] {
+        let mut h = Harness::with((0..nodes).map(labelled).collect());
+        // Ties go to the nodes with fewer tasks in all.
+        h.start(super::claims::on(&replicated("other", 4), "n0"));
+        let mode = Mode::Replicated {
+            replicas: Some(nodes as u64 * each),
+        };
+        let spec = |force| build_spec("web", &mode, &(None, force, parallelism, true, 0));
+        let id = h.start(spec(0));
+        h.update(&id, spec(1)).unwrap();
+        h.advance(Duration::from_secs(60));
+        assert!(
+            h.store
+                .tasks_of_service(&id)
+                .all(|task| task.is_wanted() == (task.spec.force_update == 1))
+        );
+        let counts = Vec::from_iter(h.store.nodes().map(|node| h.store.active_on(&id, &node.id)));
+        assert_eq!(counts, vec![each; nodes], "parallelism {parallelism}");
+    }
+}
+
+#[test]
 fn a_plan_omits_pending_work_of_other_services() {
     let needs_ssd = |name: &str| {
         changed(&replicated(name, 1), |task| {

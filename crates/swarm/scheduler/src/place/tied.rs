@@ -1,4 +1,5 @@
-//! Tasks whose placement depends on more than their template: on a volume claim, or on a predecessor that still runs.
+//! Tasks whose placement depends on more than their template: on a volume claim, or on an older task of their slot that
+//! still runs.
 //! They are placed one by one, by checking each candidate node.
 
 use super::{Group, Placer, assign};
@@ -39,6 +40,8 @@ struct Spread {
     counts: Vec<u64>,
     /// For each node, the predecessors whose replacement has no node yet, and may need that place.
     held: BTreeMap<NodeId, u64>,
+    /// For each node, the tasks that stop once their replacement runs (start-first). They count only for the limit.
+    overlapping: BTreeMap<NodeId, u64>,
 }
 
 impl Spread {
@@ -58,6 +61,10 @@ impl Spread {
 
     fn on(&self, node: &Node) -> u64 {
         self.nodes.get(&node.id).copied().unwrap_or(0)
+    }
+
+    fn overlapping_on(&self, node: &Node) -> u64 {
+        self.overlapping.get(&node.id).copied().unwrap_or(0)
     }
 
     /// The counts of the branches that a node is in, outermost first. It ends before the first branch without tasks,
@@ -94,7 +101,15 @@ impl<'a> Placer<'a> {
             });
         }
         let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
-        (predecessor.is_some() || !volumes.is_empty()).then_some(PlacementTies {
+        let overlaps = || {
+            task.node.is_none()
+                && self
+                    .view
+                    .tasks_in_slot(&task.service, &task.slot_key())
+                    .iter()
+                    .any(|old| old.is_wanted() && old.holds_resources())
+        };
+        (predecessor.is_some() || !volumes.is_empty() || overlaps()).then_some(PlacementTies {
             task,
             predecessor,
             volumes,
@@ -175,8 +190,14 @@ impl<'a> Placer<'a> {
             let wanted = || tasks.iter().filter(|task| task.is_wanted());
             let leaves = |old: &Task| wanted().any(|t| t.predecessor.as_ref() == Some(&old.id));
             let staying = wanted().filter(|task| task.holds_resources() && !leaves(task));
-            for node in staying.filter_map(|task| self.view.node(task.node.as_ref()?)) {
-                spread.add(demand, node, 1);
+            let newest = wanted().rfind(|task| task.may_run()).map(|task| &task.id);
+            for (task, node) in
+                staying.filter_map(|task| Some((task, self.view.node(task.node.as_ref()?)?)))
+            {
+                match newest == Some(&task.id) {
+                    true => spread.add(demand, node, 1),
+                    false => *spread.overlapping.entry(node.id.clone()).or_default() += 1,
+                }
             }
             let unplaced = wanted().filter(|task| task.node.is_none());
             let held = unplaced.filter_map(|task| self.view.predecessor(task)?.node.clone());
@@ -216,6 +237,8 @@ impl<'a> Placer<'a> {
                 failing.contains(&no),
                 spread.on(node),
                 old_node != Some(&node.id),
+                // On the host's network, two tasks would need the same port.
+                spread.overlapping_on(node),
                 host.usage.active,
                 &node.id,
             );
@@ -347,7 +370,7 @@ impl<'a> Placer<'a> {
             node,
             reserved: usage.reserved,
             generic: Some(&in_use),
-            of_service: spread.on(node) + held,
+            of_service: spread.on(node) + spread.overlapping_on(node) + held,
             ports_taken: self.index.ports_taken(self.view, no, &asked_ports),
         };
         let is_too_old = !ties.volumes.is_empty() && !node.has(Feature::Claims);
