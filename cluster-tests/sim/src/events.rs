@@ -113,8 +113,10 @@ pub(super) enum Event {
     Calm,
     /// The operator makes all nodes active again.
     ReactivateNodes,
-    /// The run is over.
+    /// The cluster must be at rest.
     End,
+    /// The next comparison with the answer of `swarm what-if`.
+    Observe(Box<crate::what_if::Rehearsal>),
 }
 
 /// A side of a session.

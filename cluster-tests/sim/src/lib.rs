@@ -7,7 +7,8 @@
 //! managers restart from old snapshots. What is fake: hosts, containers, the network, clocks.
 //!
 //! After each commit the safety rules of [`checks`] hold. After [`CALM`] faults and requests stop, and at
-//! [`END`] the cluster must have converged on the desired state of its services.
+//! [`END`] the cluster must have converged on the desired state of its services. One host then loses power, and the
+//! answer of `swarm what-if` must come true.
 #![forbid(unsafe_code)]
 
 mod checks;
@@ -34,6 +35,7 @@ mod slow;
 #[cfg(test)]
 mod tests;
 mod volumes;
+mod what_if;
 mod workload;
 mod world;
 
@@ -139,6 +141,10 @@ pub struct Summary {
     pub mistaken: u64,
     /// Floating addresses that a leader took from their holders.
     pub floated: u64,
+    /// Outages that ended as `swarm what-if` had predicted.
+    pub interrupted: u64,
+    /// Those that lasted as it had predicted.
+    pub stranded: u64,
 }
 
 impl std::ops::AddAssign<&Summary> for Summary {
@@ -182,6 +188,8 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.skipped += other.skipped;
         self.mistaken += other.mistaken;
         self.floated += other.floated;
+        self.interrupted += other.interrupted;
+        self.stranded += other.stranded;
     }
 }
 

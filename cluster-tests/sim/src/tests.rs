@@ -73,6 +73,8 @@ fn assert_all_events_occurred(total: &Summary) {
         total.skipped,
         total.mistaken,
         total.floated,
+        total.interrupted,
+        total.stranded,
         total.snapshots,
         total.unknown_committed,
         total.unknown_lost,

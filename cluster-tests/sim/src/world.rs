@@ -353,7 +353,11 @@ impl World {
             Event::Line { line } => self.perform(&line),
             Event::Calm => self.stop_faults(),
             Event::ReactivateNodes => self.reactivate_nodes(),
-            Event::End => self.end(),
+            Event::End => {
+                self.check_at_rest();
+                self.begin_rehearsal();
+            }
+            Event::Observe(rehearsal) => self.ended = self.observe(rehearsal),
         }
     }
 }

@@ -37,7 +37,7 @@ const SHOW_WAIT: Duration = Duration::from_secs(3);
 /// A command with one of these words changes nothing, so it is repeated until it shows the state that the page does.
 const READING: &[&str] = &[
     "ls", "ps", "services", "inspect", "show", "history", "logs", "doctor", "copies", "curl",
-    "wget",
+    "wget", "what-if",
 ];
 
 /// What differs between runs, and the text that stands for it in a comparison.

@@ -78,3 +78,82 @@ fn a_label_schedules_backups_whose_retention_outlasts_the_daemon() -> Result<()>
     ensure!(!warnings.contains("volume data"), "{warnings}");
     Ok(())
 }
+
+#[test]
+fn a_restore_test_that_is_canceled_or_loses_its_daemon_leaves_nothing_behind() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    let (target, passphrase) = (host.dir().join("target"), host.dir().join("passphrase"));
+    std::fs::create_dir(&target)?;
+    std::fs::write(&passphrase, "first")?;
+    host.cli_words(
+        &format!(
+            "volume backup target set {} --passphrase-file {}",
+            target.display(),
+            passphrase.display()
+        ),
+        &[],
+    )?;
+    let label = "starling.backup.verify=test $(id -u)$NAME = 7db && touch /data/begun && sleep $(cat /data/seconds)";
+    host.cli_words(
+        "run -d -v data:/data --name db -u 7 -e NAME=db -l",
+        &[label, IMAGE, "sleep", "1000000"],
+    )?;
+    let back_up = |seconds: u32| {
+        host.cli_words(
+            "exec -u 0 db sh -c",
+            &[&format!("chown 7 /data; echo {seconds} >/data/seconds")],
+        )?;
+        host.cli_words("volume backup create data", &[])
+    };
+    // Each container has a directory, also one that no list shows.
+    let has = |containers: usize, copies: usize| {
+        eventually(
+            &format!("{containers} containers and {copies} copies"),
+            DEADLINE,
+            || {
+                let list = |name: &str| {
+                    anyhow::Ok(Vec::from_iter(
+                        host.dir().join("data").join(name).read_dir()?.flatten(),
+                    ))
+                };
+                let (roots, areas) = (list("rootfs")?, list("snapshots")?);
+                ensure!(
+                    (roots.len(), areas.len()) == (containers, copies)
+                        && areas.iter().all(|it| it.path().join("0/begun").exists()),
+                    "{roots:?} {areas:?}"
+                );
+                Ok(())
+            },
+        )
+    };
+    back_up(1_000_000)?;
+    has(2, 1)?;
+    host.kill_daemon()?;
+    host.start()?;
+    has(2, 1)?;
+    back_up(0)?;
+    has(1, 0)?;
+    let said = host.cli_words("volume backup verify data", &[])?;
+    ensure!(said.contains("was restored"), "{said}");
+    has(1, 0)?;
+
+    std::fs::write(&passphrase, "correct horse battery staple")?;
+    host.cli_words(
+        "backup passphrase --passphrase-file",
+        &[&passphrase.display().to_string()],
+    )?;
+    let restored = || {
+        anyhow::Ok(
+            host.api().get("/volume-backups")?["Volumes"][0]["Backups"]["Checks"]["Restored"]
+                .clone(),
+        )
+    };
+    let before = restored()?;
+    host.kill_daemon()?;
+    host.start()?;
+    back_up(0)?;
+    ensure!(before.is_string() && restored()? == before);
+    assert_eq!(host.cli_words("volume backup cat data seconds", &[])?, "0");
+    Ok(())
+}

@@ -5,6 +5,7 @@ mod data;
 mod operations;
 mod operations_volumes;
 mod reboots;
+mod rehearsals;
 mod releases;
 mod sites;
 mod start;

@@ -8,7 +8,7 @@ use api_types::events::Event;
 use http::Response;
 use http_body_util::BodyExt;
 use model::actor::{Actor, UserRole};
-use model::volume::backup::BEFORE_LABEL;
+use model::volume::backup::COMMAND_LABELS;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -48,14 +48,18 @@ pub(crate) async fn trim(
     Ok(Response::from_parts(parts, json_bytes(&value)))
 }
 
-/// Removes all but the fields at these dotted paths, and the label that holds a command.
+fn is_command(label: &str) -> bool {
+    COMMAND_LABELS.contains(&label)
+}
+
+/// Removes all but the fields at these dotted paths, and the labels that hold commands.
 fn keep(value: &mut Value, paths: &[&str]) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(|item| keep(item, paths)),
         Value::Object(fields) => fields.retain(|name, field| {
             if paths.contains(&name.as_str()) {
                 if let ("Labels", Value::Object(labels)) = (name.as_str(), field) {
-                    labels.remove(BEFORE_LABEL);
+                    labels.retain(|key, _| !is_command(key));
                 }
                 return true;
             }
@@ -74,7 +78,7 @@ fn keep(value: &mut Value, paths: &[&str]) {
 pub(crate) fn admit_filters(actor: &Actor, filters: &Filters) -> Result<(), ApiError> {
     let mut hidden = ["volume", "annotation"].into_iter();
     let mut labels = filters.values("label");
-    let tests_command = labels.any(|it| it.split('=').next() == Some(BEFORE_LABEL));
+    let tests_command = labels.any(|it| it.split('=').next().is_some_and(is_command));
     let label = tests_command.then_some("label");
     match hidden.find(|name| filters.contains(name)).or(label) {
         Some(name) if actor.grant.role == UserRole::Monitor => {
@@ -96,9 +100,9 @@ pub(crate) fn event(mut event: Arc<Event>) -> Option<Arc<Event>> {
     if event.kind == crate::events::TASK {
         Arc::make_mut(&mut event).actor.attributes.remove("error");
     }
-    if event.actor.attributes.contains_key(BEFORE_LABEL) {
+    if event.actor.attributes.keys().any(|key| is_command(key)) {
         let attributes = &mut Arc::make_mut(&mut event).actor.attributes;
-        attributes.remove(BEFORE_LABEL);
+        attributes.retain(|key, _| !is_command(key));
     }
     (event.kind != "volume").then_some(event)
 }
@@ -107,6 +111,7 @@ pub(crate) fn event(mut event: Arc<Event>) -> Option<Arc<Event>> {
 mod tests {
     use super::*;
     use model::actor::Grant;
+    use model::volume::backup::{BEFORE_LABEL, VERIFY_LABEL};
     use serde_json::json;
 
     #[test]
@@ -118,7 +123,7 @@ mod tests {
                     path.rsplit('.')
                         .fold(labels, |it: Value, key| json!({key: it}))
                 };
-                let mut value = at(json!({BEFORE_LABEL: "psql", "a": "b"}));
+                let mut value = at(json!({BEFORE_LABEL: "psql", VERIFY_LABEL: "psql", "a": "b"}));
                 keep(&mut value, &paths);
                 assert_eq!(value, at(json!({"a": "b"})));
             }

@@ -2,7 +2,7 @@
 
 use super::{Hosts, VOLUME, exchange};
 use model::volume::backup::{
-    Location, News, Order, Phase, Progress, Report, Saved, Target, VolumeBackupChange,
+    CheckOutcome, Location, News, Order, Phase, Progress, Report, Saved, Target, VolumeBackupChange,
 };
 use store::Store;
 
@@ -22,6 +22,26 @@ pub(super) fn set_target(paused: bool) -> VolumeBackupChange {
 impl Hosts {
     /// One step of the work on the first volume of an order.
     pub(super) fn work_on_backup(&mut self, host: usize, order: Order, view: &Store) {
+        if let Order::Check { id, volumes, .. } = &order
+            && self.rng.chance(10)
+        {
+            let error = if self.goes_wrong(20) {
+                "the target is away"
+            } else {
+                ""
+            }
+            .into();
+            let (id, volume, news) = (
+                id.clone(),
+                volumes[0].name.clone(),
+                News::Checked(CheckOutcome {
+                    error,
+                    ..CheckOutcome::default()
+                }),
+            );
+            self.note("checked", host);
+            self.tell(host, exchange::News::Backup(Report { id, volume, news }));
+        }
         let Order::Volumes {
             id,
             volumes,
@@ -49,7 +69,7 @@ impl Hosts {
             _ if !may_snapshot => Phase::Stopping,
             None | Some(Phase::Preparing | Phase::Stopping) => Phase::Snapshot,
             Some(Phase::Snapshot) => Phase::Saving,
-            Some(Phase::Saving | Phase::Pruning) => Phase::Pruning,
+            Some(Phase::Saving | Phase::Pruning | Phase::Checking) => Phase::Pruning,
         };
         let failed = |error: &str| News::Ended {
             saved: None,

@@ -129,11 +129,18 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
             "echo bad | starling secret create bad -; starling volume backup create shop_data",
         )?;
         is_saved(&reader, "1 services, 1 secrets")?;
-        m2.crash()?;
+// The state and the backup that are restored are from before this.
+reader.follows(&backup, "Change the passphrase")?;
+ensure!(reader.sh("starling swarm backup inspect /mnt/backups --passphrase-file passphrase.txt").is_err());
+reader.sh("mv new.txt passphrase.txt; starling volume backup create shop_data")?;
+m2.crash()?;
         w1.crash()?;
         reader.follows(&restore, "If all hosts are lost")?;
         ensure!(m3.cli_words("secret ls -q", &[])?.trim().is_empty());
-        has_rows(m3, "shop_data", "good")
+has_rows(m3, "shop_data", "good")?;
+has(&m3.cli_refuses("volume backup create shop_data", &[])?, "passphrase of the destination was changed")?;
+reader.host = "m3".into();
+reader.sh("starling backup passphrase --passphrase-file passphrase.txt; starling volume backup create shop_data").map(drop)
     })?;
     [backup, volumes, restore]
         .into_iter()

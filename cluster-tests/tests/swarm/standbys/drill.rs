@@ -102,6 +102,44 @@ struct Cell {
 }
 
 impl Cell {
+    /// What `swarm what-if` says, which must name what the host's role stops.
+    fn predicted(swarm: &Swarm, victim: &Host, role: Role) -> Result<Cell> {
+        let answer = swarm.cli(&format!(
+            "swarm what-if --strict --format json {}",
+            victim.name()
+        ))?;
+        let answer: serde_json::Value = serde_json::from_str(&answer)?;
+        let effects = answer["Hosts"][0]["Effects"]
+            .as_array()
+            .context("no effects")?;
+        let expected: &[&str] = match role {
+            Role::Primary => &[DATABASE, "shop_db"],
+            Role::Leader => &[UPLOADS, "shop_web", "shop.internal"],
+            _ => &[],
+        };
+        let names = effects
+            .iter()
+            .filter(|effect| effect["Kind"] != "address")
+            .map(|effect| &effect["Name"]);
+        ensure!(names.eq(expected), "{answer}");
+        let longest = |of_volumes: bool| {
+            let effects = effects
+                .iter()
+                .filter(|effect| (effect["Kind"] == "volume") == of_volumes);
+            Duration::from_secs(
+                effects
+                    .filter_map(|effect| effect["Seconds"].as_u64())
+                    .max()
+                    .unwrap_or(0),
+            )
+        };
+        Ok(Cell {
+            outage: longest(false),
+            loss: longest(true),
+            problems: BTreeSet::new(),
+        })
+    }
+
     fn read(fault: Fault, role: Role) -> Result<Cell> {
         let fault = match fault {
             Fault::PowerCut => "Power cut",
@@ -148,6 +186,7 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
         Shop::deploy(&swarm, role == Role::Holder, fault == Fault::Unplugged)
     })?;
     let client = Client::new(&shop, role == Role::Holder);
+    let mut predicted = None;
     let (run, victim) = client.writing(|| {
         let (primary, standby) = story.step("the standby has the first rows", || {
             client.writes_again()?;
@@ -166,6 +205,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
             Role::Leader => swarm.primary(UPLOADS)?,
         };
         let has_volume = matches!(role, Role::Primary | Role::Leader);
+        if fault == Fault::PowerCut {
+            predicted = Some(Cell::predicted(&swarm, victim, role)?);
+        }
         story.step(&format!("{} fails", victim.name()), || match role {
             Role::All => restart_all(&swarm, primary, standby, &client),
             _ => cause(&swarm, fault, victim),
@@ -195,6 +237,11 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
         "the outage and the loss are within the cell's limits",
         || judge(&cell, &run, &client, &format!("{fault:?}, {role:?}")),
     )?;
+    if let Some(cell) = &predicted {
+        story.step("they are within those of `swarm what-if`", || {
+            judge(cell, &run, &client, "predicted")
+        })?;
+    }
     story.step("only lost writes still need a person", || {
         let lasting = cell
             .problems

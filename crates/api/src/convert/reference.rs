@@ -1,7 +1,7 @@
 //! Generates the manual's lists of labels and of problems, and tests that the committed pages have them.
 
 use super::own_labels::OWN;
-use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL};
+use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL, VERIFY_LABEL};
 
 const REGENERATE: &str = "STARLING_REWRITE=1 scripts/check api reference";
 
@@ -15,6 +15,7 @@ const DESCRIBED: &[(&str, &str, &str)] = &[
     (model::service::STOP_DELAY_LABEL, "20s",
         "Keeps a replaced task [running for that long](../concepts/services.md#stop-delay)."),
     (BACKUP_LABEL, "every=1h,keep-last=24", "[Backs up](volume-backups.md#labels) the volumes that it writes to."),
+    (VERIFY_LABEL, "test -s /data/dump.sql", "Must succeed on a [restored copy](backup-checks.md#restore-tests) of its volumes."),
     (SNAPSHOT_LABEL, "mode=freeze,max-pause=5s", "Says how writers are held during a [snapshot](volume-backups.md#snapshots)."),
     (BEFORE_LABEL, "pg_dump -f /data/dump.sql", "Runs this command in a task before the snapshot of each backup."),
     (model::volume::standby::STANDBY_LABEL, "every=1m,failover=auto", "Keeps [copies of its volumes](standbys.md) on other nodes."),

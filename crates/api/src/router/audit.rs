@@ -37,7 +37,9 @@ const CONTAINER_ACCESS: [&str; 6] = [
     "container.export",
 ];
 /// Requests that read or replace the files of a volume. Their handlers may forward them to the volume's node.
-const VOLUME_ACCESS: [&str; 4] = [
+const VOLUME_ACCESS: [&str; 6] = [
+    "volume.list_backup_files",
+    "volume.read_backup_file",
     "volume.export",
     "volume.import",
     "volume.reinstate",

@@ -37,6 +37,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "system.disk_usage"
         | "swarm.doctor"
         | "swarm.reboots"
+        | "swarm.what_if"
         | "address.list"
         | "router.counters"
         | "volume.backups"
@@ -141,6 +142,7 @@ mod tests {
         -v- GET /swarm/backup/states
         -v- GET /swarm/doctor
         -vd GET /swarm/problems
+        -v- GET /swarm/what-if
         -v- GET /swarm/reboots
         -vd GET /routes
         -vd GET /routes/ca

@@ -8,7 +8,7 @@ use crate::routes::moves;
 use crate::routes::reinstate;
 use crate::routes::stacks;
 use crate::routes::users;
-use crate::routes::volume_backups::{self, maintain, read, restore};
+use crate::routes::volume_backups::{self, files, keep, maintain, read, restore};
 use crate::routes::{addresses, problems, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
@@ -16,12 +16,12 @@ use crate::routes::{
     network_endpoints, networks, node_engine, nodes, secrets_and_configs, service_actions,
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
-use crate::routes::{notify, reboots};
+use crate::routes::{notify, reboots, what_if};
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
 use model::backup::BackupChange::{RemoveSchedule, RunNow, Saved};
-use model::volume::backup::VolumeBackupChange::{Cancel, Request};
+use model::volume::backup::VolumeBackupChange::{Cancel, Request, RequestCheck};
 
 macro_rules! routes {
     ($($method:ident $path:literal $name:literal $action:ident $resource:ident $access:ident
@@ -153,6 +153,15 @@ pub(super) static ROUTES: &[Route] = routes! {
         |call, name| volume_backups::change(call, Request(name.into())).await;
     DELETE "/volume-backups/{name}/run"     "volume.cancel_backup"        Write Volume Client
         |call, name| volume_backups::change(call, Cancel(name.into())).await;
+    POST   "/volume-backups/passphrase"     "volume.change_backup_passphrase" Write Volume Client
+        |call| volume_backups::setup::change_passphrase(call).await;
+    POST   "/volume-backups/{name}/verify"  "volume.verify_backups"       Write Volume Client
+        |call, name| volume_backups::change(call, RequestCheck(name.into())).await;
+    POST   "/volume-backups/{name}/hold"    "volume.hold_backups"         Write Volume Client |call, name| keep::hold(call, name, true).await;
+    DELETE "/volume-backups/{name}/hold"    "volume.release_backups"      Write Volume Client |call, name| keep::hold(call, name, false).await;
+    POST   "/volume-backups/{name}/removal" "volume.remove_backups"       Write Volume Client |call, name| keep::remove(call, name).await;
+    GET    "/volume-backups/{name}/files"   "volume.list_backup_files"    Read  Volume Client |call, name| files::list(call, name).await;
+    GET    "/volume-backups/{name}/content" "volume.read_backup_file"     Read  Volume Client |call, name| files::content(call, name).await;
     GET    "/volume-backups/{name}/list"    "volume.list_backups"         Read  Volume Client |call, name| read::list(call, name).await;
     POST   "/volume-backups/{name}/check"   "volume.check_backups"        Read  Volume Client
         |call, name| maintain::run(call, name, maintain::Action::Check).await;
@@ -193,6 +202,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/swarm/restore"             "swarm.restore_status"  Read  Swarm Client |call| backup::restore_status(call).await;
     GET    "/swarm/doctor"        "swarm.doctor"       Read  Swarm Client |call| doctor::examine(call).await;
     GET    "/swarm/problems"      "swarm.problems"     Read  Swarm Client |call| problems::list(call).await;
+    GET    "/swarm/what-if"       "swarm.what_if"      Read  Swarm Client |call| what_if::answer(call).await;
     GET    "/swarm/reboots"        "swarm.reboots"              Read  Swarm Client |call| reboots::status(call).await;
     POST   "/swarm/reboots"        "swarm.reboot"               Write Swarm Client |call| reboots::begin(call).await;
     DELETE "/swarm/reboots"        "swarm.cancel_reboots"       Write Swarm Client |call| reboots::cancel(call).await;

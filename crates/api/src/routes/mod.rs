@@ -50,3 +50,4 @@ pub(crate) mod users;
 pub(crate) mod volume_archives;
 pub(crate) mod volume_backups;
 pub(crate) mod volumes;
+pub(crate) mod what_if;

@@ -86,6 +86,7 @@ fn spec_of(
 /// Route `stack.deploy`: Removes, creates and updates services of a stack, all or none, and records a revision.
 /// - Query `resolveImage` (`bool`): Looks up again which images the names mean on the manager.
 /// - Query `dryRun` (`bool`): Only checks the request. The routes of the services predict the effects.
+/// - Query `whatIf` (`bool`): With `dryRun`, also predicts whether the loss of a host would do more harm afterwards.
 /// - Body (`stack::StackDeployRequest`)
 /// - Response 200 (`stack::StackDeployResponse`)
 /// - Response 501 (`ErrorResponse`): A manager runs an older version, or the stack is too large for a revision.
@@ -155,8 +156,23 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
     };
     let write = write(name, request.after, StackAction::Deploy(plan));
     if dry_run {
+        let (mut warnings, mut worse) = (planned(api, write.clone()).await?.notes, None);
+        if call.query.boolean("whatIf")? {
+            match super::what_if::ask(
+                api,
+                Query::WorseAfter(Arc::clone(&api.actor), Box::new(write)),
+            )
+            .await
+            {
+                Ok(answer) => worse = answer,
+                Err(error) => warnings.push(format!(
+                    "WARNING: the loss of a host cannot be predicted: {error}"
+                )),
+            }
+        }
         return Ok(json(&sent::StackDeployResponse {
-            warnings: planned(api, write).await?.notes,
+            warnings,
+            worse,
             ..Default::default()
         }));
     }
@@ -183,6 +199,7 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
         }
     }
     Ok(json(&sent::StackDeployResponse {
+        worse: None,
         warnings,
         revision: shown::recorded(&stack, request.after),
         services: results.into_iter().map(|it| it.0).collect(),

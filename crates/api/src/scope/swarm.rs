@@ -12,7 +12,7 @@ use model::cluster::{Cluster, LabelledToken, RootCa, UnlockKey};
 use model::control::{ControlError, Found, Query, Selector, Write, WriteRequest, Written};
 use model::logs::{LogMessage, LogOptions, LogSelector};
 use model::trust::Endorsement;
-use model::{Actor, Claim, Node, NodeId};
+use model::{Actor, Node, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,6 +77,8 @@ impl Swarm for Scoped {
             Query::Problems(_) => {
                 query = Query::Problems(Some(self.actor.grant.stacks.iter().cloned().collect()))
             }
+            // The leader confines it, before it applies the limits.
+            Query::WorseAfter(..) => {}
             Query::Claims => names = self.service_names().await?,
             Query::Plan(_, write) => {
                 names = self.service_names().await?;
@@ -119,12 +121,19 @@ impl Swarm for Scoped {
             .secrets_and_configs
             .retain(|it| access::sees(grant, &it.spec.labels));
         found.claims.retain(|it| names.contains(&it.service));
-        let has_failed = |it: &Claim| it.backups.as_ref().is_some_and(|it| it.failure.is_some());
-        for claim in found.claims.iter_mut().filter(|it| has_failed(it)) {
-            // The reason may name the bucket, or a path of the host.
-            let backups = Arc::make_mut(claim).backups.as_mut();
-            if let Some(failure) = backups.and_then(|it| it.failure.as_mut()) {
-                failure.error = "ask an admin to run 'starling volume backup ls'".into();
+        for backups in found
+            .claims
+            .iter_mut()
+            .filter_map(|it| Arc::make_mut(it).backups.as_deref_mut())
+        {
+            // A reason may name the bucket or a path of the host, or have the output of someone else's command.
+            let reasons = backups
+                .failure
+                .iter_mut()
+                .map(|it| &mut it.error)
+                .chain([&mut backups.damage, &mut backups.checks.error]);
+            for reason in reasons.filter(|reason| !reason.is_empty()) {
+                *reason = "ask an admin to run 'starling volume backup ls'".into();
             }
         }
         super::standbys::confine(&mut found);

@@ -194,6 +194,10 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
             &node,
             model::volume::claim::ClaimState::Marked,
         );
+        let backups = claim.backups.get_or_insert_default();
+        backups.failure.get_or_insert_default().error = "s3://bank is full".into();
+        backups.damage = "s3://bank is damaged".into();
+        backups.checks.error = "the command of bank_x has failed".into();
         let standbys = claim.standbys.get_or_insert_default();
         standbys.policy.copies = 1;
         standbys.volumes = vec!["bank_claimed".into(), "shop_claimed".into()];
@@ -221,6 +225,7 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
         "{list}"
     );
     assert!(list.contains(r#""Shortage":"ask an admin"#), "{list}");
+    assert_eq!(list.matches("volume backup ls").count(), 3, "{list}");
     server
         .post("/swarm/claims/shop_claimed/failover", json!({}))
         .await

@@ -472,7 +472,12 @@ impl FakeState {
                 found.nodes.clone_from(&self.nodes);
             }
             Query::Plan(..) => found.plan = Some(plan()),
-            Query::Audit | Query::TestReceiver(_) | Query::Reboots(_) | Query::Images(_) => {}
+            Query::Audit
+            | Query::TestReceiver(_)
+            | Query::Reboots(_)
+            | Query::WhatIf(_)
+            | Query::WorseAfter(..)
+            | Query::Images(_) => {}
             Query::Routes => found.routes.clone_from(&self.routes),
             Query::Problems(_) => {
                 let held = self

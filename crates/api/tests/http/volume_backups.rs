@@ -96,6 +96,37 @@ impl VolumeBackups for Fake {
     async fn read(&self, _: Access, _: String) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
         unreachable!("there is no engine to read it")
     }
+    async fn read_path(
+        &self,
+        _: Access,
+        _: String,
+        _: String,
+        _: bool,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+        unreachable!("only refusals are tested")
+    }
+    async fn files(
+        &self,
+        _: Access,
+        _: String,
+        _: String,
+    ) -> Result<api_types::volume_backup::Files, Error> {
+        unreachable!("only refusals are tested")
+    }
+    async fn hold(&self, _: Access, _: Vec<String>, _: bool) -> Result<(), Error> {
+        unreachable!("only refusals are tested")
+    }
+    async fn forget(&self, _: Access, _: Vec<String>, _: OnProgress) -> Result<(), Error> {
+        unreachable!("only refusals are tested")
+    }
+    async fn add_passphrase(
+        &self,
+        _: Target,
+        _: KeyBytes,
+        _: &str,
+    ) -> Result<api::backend::NewKeys, Error> {
+        unreachable!("only refusals are tested")
+    }
     fn local_target(&self) -> Result<Option<Target>, Error> {
         Ok(self.state().backups.target.clone())
     }
@@ -480,5 +511,43 @@ async fn the_key_of_the_state_reaches_only_the_log() {
     ] {
         let path = format!("/volume-backups/{path}");
         server.post(&path, json!({})).await.expect(400);
+    }
+}
+
+#[tokio::test]
+async fn older_nodes_and_clones_rule_out_holds_removals_and_a_new_passphrase() {
+    let (server, fake) = swarm().await;
+    for why in ["upgrade", "clone"] {
+        for path in [
+            "data/hold?ids=ab12ab12",
+            "data/removal?ids=ab12ab12",
+            "passphrase",
+        ] {
+            let answer = server
+                .post(
+                    &format!("/volume-backups/{path}"),
+                    json!({"Passphrase": "sixteen letters."}),
+                )
+                .await;
+            let text = answer.expect(409).text();
+            assert!(text.contains(why), "{text}");
+        }
+        let mut state = fake.state();
+        let cluster = Arc::make_mut(state.cluster.as_mut().expect("a cluster"));
+        cluster
+            .volume_backups
+            .target
+            .as_mut()
+            .expect("a target")
+            .paused = true;
+    }
+    for path in ["data/removal", "data/removal?ids=ab12", "passphrase"] {
+        server
+            .post(
+                &format!("/volume-backups/{path}"),
+                json!({"Passphrase": "short"}),
+            )
+            .await
+            .expect(400);
     }
 }

@@ -1,9 +1,9 @@
 //! `backup`: one destination and one passphrase for the backups of volumes and of the swarm's state.
 
 use crate::swarm::{print, schedule};
-use crate::volume::backup::target::SetArgs;
+use crate::volume::backup::target::{SetArgs, read_passphrase};
 use api_types::backup::{SavedState, Setup};
-use api_types::volume_backup::Overview;
+use api_types::volume_backup::{NewPassphrase, Overview};
 use clap::Subcommand;
 use client::{BoxedFuture, Error, Result};
 use console::listing::{Format, Layout, row};
@@ -63,6 +63,15 @@ pub enum BackupCommand {
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
     },
+    /// Change the passphrase of all backups in the destination
+    #[command(
+        after_help = "The old passphrase is not needed. If this is interrupted, repeat it with the same new one.\nThe data keeps its keys, so after a break-in use 'backup set' with a new folder instead.\n\nExample:\n  starling backup passphrase --passphrase-file new.txt"
+    )]
+    Passphrase {
+        /// Take the new passphrase from this file, or from STDIN
+        #[arg(long, value_name = "FILE|-")]
+        passphrase_file: std::path::PathBuf,
+    },
     /// End the backups to the destination; those that are stored stay
     #[command(visible_alias = "remove")]
     Rm,
@@ -75,6 +84,9 @@ pub fn run<'a>(session: &'a mut Session, command: &'a BackupCommand) -> BoxedFut
             BackupCommand::Set { target, every } => set(session, target, *every).await,
             BackupCommand::Show { format } => show(session, format.as_deref()).await,
             BackupCommand::Ls { format } => list(session, format.clone()).await,
+            BackupCommand::Passphrase { passphrase_file } => {
+                change_passphrase(session, passphrase_file).await
+            }
             BackupCommand::Rm => remove(session).await,
         }
     })
@@ -105,6 +117,20 @@ async fn set(session: &mut Session, args: &SetArgs, every: i64) -> Result<()> {
         setup.target.destination
     ))?;
     schedule::report_run(session, None).await
+}
+
+async fn change_passphrase(session: &mut Session, file: &std::path::Path) -> Result<()> {
+    let new = NewPassphrase {
+        passphrase: read_passphrase(file)?.into(),
+    };
+    session
+        .client
+        .post("/volume-backups/passphrase", &[], Some(&new))
+        .await
+        .map_err(unless_older)?;
+    session
+        .console
+        .line("All backups have the new passphrase. Keep it elsewhere: a restore needs it.")
 }
 
 async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {

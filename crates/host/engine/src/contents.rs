@@ -18,7 +18,7 @@ mod walk;
 pub use archive::{CopyIn, PathStat, TarStream};
 pub use changes::{Change, ChangeKind};
 pub use volume::VolumeImport;
-pub(crate) use volume::refuse_device;
+pub(crate) use volume::{refuse_device, unpack};
 pub use walk::size_below;
 pub(crate) use walk::usage_below;
 

@@ -113,7 +113,9 @@ pub use volumes::{
     ANONYMOUS_LABEL, LOCAL_DRIVER, Pruned, Volume, VolumeEvent, VolumeMark, VolumeRequest,
     VolumeView,
 };
-pub use volumes::{IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, Snapshot, Transfer};
+pub use volumes::{
+    IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer,
+};
 pub use volumes::{
     ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
 };

@@ -27,7 +27,7 @@ pub use mark::VolumeMark;
 pub use mirror::Transfer;
 pub use older::IncomingVolume;
 pub(crate) use snapshot::Pauses;
-pub use snapshot::{PreparedSnapshot, Snapshot};
+pub use snapshot::{PreparedSnapshot, RestoreTest, Snapshot};
 pub use standby::{
     IncomingCopy, MoveSource, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot,
     StandbySource,

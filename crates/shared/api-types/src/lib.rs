@@ -43,6 +43,7 @@ pub mod usage;
 pub mod user;
 pub mod volume;
 pub mod volume_backup;
+pub mod what_if;
 
 pub use decode::{DecodeError, from_json, from_value, parse_json};
 pub use filters::Filters;

@@ -96,6 +96,8 @@ go_json! {
         services: Vec<StackServiceWritten> = "Services",
         /// Those about the services that the request leaves unchanged; in a dry run, what those of single services miss.
         warnings: Vec<String> = "Warnings" omitempty,
+        /// Only with `whatIf`: the effects of losing a host that the deploy adds or worsens.
+        worse: Option<crate::what_if::WhatIf> = "Worse" omitempty,
     }
 
     /// A service that a deploy has created or updated.

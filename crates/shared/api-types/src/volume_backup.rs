@@ -64,13 +64,56 @@ go_json! {
         next_run: Option<Timestamp> = "NextRun" omitempty,
         /// Whether the schedule has been missed.
         overdue: bool = "Overdue" omitempty,
+        /// Absent until a check has a schedule, a request or a result.
+        checks: Option<Checks> = "Checks" omitempty,
+        /// The ID of a backup that is held because the volume has suddenly shrunk since.
+        shrunk_from: String = "ShrunkFrom" omitempty,
+    }
+
+    /// The scheduled checks and restore tests of a volume's backups.
+    pub struct Checks {
+        /// Whether a user has asked for one that has not begun.
+        requested: bool = "Requested" omitempty,
+        /// When the last one that passed began.
+        passed: Option<Timestamp> = "Passed" omitempty,
+        /// The same for the last one in which the label's command succeeded on a restored copy.
+        restored: Option<Timestamp> = "Restored" omitempty,
+        /// Why one has failed since.
+        error: String = "Error" omitempty,
+        next: Option<Timestamp> = "Next" omitempty,
+        overdue: bool = "Overdue" omitempty,
+    }
+
+    /// What a backup has at a path.
+    pub struct Files {
+        backup: Backup = "Backup",
+        /// What to know about the choice of that backup.
+        warnings: Vec<String> = "Warnings" omitempty,
+        /// The entries of a directory, or the one file.
+        files: Vec<File> = "Files",
+        /// The number of further entries.
+        omitted: u64 = "Omitted" omitempty,
+    }
+
+    /// A file in a backup.
+    pub struct File {
+        name: String = "Name",
+        /// `file`, `directory`, `symlink` or `special`.
+        kind: String = "Type",
+        size: u64 = "Size",
+        modified: Timestamp = "Modified",
+    }
+
+    /// The passphrase that replaces a target's.
+    pub struct NewPassphrase {
+        passphrase: Hidden = "Passphrase",
     }
 
     /// A backup in progress.
     pub struct Run {
         id: String = "ID",
         began: Timestamp = "Began",
-        /// `preparing`, `stopping`, `snapshot`, `saving` or `pruning`.
+        /// `preparing`, `stopping`, `snapshot`, `saving` or `pruning`; `checking` if it is a check.
         phase: String = "Phase",
         /// The bytes that the phase has read, of `Total` if that is known.
         bytes: u64 = "Bytes",
@@ -117,6 +160,8 @@ go_json! {
         swarm: String = "Swarm" omitempty,
         /// Its snapshot file cannot be read, so only its ID is known. Only with `damaged=1`.
         damaged: bool = "Damaged" omitempty,
+        /// Why nothing may delete it, if so: `manual`, or `shrunk` if the next one was much smaller.
+        hold: String = "Hold" omitempty,
         /// The volume's labels; only in lists.
         labels: StringMap = "Labels" omitempty,
     }
@@ -139,7 +184,7 @@ go_json! {
         error: String = "Error" omitempty,
         /// A check or a repair has failed because the repository is damaged.
         damaged: bool = "Damaged" omitempty,
-        /// The IDs of the backups that a repair has deleted.
+        /// The IDs of the backups that a repair or a removal has deleted.
         deleted: Vec<String> = "Deleted" omitempty,
         /// The claim of a restored volume, with `Done`.
         imported: Option<VolumeImported> = "Imported" omitempty,

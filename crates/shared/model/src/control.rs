@@ -269,6 +269,10 @@ pub enum Query {
     TestReceiver(String),
     /// A dry run of reboots, for which the hosts are asked; answers [`Found::reboots`].
     Reboots(crate::reboot::Selection),
+    /// What the loss of this host would do, or that of each; answers [`Found::what_if`].
+    WhatIf(Option<NodeId>),
+    /// The effects of losing a host that this write would add or worsen; answers [`Found::what_if`].
+    WorseAfter(Arc<crate::Actor>, Box<Write>),
     /// A dry run of a write; answers [`Found::plan`]. Only [`Write::CreateService`],
     /// [`Write::UpdateService`], [`Write::RollbackService`], [`Write::Rebalance`] and [`Write::UpdateNode`] can be
     /// planned.
@@ -342,6 +346,8 @@ pub struct Found {
     pub plan: Option<WritePlan>,
     /// The hosts to reboot, in the best order.
     pub reboots: Vec<crate::reboot::Forecast>,
+    /// What the loss of hosts would do.
+    pub what_if: Option<crate::what_if::WhatIf>,
     /// The problems found between hosts.
     pub diagnosis: Option<Diagnosis>,
     /// What needs a person.

@@ -116,12 +116,19 @@ impl Write {
             }
             Write::VolumeBackups(change) => {
                 let (verb, volume) = match change {
+                    VolumeBackupChange::SetTarget(target) if !target.wrapping_key.0.is_empty() => {
+                        let plain = Write::VolumeBackups(VolumeBackupChange::SetTarget(Box::default()));
+                        return WriteDescription { action: plain.describe().action, target: Name(""), feature: Some(Feature::NewPassphrase) };
+                    }
                     VolumeBackupChange::SetTarget(_) => ("set_backup_target", ""),
                     VolumeBackupChange::RemoveTarget => ("remove_backup_target", ""),
                     VolumeBackupChange::Request(volume) => ("backup", volume.as_str()),
                     VolumeBackupChange::Cancel(volume) => ("cancel_backup", volume.as_str()),
                     VolumeBackupChange::Checked { volume, .. } => {
                         return WriteDescription { action: None, target: Name(volume), feature: Some(Feature::BackupChecks) };
+                    }
+                    VolumeBackupChange::RequestCheck(volume) | VolumeBackupChange::Reviewed { volume, .. } => {
+                        return WriteDescription { action: None, target: Name(volume), feature: Some(Feature::BackupGuards) };
                     }
                     // No client may send the others.
                     _ => return WriteDescription { action: None, target: Name(""), feature: Some(VolumeBackups) },

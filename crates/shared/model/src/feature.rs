@@ -137,6 +137,9 @@ features! {
     Reinstatement:    "'starling volume use'",                V0_5, OwnNode;
     Reboots:          "'starling node reboot'",               V0_5, Managers | OwnNode;
     LastRounds:       "the record of last rounds",            V0_5, Managers;
+    WhatIf:           "'starling swarm what-if'",             V0_5, Managers;
+    BackupGuards:     "scheduled checks, holds and keep-within", V0_5, Managers | OwnNode;
+    NewPassphrase:    "'starling backup passphrase'",         V0_5, Managers | AllNodes;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -47,6 +47,7 @@ pub mod trust;
 pub mod user;
 pub mod validate;
 pub mod volume;
+pub mod what_if;
 
 pub use actor::Actor;
 pub use change::{Change, NewTask, Proposal, Refusal};

@@ -1,10 +1,10 @@
 //! The labels of volumes. The scheduler confines those of a marked template to the volumes that the stack owns.
 //!
-//! Setting the command that runs before each snapshot is like `exec`, so the same tasks are open to it.
+//! Setting a command for snapshots or restore tests is like `exec`, so the same tasks are open to it.
 
 use crate::{Verdict, references, require, service, volumes};
 use model::actor::Grant;
-use model::volume::backup::BEFORE_LABEL;
+use model::volume::backup::COMMAND_LABELS;
 use model::volume::labels::is_volume_label;
 use model::{Service, ServiceSpec};
 use std::collections::BTreeSet;
@@ -54,10 +54,13 @@ pub(crate) fn command(
     old: Option<&Service>,
     spec: &ServiceSpec,
 ) -> Verdict {
-    let command = spec.labels.get(BEFORE_LABEL);
-    if command.is_none() || old.is_some_and(|it| it.spec.labels.get(BEFORE_LABEL) == command) {
+    let is_new = |key: &&str| {
+        let command = spec.labels.get(*key);
+        command.is_some() && old.is_none_or(|it| it.spec.labels.get(*key) != command)
+    };
+    let Some(label) = COMMAND_LABELS.into_iter().find(is_new) else {
         return Ok(());
-    }
+    };
     let check = || -> Verdict {
         volumes::were_checked(stack, &spec.task)?;
         let tasks = old.into_iter().flat_map(|it| view.tasks_of_service(&it.id));
@@ -68,5 +71,5 @@ pub(crate) fn command(
         }
         Ok(())
     };
-    check().map_err(|why| format!("the label {BEFORE_LABEL} runs a command in a task, but {why}"))
+    check().map_err(|why| format!("the label {label} runs a command in a task, but {why}"))
 }

@@ -8,7 +8,7 @@ pub mod events;
 mod volume_backups;
 
 pub use error::Error;
-pub use volume_backups::{Findings, OnProgress, StoredBackups, VolumeBackups};
+pub use volume_backups::{Findings, NewKeys, OnProgress, StoredBackups, VolumeBackups};
 
 use api_types::starling::AddressRequest;
 use api_types::swarm::TlsInfo;

@@ -2,6 +2,7 @@
 
 use crate::Error;
 use api_types::backup::SavedState;
+use api_types::volume_backup::Files;
 use async_trait::async_trait;
 use model::volume::backup::{
     Access, ClaimBackups, KeyBytes, Location, Progress, StoredBackup, Target, VolumeBackupChange,
@@ -30,6 +31,19 @@ pub struct Findings {
     /// The IDs of the backups that a repair has deleted.
     pub deleted: Vec<String>,
 }
+
+/// The result of [`VolumeBackups::add_passphrase`].
+pub struct NewKeys {
+    /// The target with its new keys.
+    pub target: Target,
+    /// The new key of the states.
+    pub state_key: KeyBytes,
+    /// Await it once those are stored.
+    pub remove_old: RemoveOld,
+}
+
+/// Ends the old passphrase, and returns the repositories and states that do not have the new one.
+type RemoveOld = std::pin::Pin<Box<dyn Future<Output = Result<Vec<String>, Error>> + Send>>;
 
 /// The repositories as this host reaches them, and the backups of a host without a swarm.
 ///
@@ -69,6 +83,32 @@ pub trait VolumeBackups: Send + Sync + 'static {
         access: Access,
         id: String,
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
+    /// As [`Self::read`], for the regular file at this path of the volume, or with `as_tar` the directory.
+    async fn read_path(
+        &self,
+        access: Access,
+        id: String,
+        path: String,
+        as_tar: bool,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
+    /// What a backup has at this path, without `Backup`.
+    async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error>;
+    /// Holds the backups with these full IDs, or releases them.
+    async fn hold(&self, access: Access, ids: Vec<String>, is_held: bool) -> Result<(), Error>;
+    /// Deletes backups, and the data that no other needs. Fails with 409 if one is held.
+    async fn forget(
+        &self,
+        access: Access,
+        ids: Vec<String>,
+        progress: OnProgress,
+    ) -> Result<(), Error>;
+    /// Makes a target open with a new passphrase too. `state_key` is empty if no state is saved there.
+    async fn add_passphrase(
+        &self,
+        target: Target,
+        state_key: KeyBytes,
+        passphrase: &str,
+    ) -> Result<NewKeys, Error>;
     /// The target that was set while this host was not in a swarm. Fails if its file cannot be read.
     fn local_target(&self) -> Result<Option<Target>, Error>;
     /// The lineage that the backups of this host's volume get without a swarm, if it exists.

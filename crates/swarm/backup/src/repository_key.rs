@@ -2,6 +2,8 @@
 //!
 //! scrypt turns the passphrase into the target's key. That key encrypts each repository's key file, as restic expects,
 //! and yields each master key by HMAC. So a master key opens one repository, and the passphrase opens all.
+//!
+//! A [later passphrase](crate::passphrase) yields a wrapping key instead, and each key file then has the target's key too.
 
 use aes256ctr_poly1305aes::aead::Aead;
 use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
@@ -10,7 +12,6 @@ use model::volume::backup::{Access, KeyBytes, Target};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 /// The bytes of a salt. restic accepts no other length.
 pub(crate) const SALT_BYTES: usize = 64;
@@ -55,9 +56,9 @@ pub(crate) fn random<const N: usize>() -> Option<[u8; N]> {
     SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
 }
 
-/// The name under which a repository stores these bytes.
+/// The name under which a repository stores these bytes. Without instructions for SHA, `ring` is twice as fast as `sha2`.
 pub fn file_id(content: &[u8]) -> String {
-    notation::text::hex(&Sha256::digest(content))
+    notation::text::hex(ring::digest::digest(&ring::digest::SHA256, content).as_ref())
 }
 
 /// The target's key. This blocks.
@@ -84,14 +85,21 @@ pub fn repository_access(target: &Target, name: &str) -> Access {
     );
     // Written out, because the nonce is fixed: the same name must always give the same bytes.
     let plain = format!(r#"{{"mac":{{"k":"{k}","r":"{r}"}},"encrypt":"{encrypt}"}}"#);
-    let data = RepositoryKey::new(&target.key.0);
+    let wrapping = RepositoryKey::new(&target.wrapping_key.0);
+    let root = wrapping.as_ref().and_then(|key| {
+        key.encrypt_with(&derive("root nonce").as_ref()[..NONCE_BYTES], &target.key.0)
+    });
+    let root = root
+        .map(|root| format!(r#","starling_root":"{}""#, text(&root)))
+        .unwrap_or_default();
+    let data = wrapping.or_else(|| RepositoryKey::new(&target.key.0));
     let data = data.and_then(|key| key.encrypt_with(nonce, plain.as_bytes()));
     // Without a valid key there is no key file, and `repository` refuses the access.
     let key_file = data.map(|data| {
         let (n, (_, r, p)) = (1_u32 << COST.0, COST);
         let (salt, data) = (text(&target.salt), text(&data));
         format!(
-            r#"{{"username":"{USER}","kdf":"scrypt","N":{n},"r":{r},"p":{p},"salt":"{salt}","data":"{data}"}}"#
+            r#"{{"username":"{USER}","kdf":"scrypt","N":{n},"r":{r},"p":{p},"salt":"{salt}","data":"{data}"{root}}}"#
         )
     });
     Access {
@@ -102,10 +110,42 @@ pub fn repository_access(target: &Target, name: &str) -> Access {
     }
 }
 
-/// The salt and the encrypted master key of a key file that [`repository_access`] made.
-pub(crate) fn parse_key_file(file: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
-    let file: Value = serde_json::from_slice(file).ok()?;
-    let bytes = |field: &str| BASE64_STANDARD.decode(file[field].as_str()?).ok();
-    let salt = bytes("salt").filter(|salt| salt.len() == SALT_BYTES)?;
-    (file["username"] == json!(USER)).then_some((salt, bytes("data")?))
+/// A key file that [`repository_access`] made.
+#[derive(Default)]
+pub(crate) struct KeyFile {
+    pub(crate) salt: Vec<u8>,
+    /// The encrypted master key.
+    data: Vec<u8>,
+    /// The encrypted key of the target, if the passphrase is not the first.
+    root: Option<Vec<u8>>,
+}
+
+impl KeyFile {
+    pub(crate) fn parse(file: &[u8]) -> Option<KeyFile> {
+        let file: Value = serde_json::from_slice(file).ok()?;
+        let bytes = |field: &str| BASE64_STANDARD.decode(file[field].as_str()?).ok();
+        let salt = bytes("salt").filter(|salt| salt.len() == SALT_BYTES)?;
+        (file["username"] == json!(USER)).then_some(KeyFile {
+            salt,
+            data: bytes("data")?,
+            root: bytes("starling_root"),
+        })
+    }
+
+    /// The target without its location, if this is the file's passphrase. This blocks.
+    pub(crate) fn open(self, passphrase: &str) -> Option<Target> {
+        let stretched = stretch(passphrase, &self.salt)?;
+        let cipher = RepositoryKey::new(&stretched.0)?;
+        cipher.decrypt(&self.data)?;
+        let (key, wrapping_key) = match &self.root {
+            Some(root) => (KeyBytes(cipher.decrypt(root)?), stretched),
+            None => (stretched, KeyBytes::default()),
+        };
+        Some(Target {
+            salt: self.salt,
+            key,
+            wrapping_key,
+            ..Target::default()
+        })
+    }
 }

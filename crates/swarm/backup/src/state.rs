@@ -62,7 +62,7 @@ impl Parts<'_> {
     }
 }
 
-fn derive_key(passphrase: &str, salt: &[u8]) -> Option<KeyBytes> {
+pub(crate) fn derive_key(passphrase: &str, salt: &[u8]) -> Option<KeyBytes> {
     stretch(passphrase, &[salt, STATE_FOLDER.as_bytes()].concat())
 }
 
@@ -172,6 +172,7 @@ impl Destination {
         (swarm, seconds): (&str, i64),
         archive: Vec<u8>,
     ) -> Result<String> {
+        crate::passphrase::refuse_former(self, &target.salt).await?;
         if target.location.s3.is_none() && !has_salt(self, &target.salt).await? {
             return Err(DestinationError(format!(
                 "{} on this host is not the directory for which the backups were set up: mount the same share on every host, or run 'starling backup set' again if it was emptied",
@@ -200,6 +201,45 @@ impl Destination {
             Err(error) => format!("{path} was damaged when it was read back; {error}"),
         };
         Err(DestinationError(text))
+    }
+
+    /// Encrypts the states that have the key `old` with `new` instead, oldest first. Returns the paths of those that have
+    /// neither.
+    pub(crate) async fn reseal_states(
+        &self,
+        old: &KeyBytes,
+        new: &KeyBytes,
+        salt: &[u8],
+    ) -> Result<Vec<String>> {
+        let mut others = Vec::new();
+        for BackupFile { name: path, .. } in self.states().await? {
+            let head = self.read_range(&path, 0, HEAD_BYTES).await?;
+            if head.is_none_or(|head| {
+                Parts::of(&head).is_some_and(|parts| parts.check == check_of(new))
+            }) {
+                continue;
+            }
+            let file = self
+                .read(&path, crate::MAX_BYTES)
+                .await?
+                .unwrap_or_default();
+            let (old, new, salt, name) = (old.clone(), new.clone(), salt.to_vec(), path.clone());
+            let reseal = move || {
+                // Anyone could have made a state with an empty key.
+                let key = file_key(&old, &name).filter(|_| !old.0.is_empty())?;
+                seal(
+                    &new,
+                    &salt,
+                    &name,
+                    &key.decrypt(Parts::of(&file)?.encrypted)?,
+                )
+            };
+            match isolation::plain::spawn_blocking(reseal).await? {
+                Some(file) => crate::passphrase::write_and_compare(self, &path, file).await?,
+                None => others.push(path),
+            }
+        }
+        Ok(others)
     }
 
     /// Deletes the swarm's states that are not kept. That of the Unix time `verified` has just been stored.

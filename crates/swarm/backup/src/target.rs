@@ -1,15 +1,17 @@
 //! The folder that has the repositories of volumes.
 
-use crate::repository_key::{SALT_BYTES, parse_key_file, random, stretch};
-use crate::{Destination, DestinationError, RepositoryKey, file_id};
+use crate::repository_key::{KeyFile, SALT_BYTES, random, stretch};
+use crate::{Destination, DestinationError, file_id};
 use futures_util::future::BoxFuture;
 use model::volume::backup::{Access, Location, Target};
 
 /// The file with the salt. With it, hosts that set a target before it has a repository still derive the same keys. It also
 /// shows that a host sees the directory for which the target was set.
-const SALT_FILE: &str = ".salt";
-/// The bytes of the largest key file that is read. Ours have 400.
-const MAX_KEY_FILE_BYTES: usize = 16 << 10;
+pub(crate) const SALT_FILE: &str = ".salt";
+/// The bytes of the largest key file that is read. Ours have up to 600.
+pub(crate) const MAX_KEY_FILE_BYTES: usize = 16 << 10;
+/// The key files of one repository that a passphrase is tried on. It has two during a change, and each takes a while.
+const MAX_TRIED: usize = 8;
 /// The directory of ext4 that only root can read.
 const LOST_AND_FOUND: &str = "lost+found";
 
@@ -29,30 +31,37 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
         destination
             .probe(&format!("{:x}", backoff::random()))
             .await?;
-        let (salt, existing) = match first_key(&destination).await? {
-            Some((name, (salt, data))) => (salt, Some((name, data))),
-            None => (shared_salt(&destination).await?, None),
-        };
-        let copy = salt.clone();
-        let key = isolation::plain::spawn_blocking(move || stretch(&passphrase, &copy)).await?;
-        let key = key.ok_or_else(|| DestinationError("cannot derive a key".into()))?;
-        if let Some((name, data)) = existing
-            && RepositoryKey::new(&key.0).is_none_or(|key| key.decrypt(&data).is_none())
-        {
-            return Err(DestinationError(format!(
+        let target = match first_keys(&destination).await? {
+            Some((name, files)) => {
+                let open = move || {
+                    files
+                        .into_iter()
+                        .take(MAX_TRIED)
+                        .find_map(|(_, file)| file.open(&passphrase))
+                };
+                isolation::plain::spawn_blocking(open).await?.ok_or_else(|| DestinationError(format!(
                 "the passphrase does not open the repository {name} in {}: use the passphrase of these backups, or another destination",
                 location.destination
-            )));
+        )))?
+            }
+            None => {
+                let salt = shared_salt(&destination).await?;
+                let derive = move || {
+                    Some(Target {
+                        key: stretch(&passphrase, &salt)?,
+                        salt,
+                        ..Target::default()
+                    })
+                };
+                isolation::plain::spawn_blocking(derive)
+                    .await?
+                    .ok_or_else(|| DestinationError("cannot derive a key".into()))?
+            }
+        };
+        if !has_salt(&destination, &target.salt).await? {
+            destination.write(SALT_FILE, target.salt.clone()).await?;
         }
-        if !has_salt(&destination, &salt).await? {
-            destination.write(SALT_FILE, salt.clone()).await?;
-        }
-        Ok(Target {
-            location,
-            salt,
-            key,
-            paused: false,
-        })
+        Ok(Target { location, ..target })
     })
 }
 
@@ -61,7 +70,8 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
 /// # Errors
 /// If it is another one, or cannot be read.
 pub async fn check_shared(destination: &Destination, access: &Access) -> Result<()> {
-    let salt = parse_key_file(&access.key_file).unwrap_or_default().0;
+    let salt = KeyFile::parse(&access.key_file).unwrap_or_default().salt;
+    crate::passphrase::refuse_former(destination, &salt).await?;
     if access.location.s3.is_some() || has_salt(destination, &salt).await? {
         return Ok(());
     }
@@ -100,25 +110,38 @@ pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String
     })
 }
 
-async fn folders(destination: &Destination) -> Result<Vec<String>> {
+pub(crate) async fn folders(destination: &Destination) -> Result<Vec<String>> {
     let mut names = destination.folders().await?;
     names.retain(|name| name != LOST_AND_FOUND);
     names.sort();
     Ok(names)
 }
 
-/// The first repository with an intact key file of ours, and what [`parse_key_file`] finds in that.
-async fn first_key(destination: &Destination) -> Result<Option<(String, (Vec<u8>, Vec<u8>))>> {
-    for name in folders(destination).await? {
-        for (path, size) in destination.files(&format!("{name}/keys")).await? {
-            if size > MAX_KEY_FILE_BYTES as u64 {
-                continue;
-            }
+/// The intact key files of ours in a repository, with their paths.
+pub(crate) async fn key_files(
+    destination: &Destination,
+    name: &str,
+) -> Result<Vec<(String, KeyFile)>> {
+    let mut found = Vec::new();
+    for (path, size) in destination.files(&format!("{name}/keys")).await? {
+        if size <= MAX_KEY_FILE_BYTES as u64 {
             let file = destination.read(&path, MAX_KEY_FILE_BYTES).await?;
             let file = file.filter(|file| path.ends_with(&file_id(file)));
-            if let Some(parts) = file.and_then(|file| parse_key_file(&file)) {
-                return Ok(Some((name, parts)));
-            }
+            found.extend(
+                file.and_then(|file| KeyFile::parse(&file))
+                    .map(|file| (path, file)),
+            );
+        }
+    }
+    Ok(found)
+}
+
+/// The first repository that has any.
+async fn first_keys(destination: &Destination) -> Result<Option<(String, Vec<(String, KeyFile)>)>> {
+    for name in folders(destination).await? {
+        let files = key_files(destination, &name).await?;
+        if !files.is_empty() {
+            return Ok(Some((name, files)));
         }
     }
     Ok(None)

@@ -44,6 +44,7 @@ mod stacks;
 mod tests;
 mod times;
 pub mod volumes;
+pub mod what_if;
 
 pub use io::{
     Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, RouterAnswer, RouterCheck,

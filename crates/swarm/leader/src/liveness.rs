@@ -148,7 +148,7 @@ impl Liveness {
     /// away keeps its remaining time.
     pub(super) fn start(&mut self, now: Timestamp, view: &Store, limits: &Limits) {
         let silence = silence(view, limits);
-        let grace = (limits.new_leader_grace * stretch(view)).max(silence);
+        let grace = new_leader_grace(view, limits);
         // A node is not late while it waits for its turn.
         let now = now + turns(view);
         *self = Liveness::default();
@@ -671,7 +671,20 @@ impl Leader {
     }
 }
 
-fn down(node: &Node, now: Timestamp, why: &str) -> NodeStatus {
+/// How long a new leader waits for a node, once it is that node's turn.
+fn new_leader_grace(view: &Store, limits: &Limits) -> Duration {
+    (limits.new_leader_grace * stretch(view)).max(silence(view, limits))
+}
+
+/// The time in which a leader takes a host without power for down, apart from its last probes.
+pub(crate) fn verdict_within(view: &Store, limits: &Limits, is_new_leader: bool) -> Duration {
+    match is_new_leader {
+        true => turns(view) + new_leader_grace(view, limits),
+        false => silence(view, limits),
+    }
+}
+
+pub(crate) fn down(node: &Node, now: Timestamp, why: &str) -> NodeStatus {
     NodeStatus {
         state: NodeState::Down,
         message: why.into(),

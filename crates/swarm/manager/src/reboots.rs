@@ -1,7 +1,7 @@
 //! Reboots hosts while this manager leads. [`leader::reboots`] decides each step.
 
 use crate::clock::wall;
-use crate::control::LocalControl;
+use crate::control::{LocalControl, on_copy};
 use crate::mailboxes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -22,6 +22,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 const STEP_PAUSE: Duration = Duration::from_millis(250);
 /// The longest sleep before a window, so that a clock that is set does not make the swarm miss it.
 const LONGEST_SLEEP: Duration = Duration::from_secs(300);
+
+/// One simulation runs at a time.
+static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
 
 /// Runs until the manager stops.
 pub(crate) async fn run(here: LocalControl) {
@@ -51,7 +54,7 @@ async fn lead(here: &LocalControl) {
         };
         let began = Instant::now();
         let action = match is_checking {
-            true => on_copy(here, decide).await.unwrap_or(Action::Wait),
+            true => on_copy(here, &TURN, decide).await.unwrap_or(Action::Wait),
             false => decide(&here.machine.view()),
         };
         tokio::join!(
@@ -116,22 +119,6 @@ async fn gather(here: &LocalControl, asked: Vec<NodeId>, in_office: Duration) ->
     }
 }
 
-/// Runs work that may take seconds, one at a time, without delaying the log.
-async fn on_copy<T: Send + 'static>(
-    here: &LocalControl,
-    work: impl FnOnce(&Store) -> T + Send + 'static,
-) -> Option<T> {
-    static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
-    let turn = TURN.acquire().await;
-    let state = here.machine.view().clone();
-    let done = isolation::spawn_blocking(move || {
-        // The thread goes on if the caller leaves.
-        let _turn = turn;
-        work(&state)
-    });
-    done.await.ok()
-}
-
 /// Answers a dry run.
 pub(crate) async fn forecast(
     here: &LocalControl,
@@ -147,7 +134,7 @@ pub(crate) async fn forecast(
         Vec::from_iter(view.nodes().map(|node| node.id.clone()))
     };
     let facts = gather(here, all, Duration::ZERO).await;
-    let reboots = on_copy(here, move |view| {
+    let reboots = on_copy(here, &TURN, move |view| {
         reboots::forecasts(view, &facts, &selection, &mut OsIds)
     })
     .await;

@@ -3,6 +3,7 @@
 //! Both begin a [`job::Job`], which reports to whoever began it, and ends when that one no longer wants it. A job prunes
 //! only right after its report of that was accepted. Keys from the leader are only in memory.
 
+mod check;
 mod follow;
 pub(crate) mod images;
 mod job;
@@ -15,13 +16,14 @@ pub use local::LocalBackups;
 
 use crate::Swarm;
 use api_types::backup::SavedState;
+use api_types::volume_backup::{File, Files};
 use async_impl::async_impl;
-use backend::{Error, Findings, OnProgress, StoredBackups};
+use backend::{Error, Findings, NewKeys, OnProgress, StoredBackups};
 use engine::Engine;
 use http::StatusCode;
 use model::Timestamp;
 use model::volume::backup::{
-    Access, ClaimBackups, KeyBytes, Location, StoredBackup, Target, VolumeBackupChange,
+    Access, ClaimBackups, Hold, KeyBytes, Location, StoredBackup, Target, VolumeBackupChange,
     local_lineage,
 };
 use repository::ErrorKind;
@@ -84,6 +86,10 @@ pub(crate) fn shown(backup: repository::Backup) -> StoredBackup {
         lineage: backup.description.lineage,
         follows: backup.description.follows,
         swarm: backup.description.swarm,
+        hold: backup.hold.map(|hold| match hold {
+            repository::Hold::Manual => Hold::Manual,
+            repository::Hold::Shrunk => Hold::Shrunk,
+        }),
     }
 }
 
@@ -156,6 +162,69 @@ impl backend::VolumeBackups for Backups {
         id: String,
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
         repository::read(access, id).await.map_err(refused)
+    }
+
+    async fn read_path(
+        &self,
+        access: Access,
+        id: String,
+        path: String,
+        as_tar: bool,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+        repository::read_path(access, id, path, as_tar)
+            .await
+            .map_err(refused)
+    }
+
+    async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error> {
+        let (files, omitted) = repository::files(access, id, path).await.map_err(refused)?;
+        let files = files.into_iter().map(|file| File {
+            name: file.name,
+            kind: file.kind,
+            size: file.size,
+            modified: api_types::Timestamp::new(file.modified, 0),
+        });
+        Ok(Files {
+            files: files.collect(),
+            omitted,
+            ..Files::default()
+        })
+    }
+
+    async fn hold(&self, access: Access, ids: Vec<String>, is_held: bool) -> Result<(), Error> {
+        repository::hold(access, ids, is_held)
+            .await
+            .map_err(refused)
+    }
+
+    async fn forget(
+        &self,
+        access: Access,
+        ids: Vec<String>,
+        progress: OnProgress,
+    ) -> Result<(), Error> {
+        repository::forget(access, ids, progress)
+            .await
+            .map_err(refused)
+    }
+
+    async fn add_passphrase(
+        &self,
+        target: Target,
+        state_key: KeyBytes,
+        passphrase: &str,
+    ) -> Result<NewKeys, Error> {
+        let failed = |error: backup::DestinationError| {
+            Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
+        };
+        let change = backup::NewPassphrase::begin(target, state_key, passphrase)
+            .await
+            .map_err(failed)?;
+        Ok(NewKeys {
+            target: change.target.clone(),
+            state_key: change.state_key.clone(),
+            remove_old: Box::pin(async move { change.finish().await.map_err(failed) }),
+        })
     }
 
     fn local_target(&self) -> Result<Option<Target>, Error> {

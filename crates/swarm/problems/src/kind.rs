@@ -148,6 +148,12 @@ kinds! {
         "a repair, or a check of all data, succeeds";
     VolumeBackupOverdue "volume-backup-overdue" "volumes" "A volume's backup is late by a whole interval"
         "a backup is stored";
+    VolumeCheckFailed "volume-check-failed" "volumes" "A scheduled check or a restore test of a volume's backups has failed, so none is deleted"
+        "a check passes";
+    VolumeCheckOverdue "volume-check-overdue" "volumes" "No check or restore test of a volume's backups has passed, long after one was due"
+        "a check passes";
+    VolumeShrunk "volume-shrunk" "volumes" "A volume's backup was much smaller than the one before, which is held"
+        "you hold or release that backup";
     ImageBackup "image-backup" "volumes" "Images that no registry has are missing from the backups, or damaged there"
         "the target has all pinned images, and no damage";
     StandbyLabel "standby-label" "volumes" "The label for standbys is invalid, or misses some or all of the service's data"

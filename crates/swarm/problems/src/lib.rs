@@ -127,7 +127,12 @@ pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
             // These name only what the stack's services mount.
             Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => continue,
             Some(
-                Kind::VolumeBackupFailed | Kind::VolumeBackupDamaged | Kind::VolumeBackupOverdue,
+                Kind::VolumeBackupFailed
+                | Kind::VolumeBackupDamaged
+                | Kind::VolumeBackupOverdue
+                | Kind::VolumeCheckFailed
+                | Kind::VolumeCheckOverdue
+                | Kind::VolumeShrunk,
             ) => "backups",
             Some(Kind::StandbyFailing | Kind::StandbyShortage | Kind::FailoverBlocked) => {
                 "standbys"

@@ -1,7 +1,7 @@
 //! Claimed volumes and their backups.
 
 use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
-use leader::volumes::backups::{images, obstacle};
+use leader::volumes::backups::{check_obstacle, images, obstacle};
 use model::problem::Problem;
 use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, VolumeBackups};
 use model::volume::claim::LocalVolume;
@@ -183,6 +183,21 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     if !backups.damage.is_empty() {
         let (text, remedy) = model::volume::backup::damage_problem(volume, &backups.damage);
         all.push(Kind::VolumeBackupDamaged.warning(volume, text, remedy));
+    }
+    if let Some((text, remedy)) = model::volume::backup::shrink_problem(volume, backups) {
+        all.push(Kind::VolumeShrunk.warning(volume, text, remedy));
+    }
+    if let Some((text, remedy)) = backups.check_problem(volume, now) {
+        let kind = if backups.checks.error.is_empty() {
+            Kind::VolumeCheckOverdue
+        } else {
+            Kind::VolumeCheckFailed
+        };
+        all.push(kind.warning(
+            volume,
+            text,
+            check_obstacle(view, claim, now).unwrap_or(remedy),
+        ));
     }
     let mut add = |kind: Kind, text: String| {
         let remedy = match &backups.run {

@@ -1,12 +1,12 @@
 //! The daemon's side: starts a child for each call, and follows it.
 
 use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
-use crate::{Backup, Description, Error, Inventory, OnProgress, Result, Source};
+use crate::{Backup, Description, Error, File, Inventory, OnProgress, Result, Source};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
 use model::Timestamp;
-use model::volume::backup::Access;
+use model::volume::backup::{Access, Share};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::process::Stdio;
@@ -43,9 +43,14 @@ pub fn back_up(
             Source::Directory {
                 snapshot,
                 live,
+                max_shrink,
                 verify,
             } => {
-                let work = work(Input::Directory { snapshot, live });
+                let work = work(Input::Directory {
+                    snapshot,
+                    live,
+                    max_shrink,
+                });
                 let (mut process, mut input) = Process::start(access, work, progress).await?;
                 if matches!(process.next().await?, Next::HasRead) {
                     verify.await.map_err(Error::other)?;
@@ -120,7 +125,20 @@ pub fn check(
     read_data: bool,
     progress: OnProgress,
 ) -> BoxFuture<'static, Result<()>> {
-    let work = Work::Check { read_data };
+    let percent = if read_data { 100 } else { 0 };
+    check_share(access, Share { first: 0, percent }, progress)
+}
+
+/// As [`check`], with a share of the data.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_share(
+    access: Access,
+    Share { first, percent }: Share,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<()>> {
+    let work = Work::Check { first, percent };
     Box::pin(async move { run(access, work, None, progress).await.map(drop) })
 }
 
@@ -142,8 +160,67 @@ pub fn repair(
 /// # Errors
 /// If the backup cannot be opened. A later failure is an error of the reader, never an early end.
 pub fn read(access: Access, id: String) -> BoxFuture<'static, Result<Reader>> {
+    receive(
+        access,
+        Work::Read {
+            id,
+            path: String::new(),
+            as_tar: None,
+        },
+    )
+}
+
+/// As [`read`], for the regular file at this path in the volume, or with `as_tar` for the directory.
+///
+/// # Errors
+/// As [`read`], and if the path has no such thing. No symlink is followed.
+pub fn read_path(
+    access: Access,
+    id: String,
+    path: String,
+    as_tar: bool,
+) -> BoxFuture<'static, Result<Reader>> {
+    receive(
+        access,
+        Work::Read {
+            id,
+            path,
+            as_tar: Some(as_tar),
+        },
+    )
+}
+
+/// The first entries of the directory at this path in a backup, or the one file there, and the number of further entries.
+///
+/// # Errors
+/// As [`read_path`].
+pub fn files(
+    access: Access,
+    id: String,
+    path: String,
+) -> BoxFuture<'static, Result<(Vec<File>, u64)>> {
     Box::pin(async move {
-        let (mut process, input) = Process::start(access, Work::Read(id), Arc::new(drop)).await?;
+        Ok(run(access, Work::Files { id, path }, None, Arc::new(drop))
+            .await?
+            .files)
+    })
+}
+
+/// Gives these backups a manual hold, or releases one: that for a shrink first.
+///
+/// # Errors
+/// If one that is to be held does not exist, or the repository is being pruned.
+pub fn hold(access: Access, ids: Vec<String>, is_held: bool) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        run(access, Work::Hold { ids, is_held }, None, Arc::new(drop))
+            .await
+            .map(drop)
+    })
+}
+
+fn receive(access: Access, work: Work) -> BoxFuture<'static, Result<Reader>> {
+    Box::pin(async move {
+        let (mut process, input) = Process::start(access, work, Arc::new(drop)).await?;
         // The first frame is empty, and shows that the backup exists.
         process.next().await?;
         let parts = stream::unfold(Ok((process, input)), |state| async move {

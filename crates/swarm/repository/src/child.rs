@@ -3,9 +3,12 @@
 mod archive;
 mod blobs;
 mod both_kinds;
+mod chunks;
 mod damage;
 mod examine;
 mod files;
+mod holds;
+mod large;
 mod lock;
 mod maintain;
 mod open;
@@ -14,7 +17,6 @@ mod repair;
 mod save;
 mod session;
 mod snapshots;
-mod sparse;
 mod walk;
 
 use crate::protocol::{self, MESSAGE, Message, Request, Work};
@@ -71,9 +73,13 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         }
         Work::Examine(since) => found = examine::examine(session, since)?,
         Work::Forget(ids) => maintain::forget(session, &ids)?,
-        Work::Check { read_data } => maintain::check(session, read_data)?,
+        Work::Check { first, percent } => {
+            maintain::check(session, model::volume::backup::Share { first, percent })?
+        }
+        Work::Hold { ids, is_held } => holds::set(session, &ids, is_held)?,
+        Work::Files { id, path } => found.files = archive::list(session, &id, &path)?,
         Work::Repair { force } => found.damaged = repair::repair(session, force)?,
-        Work::Read(id) => archive::send(session, &id)?,
+        Work::Read { id, path, as_tar } => archive::send(session, &id, &path, as_tar)?,
     }
     Ok(found)
 }

@@ -7,6 +7,7 @@
 //!   the daemon has confirmed that they were the right ones.
 //! - Writers hold restic's locks. One whose lock may have expired neither commits nor deletes.
 //! - A backup stores again what is known to be lost, and nothing is pruned until the damage is repaired.
+//! - Nothing deletes a backup that is held.
 //! - An error is never taken for an absent repository, and a folder with data is never initialised again.
 #![forbid(unsafe_code)]
 
@@ -17,7 +18,10 @@ mod retention;
 #[cfg(test)]
 mod tests;
 
-pub use call::{back_up, check, examine, forget, inventory, list, read, repair};
+pub use call::{
+    back_up, check, check_share, examine, files, forget, hold, inventory, list, read, read_path,
+    repair,
+};
 pub use child::main;
 pub use retention::expired;
 
@@ -48,11 +52,11 @@ pub struct Error {
 pub enum ErrorKind {
     /// The location answers, and certainly has no such repository.
     NoRepository,
-    /// The repository has no backup with that ID.
+    /// The repository has no backup with that ID, or the backup has no such path.
     NoBackup,
     /// The repository was created with another key.
     WrongKey,
-    /// Another program holds a lock that excludes this work.
+    /// Another program holds a lock that excludes this work, or a backup is held.
     Locked,
     /// A file of the repository is missing, cut or changed.
     Damaged,
@@ -86,6 +90,8 @@ pub enum Source {
         snapshot: PathBuf,
         /// The volume itself. Its change times show which files need not be read again.
         live: Option<PathBuf>,
+        /// The percentage by which it may be smaller than the volume's last backup, or else that one is held.
+        max_shrink: u32,
         /// Awaited once every file is read. The backup exists only after it has succeeded.
         verify: BoxFuture<'static, std::result::Result<(), String>>,
     },
@@ -131,6 +137,32 @@ pub struct Backup {
     pub added: u64,
     /// Only in the result of [`back_up`]: what it has found wrong with the repository. This backup is complete.
     pub damage: Option<String>,
+    /// Why it is held, if it is.
+    pub hold: Option<Hold>,
+    /// Only in the result of [`back_up`]: the ID of the volume's oldest backup with [`Hold::Shrunk`].
+    pub shrunk_from: Option<String>,
+}
+
+/// See [`model::volume::backup::Hold`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Hold {
+    /// By [`hold`].
+    Manual,
+    /// By [`back_up`].
+    Shrunk,
+}
+
+/// An entry of a directory in a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct File {
+    /// Bytes that are not UTF-8 are replaced.
+    pub name: String,
+    /// `file`, `directory`, `symlink` or `special`.
+    pub kind: String,
+    /// The bytes of a regular file.
+    pub size: u64,
+    /// When it was last modified, in seconds since 1970.
+    pub modified: i64,
 }
 
 /// What a repository has.
@@ -142,4 +174,6 @@ pub struct Inventory {
     pub damaged: Vec<String>,
     /// Only in the result of [`examine`]: what it has found wrong with the repository.
     pub damage: Option<String>,
+    /// Only for [`files`]: the first entries, and the number of the others.
+    pub files: (Vec<File>, u64),
 }

@@ -43,9 +43,28 @@ pub(crate) enum Work {
     List,
     Examine(#[serde(with = "Nanoseconds")] Timestamp),
     Forget(Vec<String>),
-    Check { read_data: bool },
-    Repair { force: bool },
-    Read(String),
+    /// Reads the packs of a [`model::volume::backup::Share`].
+    Check {
+        first: u32,
+        percent: u32,
+    },
+    Hold {
+        ids: Vec<String>,
+        is_held: bool,
+    },
+    Files {
+        id: String,
+        path: String,
+    },
+    Repair {
+        force: bool,
+    },
+    /// Without `as_tar`, the kind of file decides.
+    Read {
+        id: String,
+        path: String,
+        as_tar: Option<bool>,
+    },
 }
 
 /// A [`crate::Source`] without its data.
@@ -54,6 +73,7 @@ pub(crate) enum Input {
     Directory {
         snapshot: PathBuf,
         live: Option<PathBuf>,
+        max_shrink: u32,
     },
     Stream(String),
 }

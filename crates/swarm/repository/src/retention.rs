@@ -12,18 +12,18 @@ const DAY: i64 = 24 * HOUR;
 /// The days from a Monday to the first of January 1970.
 const THURSDAY: i64 = 3;
 
-/// The IDs of the backups of `swarm` and `lineage` that `restic forget` would remove, in UTC. `backups` is oldest first.
-/// The newest is never among them, nor is the one just made, `new`.
-pub fn expired(
-    backups: &[Backup],
-    swarm: &str,
-    lineage: &[String],
-    retention: Retention,
-    new: &str,
-) -> Vec<String> {
-    if retention.keeps_all() {
-        return Vec::new();
-    }
+/// A smaller loss counts only if nothing is left. The log of SQLite alone takes half of this.
+const MIN_SHRINK_BYTES: u64 = 8 << 20;
+
+/// Whether a volume has lost more than `percent` of its bytes between two backups.
+pub(crate) fn has_shrunk(before: u64, after: u64, percent: u32) -> bool {
+    let lost = before.saturating_sub(after);
+    u128::from(lost) * 100 > u128::from(before) * u128::from(percent)
+        && (lost >= MIN_SHRINK_BYTES || after == 0)
+}
+
+/// The backups of `swarm` and `lineage`, newest first.
+pub(crate) fn own<'a>(backups: &'a [Backup], swarm: &str, lineage: &[String]) -> Vec<&'a Backup> {
     // A clone continues the original's lineage, whose backups of 0.4.0 name no swarm.
     let described = backups.iter().map(|it| &it.description);
     let foreign = described.filter(|it| !it.swarm.is_empty() && it.swarm != swarm);
@@ -39,6 +39,22 @@ pub fn expired(
             is_own && lineage.contains(&it.lineage)
         },
     );
+    ours.collect()
+}
+
+/// The IDs of the backups of `swarm` and `lineage` that `restic forget` would remove, in UTC. `backups` is oldest first.
+/// The newest is never among them, nor is the one just made, `new`, or one that is held.
+pub fn expired(
+    backups: &[Backup],
+    swarm: &str,
+    lineage: &[String],
+    retention: Retention,
+    new: &str,
+) -> Vec<String> {
+    if retention.keeps_all() {
+        return Vec::new();
+    }
+    let ours = own(backups, swarm, lineage);
     let Retention {
         last,
         hourly,
@@ -46,7 +62,10 @@ pub fn expired(
         weekly,
         monthly,
         yearly,
+        within,
+        max_shrink: _,
     } = retention;
+    let (mut covered, mut later) = (std::time::Duration::ZERO, None);
     // For each rule: how many more it keeps, and the period of the last one that it kept.
     let mut rules = [last, hourly, daily, weekly, monthly, yearly].map(|count| (count, None));
     let mut expired = Vec::new();
@@ -56,7 +75,12 @@ pub fn expired(
         let (hour, day) = (seconds.div_euclid(HOUR), seconds.div_euclid(DAY));
         let (week, month) = ((day + THURSDAY).div_euclid(7), year * 12 + i64::from(month));
         let periods = [position, hour, day, week, month, year];
-        let mut is_kept = false;
+        // One gap counts as at most half of the time, so that neither a wrong clock nor a long pause expires all backups.
+        let gap = later
+            .replace(backup.description.at)
+            .map(|later| later.since(backup.description.at));
+        covered = covered.saturating_add(gap.unwrap_or_default().min(within / 2));
+        let mut is_kept = backup.hold.is_some() || covered < within;
         for ((left, previous), period) in rules.iter_mut().zip(periods) {
             if *left > 0 && *previous != Some(period) {
                 (*left, *previous, is_kept) = (*left - 1, Some(period), true);
@@ -108,6 +132,7 @@ mod tests {
                 weekly,
                 monthly,
                 yearly,
+                ..Retention::default()
             };
             let expired = expired(&backups, "", &["new".into(), "old".into()], retention, "f");
             assert_eq!(expired.concat(), expected, "{retention:?}");
@@ -121,6 +146,8 @@ mod tests {
         weekly: 0,
         monthly: 0,
         yearly: 0,
+        within: std::time::Duration::ZERO,
+        max_shrink: 0,
     };
 
     #[test]
@@ -158,5 +185,56 @@ mod tests {
             expired(&backups, "original", &marks[1..], LAST_TWO, "c"),
             ["a"]
         );
+    }
+
+    #[test]
+    fn keep_within_and_holds_add_to_the_other_rules_and_outlast_a_wrong_clock() {
+        let within = std::time::Duration::from_secs(4 * 3600);
+        let expired = |hours: &[i64], last| {
+            let backups = Vec::from_iter(hours.iter().map(|hour| {
+                let mut backup = Backup {
+                    id: hour.to_string(),
+                    hold: (*hour == 1).then_some(crate::Hold::Manual),
+                    ..Backup::default()
+                };
+                backup.description.at.0 = hour * HOUR * SECOND;
+                backup
+            }));
+            expired(
+                &backups,
+                "",
+                &[String::new()],
+                Retention {
+                    within,
+                    last,
+                    ..Retention::default()
+                },
+                "",
+            )
+            .join(" ")
+        };
+        assert_eq!(expired(&[0, 1, 2, 3, 4, 5, 6, 7], 0), "0 2 3");
+        assert_eq!(expired(&[0, 1, 2, 3, 4, 5, 6, 7], 5), "0 2");
+        assert_eq!(expired(&[4, 5, 6, 7, 9999], 0), "4 5");
+    }
+
+    #[test]
+    fn only_a_large_or_total_loss_is_a_sudden_shrink() {
+        for (before, after, percent, expected) in [
+            (100, 49, 50, true),
+            (100, 50, 50, false),
+            (9, 1, 50, true),
+            (8, 1, 50, false),
+            (1, 0, 50, true),
+            (0, 0, 50, false),
+            (100, 0, 100, false),
+            (1, 100, 1, false),
+        ] {
+            assert_eq!(
+                has_shrunk(before << 20, after << 20, percent),
+                expected,
+                "{before} {after} {percent}"
+            );
+        }
     }
 }

@@ -4,6 +4,7 @@ mod bucket;
 mod damage;
 mod extremes;
 mod faults;
+mod kept;
 mod restic;
 
 use crate::*;
@@ -49,7 +50,7 @@ impl Fixture {
             location: location(dir.path()),
             salt: vec![1; 64],
             key: KeyBytes(vec![2; 64]),
-            paused: false,
+            ..Target::default()
         };
         Fixture {
             access: backup::repository_access(&target, "data"),
@@ -69,6 +70,7 @@ impl Fixture {
 
     async fn back_up_with(&self, live: Option<PathBuf>, later: Duration) -> Result<Backup> {
         let source = Source::Directory {
+            max_shrink: 50,
             snapshot: self.volume.clone(),
             live,
             verify: Box::pin(async { Ok(()) }),
@@ -195,6 +197,7 @@ async fn a_backup_is_listed_as_it_was_described_and_stored_privately() {
     it.write("one", "content");
     let (seen, progress) = std::sync::mpsc::channel();
     let source = Source::Directory {
+        max_shrink: 50,
         snapshot: it.volume.clone(),
         live: None,
         verify: Box::pin(async { Ok(()) }),
@@ -309,6 +312,7 @@ async fn a_directory_becomes_a_backup_only_once_it_is_verified() {
         let (exited, has_exited) = tokio::sync::oneshot::channel::<()>();
         let is_answered = answer.is_some();
         let source = Source::Directory {
+            max_shrink: 50,
             snapshot: it.volume.clone(),
             live: None,
             verify: Box::pin(async move {

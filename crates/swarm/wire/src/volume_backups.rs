@@ -2,13 +2,14 @@
 
 use crate::DecodeError;
 use crate::convert::Wire;
-use crate::convert::rules::{OrDefault, Required, Rule};
+use crate::convert::rules::{OmitDefault, OrDefault, Required, Rule};
 use crate::pb::volume_backups::{self as pb, report};
 use crate::pb::{log, objects};
 use model::Claim;
 use model::volume::backup::{
-    Access, ClaimBackups, Failure, Location, News, Order, Policy, Progress, Report, Retention, Run,
-    Saved, SnapshotOptions, Target, VolumeBackupChange, VolumeBackups,
+    Access, CheckOutcome, CheckPolicy, CheckedVolume, Checks, ClaimBackups, Failure, Location,
+    News, Order, Policy, Progress, Report, Retention, Run, Saved, Share, SnapshotOptions, Target,
+    VolumeBackupChange, VolumeBackups,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,15 +21,20 @@ const SNAPSHOT: Required = Required("the options of a snapshot");
 
 messages! {
     VolumeBackups = objects::VolumeBackups { target, images, images_failure }
-    Target = objects::BackupTarget { location: LOCATION, salt, key, paused }
+    Target = objects::BackupTarget { location: LOCATION, salt, key, wrapping_key, paused }
     Location = objects::BackupLocation { destination, s3 }
-    ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure, damage }
-    Policy = objects::VolumeBackupPolicy { every, retention: OrDefault, snapshot: SNAPSHOT }
-    Retention = objects::Retention { last, hourly, daily, weekly, monthly, yearly }
+    ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure, damage, checks: OmitDefault }
+    Checks = objects::BackupChecks { since, is_requested, passed, restored, passes, attempts, attempted, error }
+    CheckPolicy = objects::CheckPolicy { every, percent, command, service }
+    CheckOutcome = objects::CheckOutcome { error, is_damaged, is_restored }
+    CheckedVolume = pb::CheckedVolume { name, backup, share: OrDefault }
+    Share = pb::Share { first, percent }
+    Policy = objects::VolumeBackupPolicy { every, retention: OrDefault, snapshot: SNAPSHOT, check: OmitDefault }
+    Retention = objects::Retention { last, hourly, daily, weekly, monthly, yearly, within, max_shrink }
     SnapshotOptions = objects::SnapshotOptions { stop, max_pause, before, before_service }
     Run = objects::VolumeBackupRun { id, node, began, stops, phase, progress: OrDefault, since }
     Progress = objects::BackupProgress { bytes = done, total, steps }
-    Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause }
+    Saved = objects::SavedBackup { run, id, at, bytes = size, added, pause, shrunk_from }
     Failure = objects::BackupFailure { run, at, count, error }
     Access = pb::Access { location: LOCATION, name, master_key, key_file }
     Report = pb::Report { id, volume, news: Required("the news of a backup") }
@@ -47,9 +53,11 @@ oneof! {
         Begin = Begin(log::BeginBackup) { id, volumes, phase }
         Advance = Advance(log::AdvanceBackup) { id, volume, phase, progress: OrDefault }
         End = End(log::EndBackup) { id, volume, saved, error }
+        EndCheck = EndCheck(log::EndCheck) { id, volume, outcome: Required("the outcome of a check") }
+        Reviewed = Reviewed(log::BackupReviewed) { volume, backup }
         ImagesSaved = ImagesSaved(log::ImagesSaved) { images, error }
     }
-    values { SetTarget.0 = SetTarget, Request.0 = Request, Cancel.0 = Cancel }
+    values { SetTarget.0 = SetTarget, Request.0 = Request, Cancel.0 = Cancel, RequestCheck.0 = RequestCheck }
     units { RemoveTarget = RemoveTarget(true) }
 }
 
@@ -57,6 +65,7 @@ oneof! {
     Order = pb::order::Kind;
     messages {
         Volumes = Volumes(pb::VolumesOrder) { id, volumes, snapshot: SNAPSHOT, may_snapshot }
+        Check = Check(pb::CheckOrder) { id, volumes, policy: OrDefault }
         Images = Images(pb::ImagesOrder) { id, images }
     }
 }
@@ -72,6 +81,7 @@ impl Wire<report::News> for News {
                 saved: saved.to_wire(),
                 error: error.clone(),
             }),
+            News::Checked(outcome) => report::News::Checked(outcome.to_wire()),
             News::Images { images, error } => report::News::Images(pb::ImagesEnded {
                 images: images.to_wire(),
                 error: error.clone(),
@@ -87,6 +97,7 @@ impl Wire<report::News> for News {
                 saved: Wire::from_wire(it.saved)?,
                 error: it.error,
             },
+            report::News::Checked(it) => News::Checked(Wire::from_wire(it)?),
             report::News::Images(it) => News::Images {
                 images: Wire::from_wire(it.images)?,
                 error: it.error,

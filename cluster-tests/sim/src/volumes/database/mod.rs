@@ -12,6 +12,8 @@ mod remedies;
 mod tasks;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod what_if;
 
 use super::backups::set_target;
 use super::exchange::exchange;

@@ -91,7 +91,7 @@ impl World {
         self.labels.clear();
         match self.rng.below(100) {
             0..10 => {}
-            10..20 => self.label(BACKUP_LABEL, "every=1m"),
+            10..20 => self.label(BACKUP_LABEL, "every=1m,check=1m"),
             20..30 => {
                 self.label(BACKUP_LABEL, "every=1m");
                 self.label(SNAPSHOT_LABEL, "mode=stop");

@@ -8,6 +8,7 @@ const SEEDS: u64 = 64;
 /// What the default seeds must contain.
 const EVENTS: &[&str] = &[
     "an overruled host writes",
+    "checked",
     "chosen",
     "claimed a report",
     "deleted a standby",

@@ -4,11 +4,9 @@ use super::progress::{self, Reporter};
 use super::{apply, backend, has_no_swarm, read, settings};
 use crate::body::Body;
 use crate::router::Call;
-use crate::routes::copies;
 use crate::{Api, ApiError};
 use api_types::volume_backup as types;
 use http::{Response, StatusCode};
-use model::control::Query;
 use model::volume::backup::{Access, IMAGES_REPOSITORY, Progress, VolumeBackupChange};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -80,21 +78,14 @@ pub(crate) async fn run(
 
 /// Records damage, or its end, unless the volume has no state or that would stay the same.
 async fn record(api: &Api, volume: String, damage: String) -> Result<(), ApiError> {
-    let known = match has_no_swarm(api) {
-        true => {
-            let state = backend(api)?.local_states().remove(&volume);
-            Some(state.unwrap_or_default().damage)
-        }
-        false if volume == IMAGES_REPOSITORY => {
-            let settings = settings(api).await?;
-            let failure = settings.images_failure.clone().unwrap_or_default();
-            settings.active_target().map(|_| failure.error)
-        }
-        false => {
-            let found = api.swarm.query(Query::Claims).await?;
-            copies::claim_of(&found, &volume)
-                .map(|it| it.backups.clone().unwrap_or_default().damage)
-        }
+    let known = if volume == IMAGES_REPOSITORY && !has_no_swarm(api) {
+        let settings = settings(api).await?;
+        let failure = settings.images_failure.clone().unwrap_or_default();
+        settings.active_target().map(|_| failure.error)
+    } else {
+        super::state_of(api, &volume)
+            .await?
+            .map(|state| state.damage)
     };
     match known.is_some_and(|it| it != damage) {
         true => apply(api, VolumeBackupChange::Checked { volume, damage }).await,

@@ -3,6 +3,8 @@
 //! A manager works on the swarm's state, and a host without a swarm on its own. Every other host returns the swarm's
 //! refusal, which tells a worker's client to use a manager.
 
+pub(crate) mod files;
+pub(crate) mod keep;
 pub(crate) mod maintain;
 mod owner;
 mod progress;
@@ -57,6 +59,48 @@ async fn apply(api: &Api, change: VolumeBackupChange) -> Result<(), ApiError> {
         false => drop(api.write(Write::VolumeBackups(change)).await?),
     }
     Ok(())
+}
+
+/// The state of one volume's backups, if it has a claim or this host has no swarm.
+async fn state_of(api: &Api, volume: &str) -> Result<Option<ClaimBackups>, ApiError> {
+    if has_no_swarm(api) {
+        return Ok(Some(
+            backend(api)?
+                .local_states()
+                .remove(volume)
+                .unwrap_or_default(),
+        ));
+    }
+    let found = api.swarm.query(Query::Claims).await?;
+    Ok(super::copies::claim_of(&found, volume)
+        .map(|claim| *claim.backups.clone().unwrap_or_default()))
+}
+
+/// Refuses a change to the target itself in a clone, and while a node lacks the feature.
+async fn admit_change(api: &Api, target: &Target, feature: model::Feature) -> Result<(), ApiError> {
+    let refuse = |text: &str| Err(ApiError::new(StatusCode::CONFLICT, text));
+    if target.paused {
+        return refuse(
+            "the target belongs to the swarm that this one is a clone of: run the command there",
+        );
+    }
+    if has_no_swarm(api) {
+        return Ok(());
+    }
+    let nodes = api
+        .swarm
+        .query(Query::Nodes(model::control::Selector::All))
+        .await?
+        .nodes;
+    match nodes
+        .iter()
+        .find(|it| it.node.description.is_some() && !it.node.has(feature))
+    {
+        Some(older) => {
+            refuse(&model::feature::Outdated::Node(older.node.hostname()).refusal(feature.name()))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Route `volume.set_backup_target`: Checks a location, and makes it the target of backups. In a clone, this ends the pause.
@@ -122,6 +166,9 @@ pub(crate) async fn remove_target(call: Call) -> Result<Response<Body>, ApiError
 }
 
 /// Route `volume.backup`: Asks for a backup. It is the first run in `GET /volume-backups` after `Requested` has gone.
+/// - Response 204
+///
+/// Route `volume.verify_backups`: Asks for the check and the restore test that the schedule would make. `GET /volume-backups` has the result.
 /// - Response 204
 ///
 /// Route `volume.cancel_backup`: Cancels a volume's backup, and the request for one.
@@ -266,5 +313,18 @@ pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
         next_run: it.next_run(now).map(time),
         damage: it.damage.clone(),
         overdue: it.is_overdue(now),
+        checks: (it.checks != Default::default()).then(|| types::Checks {
+            requested: it.checks.is_requested,
+            passed: it.checks.passed.map(time),
+            restored: it.checks.restored.map(time),
+            error: it.checks.error.clone(),
+            next: it.next_check(now).map(|at| time(at.max(now))),
+            overdue: it.is_check_overdue(now),
+        }),
+        shrunk_from: it
+            .last_good
+            .as_ref()
+            .map(|saved| saved.shrunk_from.clone())
+            .unwrap_or_default(),
     }
 }

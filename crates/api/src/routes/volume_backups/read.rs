@@ -17,7 +17,7 @@ use model::actor::UserRole;
 use model::control::Query;
 use model::validate::is_volume_name;
 use model::volume::backup::{
-    Access, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup, Target,
+    Access, Hold, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup, Target,
 };
 use model::{Feature, Node, NodeState};
 use std::sync::Arc;
@@ -167,6 +167,12 @@ pub(super) fn shown(backup: &StoredBackup) -> types::Backup {
         size: backup.bytes,
         added: backup.added,
         swarm: backup.swarm.clone(),
+        hold: match backup.hold {
+            Some(Hold::Manual) => "manual",
+            Some(Hold::Shrunk) => "shrunk",
+            None => "",
+        }
+        .into(),
         ..types::Backup::default()
     }
 }

@@ -20,10 +20,10 @@ use tokio::sync::watch;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 
 /// The bytes that are read from the repository at a time: the capacity of a pipe.
-const CHUNK_BYTES: usize = 64 << 10;
+pub(super) const CHUNK_BYTES: usize = 64 << 10;
 
 /// Which backup is restored.
-enum Choice {
+pub(super) enum Choice {
     Newest,
     /// The newest at or before this time.
     At(Timestamp),
@@ -43,7 +43,7 @@ pub(in crate::routes) fn until(api: &Api, at: &str) -> Result<Timestamp, ApiErro
 }
 
 impl Choice {
-    fn of(call: &Call) -> Result<Choice, ApiError> {
+    pub(super) fn of(call: &Call) -> Result<Choice, ApiError> {
         match (call.query.get("at"), call.query.get("id")) {
             ("", "") => Ok(Choice::Newest),
             ("", id) => Ok(Choice::Id(id.into())),
@@ -53,7 +53,7 @@ impl Choice {
     }
 
     /// One of the backups of `volume`, and warnings about it.
-    fn among<'a>(
+    pub(super) fn among<'a>(
         &self,
         found: &'a StoredBackups,
         owner: &Owner,

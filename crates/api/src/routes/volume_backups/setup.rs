@@ -1,16 +1,17 @@
 //! One destination and one passphrase for the backups of volumes and of the swarm's state.
 
-use super::{backend, open_target};
+use super::{admit_change, backend, has_no_swarm, open_target, settings};
 use crate::body::{self, Body, json, read_json};
 use crate::router::Call;
 use crate::routes::backup::interval;
 use crate::routes::swarm::cluster;
 use crate::{Api, ApiError};
 use api_types::backup as types;
-use api_types::volume_backup::Target;
+use api_types::volume_backup::{NewPassphrase, Target};
 use http::{Response, StatusCode};
 use model::backup::{BackupChange, Setup};
 use model::control::Write;
+use model::volume::backup::VolumeBackupChange;
 use std::time::Duration;
 
 /// Workers can read the destination, and so try passphrases at their own speed. The right one makes them root everywhere.
@@ -36,11 +37,7 @@ pub(super) async fn apply(
     force: bool,
 ) -> Result<Response<Body>, ApiError> {
     let passphrase = asked.passphrase.0.clone();
-    if passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
-        return Err(ApiError::bad_request(format!(
-            "the passphrase protects all secrets of the swarm, so it needs at least {MIN_PASSPHRASE_CHARS} characters: make one with 'openssl rand -base64 24'"
-        )));
-    }
+    check_length(&passphrase)?;
     let target = open_target(api, asked, force).await?;
     let setup = Setup {
         state_key: backend(api)?.state_key(&target, &passphrase).await?,
@@ -52,13 +49,87 @@ pub(super) async fn apply(
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
+fn check_length(passphrase: &str) -> Result<(), ApiError> {
+    if passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
+        return Err(ApiError::bad_request(format!(
+            "the passphrase protects all secrets of the swarm, so it needs at least {MIN_PASSPHRASE_CHARS} characters: make one with 'openssl rand -base64 24'"
+        )));
+    }
+    Ok(())
+}
+
+/// Route `volume.change_backup_passphrase`: Replaces the passphrase of all backups in the target. After a failure, repeat it.
+/// - Body (`volume_backup::NewPassphrase`)
+/// - Response 204
+pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiError> {
+    /// Of two changes at once, each would remove the key files of the other.
+    static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+    let NewPassphrase { passphrase } = read_json(&call.headers, call.body).await?;
+    check_length(&passphrase.0)?;
+    let (api, _turn) = (&call.api, TURN.acquire().await);
+    let target = settings(api).await?.target.ok_or_else(no_destination)?;
+    admit_change(api, &target, model::Feature::NewPassphrase).await?;
+    let schedule = match has_no_swarm(api) {
+        true => None,
+        false => cluster(api)
+            .await?
+            .backups
+            .schedule
+            .clone()
+            .filter(|it| it.uses_target()),
+    };
+    let change = async {
+        let state_key = schedule
+            .as_ref()
+            .map(|it| it.state_key.clone())
+            .unwrap_or_default();
+        let new = backend(api)?
+            .add_passphrase(target, state_key, &passphrase.0)
+            .await?;
+        match &schedule {
+            Some(schedule) => {
+                let setup = Setup {
+                    target: new.target,
+                    state_key: new.state_key,
+                    every: schedule.every,
+                };
+                api.write(Write::Backup(BackupChange::SetUp(Box::new(setup))))
+                    .await?;
+            }
+            None => super::apply(api, VolumeBackupChange::SetTarget(Box::new(new.target))).await?,
+        }
+        Ok::<_, ApiError>(new.remove_old.await?)
+    };
+    let left = change.await.map_err(|error| ApiError {
+        message: format!(
+            "{}; keep both passphrases, and repeat this command",
+            error.message
+        ),
+        ..error
+    })?;
+    match left.first() {
+        None => Ok(body::empty(StatusCode::NO_CONTENT)),
+        Some(first) => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!(
+                "the new passphrase is in use, but {} of the repositories and states have other keys or are damaged, such as {first}: move them out of the destination, because with them the old passphrase may open all volumes",
+                left.len()
+            ),
+        )),
+    }
+}
+
+fn no_destination() -> ApiError {
+    ApiError::new(
+        StatusCode::CONFLICT,
+        "no destination for backups is set: run 'starling backup set'",
+    )
+}
+
 /// Route `swarm.saved_states`: Lists the states of swarms in the target of volumes' backups, oldest first.
 /// - Response 200 (`Vec<backup::SavedState>`)
 pub(crate) async fn states(call: Call) -> Result<Response<Body>, ApiError> {
     let target = cluster(&call.api).await?.volume_backups.target.clone();
-    let target = target.ok_or_else(|| {
-        let text = "no destination for backups is set: run 'starling backup set'";
-        ApiError::new(StatusCode::CONFLICT, text)
-    })?;
+    let target = target.ok_or_else(no_destination)?;
     Ok(json(&backend(&call.api)?.states(target.location).await?))
 }

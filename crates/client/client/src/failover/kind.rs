@@ -32,7 +32,8 @@ pub(super) fn of(method: &Method, uri: &Uri, body: &[u8]) -> (Kind, bool) {
         | ["users", "create"]
         | ["users", _, "renew"]
         | ["receivers", _, "test"]
-        | ["volume-backups", _, "check" | "repair"]
+        | ["volume-backups", _, "check" | "repair" | "hold" | "removal"]
+        | ["volume-backups", "passphrase"]
         | ["swarm", "backup" | "tokens" | "reboots"] => Kind::Once,
         ["services" | "stacks" | "secrets" | "configs" | "nodes", ..]
         | ["users" | "routes" | "addresses" | "receivers", ..]
@@ -42,7 +43,7 @@ pub(super) fn of(method: &Method, uri: &Uri, body: &[u8]) -> (Kind, bool) {
             ..,
         ]
         | ["volume-backups", "target"]
-        | ["volume-backups", _, "run"] => Kind::Replicated,
+        | ["volume-backups", _, "run" | "verify"] => Kind::Replicated,
         ["volume-backups", _, "restore"] | ["volumes", _, "reinstate"] if names_node(uri) => {
             Kind::Once
         }

@@ -7,6 +7,7 @@ mod doctor;
 mod routing;
 mod token;
 mod unlock;
+pub mod what_if;
 
 pub(crate) use self::backup::print;
 pub(crate) use self::backup::s3::S3Flags;
@@ -73,6 +74,9 @@ pub enum SwarmCommand {
     /// Diagnose problems between hosts, such as closed ports and packet loss, and suggest fixes
     #[command(after_help = DOCTOR_HELP)]
     Doctor(doctor::DoctorArgs),
+    /// Predict what stops and what is lost if a host fails
+    #[command(after_help = what_if::HELP)]
+    WhatIf(what_if::WhatIfArgs),
     /// Unlock a manager after its restart
     #[command(after_help = unlock::HELP)]
     Unlock,
@@ -350,6 +354,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a SwarmCommand) -> BoxedFutu
             SwarmCommand::Backup(args) => backup::run(session, args).await,
             SwarmCommand::Restore(args) => backup::restore::run(session, args).await,
             SwarmCommand::Doctor(args) => doctor::run(session, args).await,
+            SwarmCommand::WhatIf(args) => what_if::run(session, args).await,
             SwarmCommand::Unlock => unlock::unlock(session).await,
             SwarmCommand::UnlockKey(args) => unlock::unlock_key(session, args).await,
             SwarmCommand::Update(args) => update(session, args).await,

@@ -16,6 +16,9 @@ test("a backup's activity and its trouble are both shown", () => {
     [{ Failure }, ["Failed"]],
     [{ LastGood, Failure, Run }, ["In progress", "Failed"]],
     [{ LastGood, Failure: { ...Failure, Run: LastGood.Run } }, ["Pruning failed"]],
+    [{ Run: { ...Run, Phase: "checking" }, Checks: { Overdue: true } }, ["Checking", "Check overdue"]],
+    [{ Checks: { Error: "code 1" }, ShrunkFrom: "4f2a" }, ["Check failed", "Shrunk"]],
+    [{ Checks: { Error: "cut" }, Damage: "cut" }, ["Damaged"]],
     [{ LastGood, Overdue: true }, ["Overdue"]],
     [{ Failure, Overdue: true }, ["Overdue, failed"]],
   ];

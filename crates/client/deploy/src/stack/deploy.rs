@@ -10,6 +10,7 @@ use super::builds::Builds;
 use super::survey::{Survey, survey};
 use super::{DeployArgs, about, history, label, outcome, trial, write};
 use crate::project::{self, Disk, invalid};
+use api_types::stack::StackDeployResponse;
 use api_types::standby::STANDBY_LABEL;
 use client::{Error, Result};
 use console::session::{Session, object};
@@ -123,18 +124,25 @@ async fn prepare(
     }
     project::warn(session, &trial::waits(&plan, &outcomes));
     if args.dry_run {
-        let has_standbys = plan
-            .steps
-            .iter()
-            .any(|it| it.spec.labels.contains_key(STANDBY_LABEL));
-        if let Some(after) = after.filter(|_| has_standbys) {
-            for warning in write::try_whole(session, args, &survey, &plan, &outcomes, after).await?
-            {
-                session.console.line_err(warning);
+        let mut whole = StackDeployResponse::default();
+        if let Some(after) = after {
+            let has_standbys = plan
+                .steps
+                .iter()
+                .any(|it| it.spec.labels.contains_key(STANDBY_LABEL));
+            match write::try_whole(session, args, &survey, &plan, &outcomes, after).await {
+                // The plan is of use without it, as during an atomic deploy.
+                Err(_) if !has_standbys && !args.strict => {}
+                tried => whole = tried?,
             }
         }
-        return trial::show(session, args, &survey, &plan, &outcomes)
-            .await
+        whole
+            .warnings
+            .iter()
+            .for_each(|warning| session.console.line_err(warning));
+        let shown = trial::show(session, args, &survey, &plan, &outcomes).await;
+        return shown
+            .and(trial::show_worse(session, args, whole.worse))
             .map(|()| None);
     }
     for task in outcomes.values().filter_map(|it| it.unplaced.first()) {

@@ -147,6 +147,9 @@ pub struct DeployArgs {
     /// Only show what would change. The exit code is 3 if a task would find no node or an update would fail
     #[arg(long)]
     dry_run: bool,
+    /// With --dry-run: also exit with code 3 if the loss of a host would do more harm afterwards
+    #[arg(long, requires = "dry_run")]
+    strict: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]

@@ -169,3 +169,29 @@ pub(super) async fn show(
         ))),
     }
 }
+
+/// Warns of what the deploy changes in the answer of `swarm what-if`.
+pub(super) fn show_worse(
+    session: &mut Session,
+    args: &DeployArgs,
+    worse: Option<api_types::what_if::WhatIf>,
+) -> Result<()> {
+    let failure = match worse.filter(|answer| answer.unexamined == 0) {
+        Some(answer) if answer.hosts.is_empty() => return Ok(()),
+        Some(answer) => {
+            let text = commands::swarm::what_if::describe(
+                &answer,
+                |_| "more harm is done after this deploy:",
+            );
+            session.console.line_err(text);
+            "the loss of a host would do more harm after this deploy"
+        }
+        None => {
+            "the loss of a host was not predicted, which needs managers of 0.5.0, and a swarm and a stack within their limits"
+        }
+    };
+    match args.strict {
+        true => Err(Error::WouldFail(failure.into())),
+        false => Ok(()),
+    }
+}

@@ -117,7 +117,7 @@ pub(super) async fn services(
 }
 
 /// Tries the deploy as a whole, for what the dry runs of its single services do not show. It fails if an atomic deploy is
-/// too large or not allowed, and returns the warnings about several services.
+/// too large or not allowed, and returns the warnings about several services, and in a dry run what gets worse.
 pub(super) async fn try_whole(
     session: &Session,
     args: &DeployArgs,
@@ -125,17 +125,32 @@ pub(super) async fn try_whole(
     plan: &DeployPlan,
     outcomes: &Outcomes,
     after: u64,
-) -> Result<Vec<String>> {
+) -> Result<StackDeployResponse> {
     let changed = plan
         .steps
         .iter()
-        .map(|it| &it.trial)
-        .filter(|it| outcomes.contains_key(&it.name));
-    let request = request(session, args, survey, plan, changed, after)?;
-    let answer = record(session, args, &request, &[DRY_RUN]).await?;
-    let mut warnings = answer.unwrap_or_default().warnings;
-    warnings.retain(|it| outcomes.values().all(|known| !known.notes.contains(it)));
-    Ok(warnings)
+        .filter(|step| outcomes.contains_key(&step.spec.name));
+    let changed = Vec::from_iter(changed.map(|step| {
+        // Only a service that is tried alone must do without its dependencies.
+        let mut spec = step.trial.clone();
+        if let Some(real) = step.spec.starling.as_ref().filter(|_| args.dry_run) {
+            spec.starling.get_or_insert_default().depends_on = real.depends_on.clone();
+        }
+        spec
+    }));
+    let request = request(session, args, survey, plan, changed.iter(), after)?;
+    let query = Vec::from_iter(
+        [DRY_RUN]
+            .into_iter()
+            .chain(args.dry_run.then_some(("whatIf", "1"))),
+    );
+    let mut answer = record(session, args, &request, &query)
+        .await?
+        .unwrap_or_default();
+    answer
+        .warnings
+        .retain(|it| outcomes.values().all(|known| !known.notes.contains(it)));
+    Ok(answer)
 }
 
 fn request<'a>(

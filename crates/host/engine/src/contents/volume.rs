@@ -221,7 +221,7 @@ pub(crate) fn refuse_device(volume: &Volume) -> Result<(), FilesError> {
 }
 
 /// Unpacks a tar into a new directory, durably. If it has no `./`, the directory gets the owner and mode of `old`.
-fn unpack(tar: &mut dyn Read, directory: &Path, old: &Path) -> Result<(), FilesError> {
+pub(crate) fn unpack(tar: &mut dyn Read, directory: &Path, old: &Path) -> Result<(), FilesError> {
     files::make_directory(directory, files::PUBLIC)?;
     match std::fs::metadata(old) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

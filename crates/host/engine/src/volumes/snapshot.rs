@@ -12,12 +12,14 @@ mod before;
 mod copier;
 mod kept;
 mod pauses;
+mod restore_test;
 mod stopping;
 mod writers;
 
 pub(super) use area::Space;
 pub(super) use kept::{KeptSnapshot, Version};
 pub(crate) use pauses::Pauses;
+pub use restore_test::RestoreTest;
 
 use super::mirror::{Hash, fingerprint};
 use crate::clock;

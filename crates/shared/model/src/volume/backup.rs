@@ -3,13 +3,15 @@
 //! Each volume has its own restic repository, in the folder of its name. Only a [`Run`] writes to a repository. A run
 //! is part of the claim and names the claim's node, so there is one at a time. It ends when the claim leaves that node.
 
+mod checks;
 mod choice;
 mod policy;
 mod state;
 
-pub use choice::{Chosen, Owner, StoredBackup, local_lineage};
+pub use checks::{CheckOutcome, CheckPolicy, CheckedVolume, Checks, Share};
+pub use choice::{Chosen, Hold, Owner, StoredBackup, local_lineage};
 pub use policy::MAX_PAUSE;
-pub use state::{MAX_ERROR_CHARS, damage_problem};
+pub use state::{MAX_ERROR_CHARS, damage_problem, shrink_problem};
 
 use crate::backup::S3Access;
 use crate::{BackupRunId, Claim, NodeId, Timestamp};
@@ -24,6 +26,10 @@ pub const BACKUP_LABEL: &str = "starling.backup";
 pub const SNAPSHOT_LABEL: &str = "starling.snapshot";
 /// The label with a shell command that runs in the task before each snapshot, such as a dump.
 pub const BEFORE_LABEL: &str = "starling.snapshot.before";
+/// The label with a shell command that must succeed on a restored copy.
+pub const VERIFY_LABEL: &str = "starling.backup.verify";
+/// The labels whose values are commands, and so may contain passwords.
+pub const COMMAND_LABELS: [&str; 2] = [BEFORE_LABEL, VERIFY_LABEL];
 /// The repository of the images that no registry has. No volume's name begins with a dot.
 pub const IMAGES_REPOSITORY: &str = ".images";
 /// The default of [`SnapshotOptions::max_pause`]. Clients of a database usually wait longer than this.
@@ -42,7 +48,7 @@ pub struct SnapshotOptions {
     pub before_service: String,
 }
 
-/// Which backups stay, as in `restic forget`. With all counts at 0, all stay.
+/// Which backups stay, as in `restic forget`. Without any count or time, all stay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retention {
     /// The number of newest backups.
@@ -57,6 +63,10 @@ pub struct Retention {
     pub monthly: u32,
     /// The same for years.
     pub yearly: u32,
+    /// The time before the newest backup in which all stay.
+    pub within: Duration,
+    /// See [`Retention::allowed_shrink`]; 0 for the default.
+    pub max_shrink: u32,
 }
 
 /// What the labels of a service or a container ask for.
@@ -68,6 +78,8 @@ pub struct Policy {
     pub retention: Retention,
     /// How snapshots are taken.
     pub snapshot: SnapshotOptions,
+    /// How the backups are checked.
+    pub check: CheckPolicy,
 }
 
 /// A directory or a folder of a bucket.
@@ -96,8 +108,10 @@ pub struct Target {
     pub location: Location,
     /// The salt for scrypt, which the key files of all repositories share.
     pub salt: Vec<u8>,
-    /// The result of scrypt for the passphrase. Only managers have it.
+    /// The result of scrypt for the first passphrase. Only managers have it.
     pub key: KeyBytes,
+    /// The same for the present passphrase; empty while that is the first.
+    pub wrapping_key: KeyBytes,
     /// Nothing is written or pruned. Set in a clone, which must leave the original's repositories alone.
     pub paused: bool,
 }
@@ -143,6 +157,8 @@ pub struct ClaimBackups {
     pub failure: Option<Failure>,
     /// Why a check has failed; empty again after a repair, or a check of all data. Nothing is pruned meanwhile.
     pub damage: String,
+    /// Its scheduled checks.
+    pub checks: Checks,
 }
 
 /// A backup in progress. Volumes that share a task have the same run, and so the same point in time.
@@ -177,6 +193,8 @@ pub enum Phase {
     Saving,
     /// The node deletes the backups that are not kept.
     Pruning,
+    /// The only phase of a run that checks the backups instead of making one.
+    Checking,
 }
 
 /// How far a phase is. Any change shows that the node is working.
@@ -205,6 +223,8 @@ pub struct Saved {
     pub added: u64,
     /// How long the writers were frozen.
     pub pause: Duration,
+    /// The ID of a backup that is held because the volume has shrunk since, until someone has looked; or empty.
+    pub shrunk_from: String,
 }
 
 /// A run that has failed.
@@ -220,7 +240,7 @@ pub struct Failure {
     pub error: String,
 }
 
-/// A change to the backups of volumes. Clients may send only the first five; each later step names its run, so a late
+/// A change to the backups of volumes. Clients may send only the first seven; each later step names its run, so a late
 /// one is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeBackupChange {
@@ -239,6 +259,15 @@ pub enum VolumeBackupChange {
         /// The new value of [`ClaimBackups::damage`].
         damage: String,
     },
+    /// Asks for the check of this claimed volume that its schedule would make.
+    RequestCheck(String),
+    /// Ends [`Saved::shrunk_from`] if it is this backup, which someone has held, released or deleted.
+    Reviewed {
+        /// The volume.
+        volume: String,
+        /// The backup's ID.
+        backup: String,
+    },
     /// Records a claim's policy.
     SetPolicy {
         /// The volume.
@@ -253,7 +282,7 @@ pub enum VolumeBackupChange {
         id: BackupRunId,
         /// Its volumes.
         volumes: Vec<String>,
-        /// [`Phase::Preparing`] or [`Phase::Snapshot`].
+        /// [`Phase::Preparing`], [`Phase::Snapshot`] or [`Phase::Checking`].
         phase: Phase,
     },
     /// Records the phase and the progress of one volume. A phase never goes back.
@@ -278,6 +307,15 @@ pub enum VolumeBackupChange {
         /// Why storing or pruning failed; empty otherwise.
         error: String,
     },
+    /// Ends the check of one volume.
+    EndCheck {
+        /// The run.
+        id: BackupRunId,
+        /// The volume.
+        volume: String,
+        /// What its node has found.
+        outcome: CheckOutcome,
+    },
     /// Records an attempt to save images.
     ImagesSaved {
         /// The new value of [`VolumeBackups::images`].
@@ -300,6 +338,15 @@ pub enum Order {
         snapshot: SnapshotOptions,
         /// Whether the snapshot may be taken now: false until tasks that must stop have stopped.
         may_snapshot: bool,
+    },
+    /// Check the repositories of these volumes. With a command, also restore them, and run that on the copies.
+    Check {
+        /// The run.
+        id: BackupRunId,
+        /// The volumes whose run has not ended.
+        volumes: Vec<CheckedVolume>,
+        /// Has the command and its service.
+        policy: CheckPolicy,
     },
     /// Store those of these images that the repository lacks, and prune others once they are old.
     Images {
@@ -333,6 +380,8 @@ pub enum News {
         /// Why storing or pruning failed; empty otherwise.
         error: String,
     },
+    /// The volume's check has ended.
+    Checked(CheckOutcome),
     /// The order for images has ended.
     Images {
         /// Those of the order's images that the repository has.

@@ -1,8 +1,10 @@
-//! The four labels that ask for backups, snapshots and standbys of volumes. They are parsed here, and nowhere else.
+//! The labels that ask for backups, snapshots and standbys of volumes. They are parsed here, and nowhere else.
 
 use crate::Labels;
 use crate::audit::object_name;
-use crate::volume::backup::{self as volume_backup, BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL};
+use crate::volume::backup::{
+    self as volume_backup, BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL, VERIFY_LABEL,
+};
 use crate::volume::standby::{self, STANDBY_LABEL};
 use notation::units::{format_duration, parse_duration};
 use std::collections::BTreeMap;
@@ -12,7 +14,7 @@ use std::ops::{Deref, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum bytes of a list of options. All options together need under 200.
+/// The maximum bytes of a list of options. All options together need under 300.
 const MAX_OPTIONS_BYTES: usize = 512;
 
 /// Whether the label with this key is about backups, snapshots or standbys.
@@ -35,6 +37,8 @@ pub struct VolumeLabels {
     pub has_snapshot: bool,
     /// The same for [`BEFORE_LABEL`].
     pub has_before: bool,
+    /// The same for [`VERIFY_LABEL`].
+    pub has_verify: bool,
     /// The same for [`STANDBY_LABEL`].
     pub has_standby: bool,
 }
@@ -45,6 +49,7 @@ static NONE: VolumeLabels = VolumeLabels {
     has_backup: false,
     has_snapshot: false,
     has_before: false,
+    has_verify: false,
     has_standby: false,
 };
 
@@ -60,6 +65,7 @@ impl VolumeLabels {
             has_backup: labels.contains_key(BACKUP_LABEL),
             has_snapshot: labels.contains_key(SNAPSHOT_LABEL),
             has_before: labels.contains_key(BEFORE_LABEL),
+            has_verify: labels.contains_key(VERIFY_LABEL),
             has_standby: standby.is_some(),
             standbys: standby.transpose(),
             backups,
@@ -68,7 +74,7 @@ impl VolumeLabels {
 
     /// Whether any of them is about backups or snapshots.
     pub fn concern_backups(&self) -> bool {
-        self.has_backup || self.has_snapshot || self.has_before
+        self.has_backup || self.has_snapshot || self.has_before || self.has_verify
     }
 
     /// Why one of them is invalid, if one is.
@@ -88,9 +94,10 @@ fn backups(labels: &Labels) -> Result<Option<volume_backup::Policy>, String> {
             BACKUP_LABEL => found.get_or_insert_default().read_backup(value),
             SNAPSHOT_LABEL => found.get_or_insert_default().snapshot.read(value),
             BEFORE_LABEL => found.get_or_insert_default().snapshot.read_before(value),
+            VERIFY_LABEL => found.get_or_insert_default().read_verify(value),
             STANDBY_LABEL => Ok(()),
             _ => Err(format!(
-                "there is no such label: write {BACKUP_LABEL}, {STANDBY_LABEL}, {SNAPSHOT_LABEL} or {BEFORE_LABEL}, with options in the value"
+                "there is no such label: write {BACKUP_LABEL}, {VERIFY_LABEL}, {STANDBY_LABEL}, {SNAPSHOT_LABEL} or {BEFORE_LABEL}, with options in the value"
             )),
         };
         read.map_err(|why| invalid(key, &why))?;

@@ -25,6 +25,8 @@ use std::time::Duration;
 /// How long an automatic failover waits for a host that has shut down without a last round. It outlasts the reboot of a
 /// server with slow firmware.
 pub const SHUTDOWN_WAIT: Duration = Duration::from_secs(600);
+/// How long a failover reads the copy from the disk, which adds to the outage: 0.5 to 5 GB, depending on the disk.
+pub const FAILOVER_READING: Duration = Duration::from_secs(5);
 /// The prefix of a term from a backup.
 const RESTORED: char = '_';
 

@@ -1,7 +1,7 @@
 //! Backups of volumes.
 
 use super::*;
-use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, VERIFY_LABEL, VolumeBackupChange};
 
 fn with_command(spec: &mut ServiceSpec) {
     volume(spec, "shop_data");
@@ -37,6 +37,11 @@ fn a_command_before_snapshots_reaches_no_task_that_exec_would_refuse() {
         let world = World::with(specs);
         refused(world.update(web(with_command)), BEFORE_LABEL);
         refused(world.update(web(with_command)), why);
+        let mut verified = unchecked();
+        std::sync::Arc::make_mut(&mut verified)
+            .labels
+            .insert(VERIFY_LABEL.into(), "env".into());
+        refused(world.update(verified), VERIFY_LABEL);
     }
 }
 
@@ -49,6 +54,7 @@ fn only_admins_change_the_target_or_request_backups_and_nobody_records_runs() {
         VolumeBackupChange::RemoveTarget,
         VolumeBackupChange::Request("shop_data".into()),
         VolumeBackupChange::Cancel("shop_data".into()),
+        VolumeBackupChange::RequestCheck("shop_data".into()),
     ] {
         refused(world.write(Write::VolumeBackups(change.clone())), "admin");
         as_root(change).unwrap();

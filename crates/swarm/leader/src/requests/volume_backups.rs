@@ -2,10 +2,10 @@
 
 use super::moves::known_claim;
 use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition};
-use crate::volumes::backups::{images, refusal};
+use crate::volumes::backups::{check_obstacle, images, refusal};
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::Written;
-use model::volume::backup::{IMAGES_REPOSITORY, VolumeBackupChange};
+use model::volume::backup::{IMAGES_REPOSITORY, Target, VolumeBackupChange};
 use model::volume::labels::is_volume_label;
 use model::{Change, Feature, ServiceSpec, validate};
 use store::Store;
@@ -19,6 +19,16 @@ pub(super) fn check_labels(
     validate::backup_labels(spec, stored)?;
     let mut ours = spec.labels.iter().filter(|(key, _)| is_volume_label(key));
     match ours.any(|(key, value)| stored.iter().all(|it| it.labels.get(key) != Some(value))) {
+        true if spec
+            .labels
+            .volumes()
+            .backups
+            .iter()
+            .flatten()
+            .any(|policy| policy.has_guards()) =>
+        {
+            ensure_managers_have(view, Feature::BackupGuards)
+        }
         true => ensure_managers_have(view, Feature::VolumeBackups),
         false => Ok(()),
     }
@@ -32,13 +42,20 @@ fn check_endpoint(context: &RequestContext<'_>, s3: Option<&S3Access>) -> Result
     }
 }
 
+fn check_target(context: &RequestContext<'_>, target: &Target) -> Result<(), Rejected> {
+    if !target.wrapping_key.0.is_empty() {
+        ensure_managers_have(context.view, Feature::NewPassphrase)?;
+    }
+    check_endpoint(context, target.location.s3.as_ref())
+}
+
 /// A change to the backups of the swarm itself.
 pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange) -> Planned {
     match &change {
         BackupChange::SetSchedule(schedule) => check_endpoint(context, schedule.s3.as_ref())?,
         BackupChange::SetUp(setup) => {
             ensure_managers_have(context.view, Feature::StateInTarget)?;
-            check_endpoint(context, setup.target.location.s3.as_ref())?;
+            check_target(context, &setup.target)?;
             let schedule = context
                 .view
                 .cluster()
@@ -79,11 +96,13 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
         }
         VolumeBackupChange::Cancel(volume) => {
             let backups = known_claim(view, volume, "backed up")?.backups.as_ref();
-            if backups.is_none_or(|it| it.run.is_none() && it.requested.is_none()) {
+            if backups.is_none_or(|it| {
+                it.run.is_none() && it.requested.is_none() && !it.checks.is_requested
+            }) {
                 return precondition(format!("volume {volume} is not being backed up"));
             }
         }
-        VolumeBackupChange::SetTarget(it) => check_endpoint(context, it.location.s3.as_ref())?,
+        VolumeBackupChange::SetTarget(it) => check_target(context, it)?,
         VolumeBackupChange::Checked { volume, damage } if volume == IMAGES_REPOSITORY => {
             // A failure also makes the next attempt due, which stores again what is lost.
             let images = view.cluster().map(|it| it.volume_backups.images.clone());
@@ -91,6 +110,15 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
             return Ok((vec![result], Written::Done));
         }
         VolumeBackupChange::Checked { .. } => ensure_managers_have(view, Feature::BackupChecks)?,
+        VolumeBackupChange::RequestCheck(volume) => {
+            ensure_managers_have(view, Feature::BackupGuards)?;
+            if let Some(why) =
+                check_obstacle(view, known_claim(view, volume, "checked")?, context.now)
+            {
+                return precondition(why);
+            }
+        }
+        VolumeBackupChange::Reviewed { .. } => ensure_managers_have(view, Feature::BackupGuards)?,
         _ if change.is_for_clients() => {}
         _ => return invalid("only the leader records the policies and the steps of backups"),
     }

@@ -1,5 +1,6 @@
 //! Backups of volumes: policies, the start of runs, and reports. The tests play the part of the nodes.
 
+mod checks;
 mod images;
 mod lists;
 mod stops;

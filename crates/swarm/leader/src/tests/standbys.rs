@@ -5,6 +5,7 @@ mod labels;
 mod outages;
 mod reboots;
 mod remedies;
+mod what_if;
 
 use super::claims::{db, harness_with_db, mounting, on};
 use super::moves::copied;

@@ -197,6 +197,11 @@ impl Planner {
         self.standbys.status(view, now.in_office)
     }
 
+    /// What all standbys have just reported.
+    pub fn standby_reports(&self, view: &Store, now: Now) -> model::volume::standby::Report {
+        self.standbys.current_reports(view, now.in_office)
+    }
+
     /// Begins an attempt to store the pinned images, or gives up one that is stuck. `own` is the leader's node.
     pub fn decide_images(
         &mut self,
@@ -232,6 +237,7 @@ fn repositories(order: &Order) -> Vec<&str> {
         Order::Volumes { volumes, .. } => {
             Vec::from_iter(volumes.iter().map(|(claim, _)| claim.volume.as_str()))
         }
+        Order::Check { volumes, .. } => volumes.iter().map(|volume| volume.name.as_str()).collect(),
         Order::Images { .. } => vec![IMAGES_REPOSITORY],
     }
 }

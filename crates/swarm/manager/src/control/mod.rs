@@ -8,6 +8,7 @@ mod query;
 pub(crate) mod routes;
 mod service;
 mod together;
+mod what_if;
 
 pub(crate) use forward::{Failed, LEADER_WAIT, LeaderChannel, Route};
 pub(crate) use service::ControlService;
@@ -128,6 +129,12 @@ impl LocalControl {
         if let Query::Reboots(selection) = query {
             return Box::pin(crate::reboots::forecast(self, selection.clone())).await;
         }
+        if let Query::WhatIf(node) = query {
+            return Box::pin(self.what_if(node.clone())).await;
+        }
+        if let Query::WorseAfter(actor, write) = query {
+            return Box::pin(self.worse_after(actor, write)).await;
+        }
         if let Query::Replicas(ids) = query {
             return Ok(self.count(ids).await);
         }
@@ -233,6 +240,22 @@ impl LocalControl {
             ..Found::default()
         })
     }
+}
+
+/// Runs work that may take seconds, with one of `turns`, without delaying the log.
+pub(crate) async fn on_copy<T: Send + 'static>(
+    here: &LocalControl,
+    turns: &'static tokio::sync::Semaphore,
+    work: impl FnOnce(&store::Store) -> T + Send + 'static,
+) -> Option<T> {
+    let turn = turns.acquire().await;
+    let state = here.machine.view().clone();
+    let done = isolation::spawn_blocking(move || {
+        // The thread goes on if the caller leaves.
+        let _turn = turn;
+        work(&state)
+    });
+    done.await.ok()
 }
 
 fn unavailable(error: consensus::ProposeError) -> ControlError {

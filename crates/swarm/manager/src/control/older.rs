@@ -55,6 +55,13 @@ pub(super) async fn answer(
         Query::Reboots(_) if !Feature::Reboots.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Reboots.name())))
         }
+        Query::WhatIf(_) if !Feature::WhatIf.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::WhatIf.name())))
+        }
+        // The rest of a dry run works without it.
+        Query::WorseAfter(..) if !Feature::WhatIf.is_in(reads(here, leader).await?) => {
+            Ok(Some(Found::default()))
+        }
         Query::Audit if !Feature::Audit.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Audit.name())))
         }

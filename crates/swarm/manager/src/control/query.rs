@@ -76,6 +76,8 @@ pub(crate) fn answer(
         Query::Plan(..)
         | Query::TestReceiver(_)
         | Query::Reboots(_)
+        | Query::WhatIf(_)
+        | Query::WorseAfter(..)
         | Query::Diagnosis
         | Query::Problems(_)
         | Query::Images(_)

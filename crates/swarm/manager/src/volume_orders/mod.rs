@@ -73,6 +73,12 @@ impl LocalControl {
             .unwrap_or_default()
     }
 
+    /// The caller must not hold a view of the state.
+    pub(crate) fn standby_reports(&self) -> model::volume::standby::Report {
+        self.with_planner(|planner, now| planner.standby_reports(&self.machine.view(), now))
+            .unwrap_or_default()
+    }
+
     /// The node's orders, from the next round on. `port` is the one on which it serves volumes. Returns `None` on a
     /// follower.
     pub(crate) fn follow_orders(

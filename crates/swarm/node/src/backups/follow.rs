@@ -1,5 +1,6 @@
 //! Follows the leader's orders about backups. An order that is repeated, by any leader, continues its job.
 
+use super::check::Check;
 use super::job::{Answer, Job, Owner, Part};
 use super::run::{Identity, Run, Terms};
 use super::{Backups, images};
@@ -48,6 +49,19 @@ fn terms_of(order: &Order) -> (&BackupRunId, Terms) {
                 retention: retention.collect(),
             };
             (id, terms)
+        }
+        Order::Check { id, volumes, .. } => {
+            let retention = volumes
+                .iter()
+                .map(|volume| (volume.name.clone(), Default::default()))
+                .collect();
+            (
+                id,
+                Terms {
+                    retention,
+                    ..Terms::default()
+                },
+            )
         }
         Order::Images { id, .. } => (id, Terms::default()),
     }
@@ -115,6 +129,25 @@ impl Backups {
                     terms,
                 };
                 Some(run.start(self, owner))
+            }
+            Order::Check {
+                id,
+                volumes,
+                policy,
+            } => {
+                let volumes = volumes.into_iter().map(|volume| {
+                    repositories
+                        .get(&volume.name)
+                        .map(|access| (volume, access.clone()))
+                });
+                Some(
+                    Check {
+                        id,
+                        volumes: volumes.collect::<Option<_>>()?,
+                        policy,
+                    }
+                    .start(self, owner),
+                )
             }
             Order::Images { id, images } => {
                 let access = repositories.get(IMAGES_REPOSITORY)?.clone();

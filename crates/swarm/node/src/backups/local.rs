@@ -9,6 +9,7 @@ mod state;
 mod tests;
 
 use super::Backups;
+use super::check::Check;
 use super::job::{Answer, Job, Owner};
 use super::run::{Identity, Run, Terms};
 use crate::host::unix_nanos;
@@ -221,7 +222,23 @@ impl Backups {
         }
         *job = None;
         let id = BackupRunId::generate(&mut pki::random::OsIds);
-        if let Some((volumes, snapshot)) = state.begin(&id, now)
+        if let Some((volumes, policy)) = state.begin_check(&id, now)
+            && let Some(target) = &state.target
+        {
+            let volumes = volumes.into_iter().map(|volume| {
+                let access = backup::repository_access(target, &volume.name);
+                (volume, access)
+            });
+            let check = Check {
+                id,
+                volumes: volumes.collect(),
+                policy,
+            };
+            *job = Some((
+                check.start(self, Arc::new(self.local.clone())),
+                watch::Sender::default(),
+            ));
+        } else if let Some((volumes, snapshot)) = state.begin(&id, now)
             && let Some(target) = &state.target
         {
             let volumes = volumes.into_iter().map(|(name, created_at)| {

@@ -212,6 +212,7 @@ impl Run {
         let source = Source::Directory {
             snapshot: snapshot.directory(name),
             live: Some(snapshot.live_directory(name)),
+            max_shrink: self.retention(member).allowed_shrink(),
             verify: Box::pin(async move {
                 let verified = isolation::plain::spawn_blocking(verifier).await;
                 (verified.map_err(|it| it.to_string())?).map_err(|why| with_causes(&why))
@@ -241,15 +242,22 @@ impl Run {
             bytes: backup.bytes,
             added: backup.added,
             pause: snapshot.pause(),
+            shrunk_from: backup.shrunk_from.unwrap_or_default(),
         };
         Ok((saved, backup.damage))
     }
 
+    fn retention(&self, member: &Member) -> Retention {
+        self.terms
+            .borrow()
+            .retention
+            .get(&member.part.name)
+            .copied()
+            .unwrap_or_default()
+    }
+
     async fn prune(&self, member: &Member, new: String) -> Result<(), repository::Error> {
-        let retention = || {
-            let terms = self.terms.borrow();
-            (terms.retention.get(&member.part.name).copied()).unwrap_or_default()
-        };
+        let retention = || self.retention(member);
         if retention().keeps_all() {
             return Ok(());
         }

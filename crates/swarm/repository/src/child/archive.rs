@@ -1,14 +1,14 @@
 //! Sends a backup to the daemon: a directory as the tar that `volume export` would make, and a stream as it was.
 
 use super::blobs::{Blob, Blobs};
+use super::large::HOLE_BYTES;
 use super::lock::Purpose;
 use super::open::{damage, open};
 use super::session::Session;
-use super::sparse::HOLE_BYTES;
 use super::walk::SPECIAL_BITS;
 use super::{packs, snapshots};
 use crate::protocol::DATA;
-use crate::{Error, Result};
+use crate::{Error, ErrorKind, File, Result};
 use images::tarball::Chunk;
 use images::tarball::write::{self, MAX_RUNS};
 use rustic_core::Id;
@@ -20,19 +20,93 @@ use tar::EntryType;
 /// The zeros at the end of a tar.
 const END_BYTES: usize = 1024;
 
-pub(super) fn send(session: &'static Session, id: &str) -> Result<()> {
+/// The entries in a list of files, which must fit into a frame even if each name has to be escaped.
+const MAX_LISTED: usize = 25_000;
+
+/// The node at a path below the backup's root.
+fn find(session: &'static Session, id: &str, path: &str) -> Result<(Blobs, Node)> {
     let (repository, files) = open(session, Purpose::Restore)?;
     let snapshot = snapshots::get(session, id)?;
     let repository = repository.to_indexed().map_err(damage(session))?;
-    let mut blobs = Blobs::new(session, repository, files);
+    let blobs = Blobs::new(session, repository, files);
     let roots = blobs.tree(Some(snapshot.tree))?.nodes;
-    let (Ok([root]), Some(_)) = (
+    let (Ok([mut node]), Some(_)) = (
         <[Node; 1]>::try_from(roots),
         snapshots::backup_of(id, &snapshot),
     ) else {
         let text = format!("the snapshot {id} was not made by Starling: restore it with restic");
         return Err(Error::other(text));
     };
+    for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
+        let entries = if node.is_dir() {
+            blobs.tree(node.subtree)?.nodes
+        } else {
+            Vec::new()
+        };
+        let missing = || {
+            Error::new(
+                ErrorKind::NoBackup,
+                format!(
+                    "the backup has no {path}: paths begin at the volume's root, and follow no symlink"
+                ),
+            )
+        };
+        node = entries
+            .into_iter()
+            .find(|entry| entry.name().as_bytes() == name.as_bytes())
+            .ok_or_else(missing)?;
+    }
+    Ok((blobs, node))
+}
+
+fn kind_of(node: &Node) -> &'static str {
+    match node.node_type {
+        NodeType::File => "file",
+        NodeType::Dir => "directory",
+        NodeType::Symlink { .. } => "symlink",
+        _ => "special",
+    }
+}
+
+pub(super) fn list(session: &'static Session, id: &str, path: &str) -> Result<(Vec<File>, u64)> {
+    let (blobs, node) = find(session, id, path)?;
+    let nodes = if node.is_dir() {
+        blobs.tree(node.subtree)?.nodes
+    } else {
+        vec![node]
+    };
+    let files = nodes.iter().take(MAX_LISTED).map(|node| File {
+        name: node.name().to_string_lossy().into(),
+        kind: kind_of(node).into(),
+        size: node.meta.size,
+        modified: node.meta.mtime.unwrap_or_default().as_second(),
+    });
+    Ok((
+        files.collect(),
+        nodes.len().saturating_sub(MAX_LISTED) as u64,
+    ))
+}
+
+pub(super) fn send(
+    session: &'static Session,
+    id: &str,
+    path: &str,
+    as_tar: Option<bool>,
+) -> Result<()> {
+    let (mut blobs, root) = find(session, id, path)?;
+    if as_tar.is_some_and(|as_tar| {
+        if as_tar {
+            !root.is_dir()
+        } else {
+            !root.is_file()
+        }
+    }) {
+        let text = format!(
+            "{path} has the type {}: name a regular file, or a directory with --tar",
+            kind_of(&root)
+        );
+        return Err(Error::new(ErrorKind::NoBackup, text));
+    }
     session.send(DATA, &[]).map_err(Error::other)?;
     if root.is_dir() {
         Tar::new(&mut blobs).write(root)?;

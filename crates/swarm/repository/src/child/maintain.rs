@@ -5,9 +5,10 @@ use super::lock::{self, Purpose};
 use super::open::{damage as unreadable, failure, open};
 use super::packs::{self, Index};
 use super::session::{Session, is_id, parse_id};
-use super::{both_kinds, damage};
+use super::{both_kinds, damage, holds};
 use crate::{Error, ErrorKind, Result};
 use backup::Destination;
+use model::volume::backup::Share;
 use rustic_core::{CheckOptions, CheckResults, FileType, Id, PruneOptions};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -15,6 +16,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The packs that a check has in memory at once.
 const PARALLEL_PACKS: usize = 4;
+/// The least bytes of a share, which would otherwise often have none of the few packs of a small repository.
+const MIN_SHARE_BYTES: u64 = 64 << 20;
 
 /// The plan comes first, which fails if a backup that stays lacks a blob or a pack. A kill at any step leaves a valid
 /// repository: new packs and indexes are written, then the snapshots go, then the old indexes, and last the packs that
@@ -25,6 +28,7 @@ pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
         return Err(Error::new(ErrorKind::NoBackup, text));
     }
     let (repository, files) = open(session, Purpose::Prune)?;
+    holds::refuse_held(session, ids)?;
     if !damage::records(session)?.is_empty() {
         return Err(damage::recorded(session));
     }
@@ -48,15 +52,31 @@ pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
     files.remove_expired()
 }
 
-pub(super) fn check(session: &'static Session, read_data: bool) -> Result<()> {
+/// The packs of a share, and those that are known to be changed.
+fn select(mut packs: Vec<(Id, u32)>, share: Share, changed: &[Id]) -> Vec<(Id, u32)> {
+    let position = |id: &Id| {
+        (u32::from_str_radix(&id.to_hex()[..6], 16).unwrap_or(0) + 100 - share.first % 100) % 100
+    };
+    packs.sort_by_cached_key(|(id, _)| position(id));
+    let mut missing = if share.percent > 0 {
+        MIN_SHARE_BYTES
+    } else {
+        0
+    };
+    packs.retain(|(id, size)| {
+        let is_selected = missing > 0 || position(id) < share.percent || changed.contains(id);
+        missing = missing.saturating_sub((*size).into());
+        is_selected
+    });
+    packs
+}
+
+pub(super) fn check(session: &'static Session, share: Share) -> Result<()> {
     session.is_checking.store(true, Relaxed);
     let (repository, _) = open(session, Purpose::Check)?;
     let records = damage::records(session)?;
-    let mut packs = files::list(session, FileType::Pack)?;
-    if !read_data {
-        let changed = Vec::from_iter(records.iter().filter_map(|it| damage::pack_of(it)));
-        packs.retain(|(id, _)| changed.contains(id));
-    }
+    let changed = Vec::from_iter(records.iter().filter_map(|it| damage::pack_of(it)));
+    let packs = select(files::list(session, FileType::Pack)?, share, &changed);
     // This comes first, so that every changed pack is recorded whatever else is damaged.
     verify_packs(session, packs)?;
     let verify = |file: &str| {
@@ -75,7 +95,7 @@ pub(super) fn check(session: &'static Session, read_data: bool) -> Result<()> {
     }
     let results = repository.check(CheckOptions::default());
     judge(session, &results.map_err(unreadable(session))?)?;
-    for record in records.iter().filter(|_| read_data) {
+    for record in records.iter().filter(|_| share.percent >= 100) {
         session.remove(record)?;
     }
     Ok(())
@@ -127,4 +147,24 @@ fn judge(session: &Session, results: &CheckResults) -> Result<()> {
     let first = errors.map(|(_, error)| error.to_string()).next();
     let described = |_| session.damaged(first.as_deref().unwrap_or("its check failed"));
     results.is_ok().map_err(described)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consecutive_shares_read_each_pack_once_and_a_small_repository_whole() {
+        let mut all =
+            Vec::from_iter((0..500_u32).map(|it| (packs::id_of(&it.to_le_bytes()), 16 << 20)));
+        let share = |first, percent| Share { first, percent };
+        assert_eq!(select(all[..4].to_vec(), share(0, 1), &[]).len(), 4);
+        assert_eq!(select(all.clone(), share(0, 0), &[all[7].0]), [all[7]]);
+        let mut read = [10, 35, 60, 85]
+            .map(|first| select(all.clone(), share(first, 25), &[]))
+            .concat();
+        read.sort();
+        all.sort();
+        assert_eq!(read, all);
+    }
 }

@@ -46,6 +46,36 @@ pub(super) fn id_of(bytes: &[u8]) -> Id {
     backup::file_id(bytes).parse().unwrap_or_default()
 }
 
+/// Compresses and encrypts a blob. Like rustic_core, it checks the result, because later backups will rely on it.
+pub(super) fn encode(
+    session: &Session,
+    kind: BlobType,
+    id: Id,
+    content: &[u8],
+) -> Result<(Entry, Vec<u8>)> {
+    let stored = session.encrypt(&zstd::bulk::compress(content, 0).map_err(Error::other)?)?;
+    let back = session
+        .key
+        .decrypt(&stored)
+        .and_then(|it| zstd::bulk::decompress(&it, content.len()).ok());
+    if back.as_deref() != Some(content) {
+        return Err(Error::other(
+            "data has changed while it was encrypted: check this host's memory",
+        ));
+    }
+    let uncompressed_length = Some(content.len().try_into().map_err(Error::other)?);
+    Ok((
+        Entry {
+            id,
+            kind,
+            offset: 0,
+            length: 0,
+            uncompressed_length,
+        },
+        stored,
+    ))
+}
+
 /// The content of a blob, unless it was changed. `size` is present if it is compressed.
 pub(super) fn decode(
     session: &Session,
@@ -156,15 +186,8 @@ impl Writer<'_> {
 
     /// `content` is not empty.
     pub(super) fn add(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
-        let compressed = zstd::bulk::compress(content, 0).map_err(Error::other)?;
-        let entry = Entry {
-            id: id_of(content),
-            kind,
-            offset: 0,
-            length: 0,
-            uncompressed_length: Some(content.len().try_into().map_err(Error::other)?),
-        };
-        self.copy(entry, &self.session.encrypt(&compressed)?)?;
+        let (entry, stored) = encode(self.session, kind, id_of(content), content)?;
+        self.copy(entry, &stored)?;
         Ok(entry.id)
     }
 

@@ -37,6 +37,7 @@ pub(super) fn repair(session: &'static Session, force: bool) -> Result<Vec<Strin
         session.write(damage::FAILED_CHECK, Vec::new())?;
         return Err(incomplete(session, &broken));
     }
+    super::holds::refuse_held(session, &broken)?;
     let snapshots = broken.iter().map(|id| format!("snapshots/{id}"));
     let packs = damaged.iter().map(|id| files::name(FileType::Pack, id));
     for file in snapshots.chain(packs).chain(damage::records(session)?) {

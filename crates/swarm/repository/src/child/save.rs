@@ -5,7 +5,7 @@ use super::lock::Purpose;
 use super::open::{damage as unreadable, failure, open};
 use super::session::Session;
 use super::walk::{self, Entry, Walk};
-use super::{damage, receive, snapshots, sparse};
+use super::{damage, holds, large, receive, snapshots};
 use crate::protocol::{Input, Message};
 use crate::{Backup, Description, Error, ErrorKind, Result};
 use model::Timestamp;
@@ -33,8 +33,8 @@ pub(super) fn back_up(
     let mut options = BackupOptions::default();
     // rustic_core 0.13 has this the wrong way round: it compares inodes only if it is set.
     options.parent_opts.ignore_inode = true;
-    let (mut stored, last) = snapshots::all(session)?;
-    let newest = stored.backups.pop();
+    let (stored, last) = snapshots::all(session)?;
+    let newest = stored.backups.last().cloned();
     if let Some(newest) = &newest {
         damage::read_back(session, newest.description.at, description.at)?;
     }
@@ -77,15 +77,22 @@ pub(super) fn back_up(
             verified => verified?,
         }
         if session.has_skipped_file.load(SeqCst) {
-            sparse::complete(session, &blobs, root, &mut snapshot)?;
+            large::complete(session, &blobs, root, &mut snapshot)?;
         }
     }
-    if matches!(source.input, Input::Directory { .. }) {
+    let mut shrunk_from = None;
+    if let Input::Directory { max_shrink, .. } = source.input {
         // A daemon that finds the copy changed, or dies, closes the socket instead.
         session.tell(&Message::HasRead);
         receive(&session.socket).map_err(Error::other)?;
+        let bytes = snapshot
+            .summary
+            .as_ref()
+            .map_or(0, |it| it.total_bytes_processed);
+        shrunk_from = holds::guard(session, &stored.backups, description, bytes, max_shrink)?;
     }
     let mut backup = snapshots::commit(session, snapshot)?;
+    backup.shrunk_from = shrunk_from;
     backup.damage = isolation::lock(&session.noted).take().map(|it| it.text);
     Ok(backup)
 }
@@ -173,7 +180,7 @@ impl ReadSource for Entries {
 
     fn entries(&self) -> Self::Iter {
         match &self.input {
-            Input::Directory { snapshot, live } => {
+            Input::Directory { snapshot, live, .. } => {
                 Box::new(Walk::new(self.session, snapshot, live.as_deref(), self.at).map(Ok))
             }
             Input::Stream(_) => Box::new(std::iter::once(Ok(self.stream()))),

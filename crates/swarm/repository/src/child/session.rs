@@ -46,7 +46,7 @@ pub(super) struct Session {
     pub(super) steps: AtomicU64,
     /// Whether a file was read that may have the bytes of a directory's blob.
     pub(super) has_read_tree: AtomicBool,
-    /// Whether a sparse file still needs its content.
+    /// Whether a large file still needs its content.
     pub(super) has_skipped_file: AtomicBool,
     /// Whether the work is a check, whose failure is recorded.
     pub(super) is_checking: AtomicBool,

@@ -84,7 +84,7 @@ pub(super) fn backup_of(id: &str, snapshot: &SnapshotFile) -> Option<Backup> {
         },
         bytes: summary.map_or(0, |it| it.total_bytes_processed),
         added: summary.map_or(0, |it| it.data_added_packed),
-        damage: None,
+        ..Backup::default()
     })
 }
 
@@ -140,11 +140,18 @@ pub(super) fn all(session: &Session) -> Result<(Inventory, Timestamp)> {
     read.sort_by_cached_key(|(order, _, it)| (*order, it.description.at, it.id.clone()));
     damaged.sort();
     let last = Timestamp(read.last().map_or(i64::MIN, |it| it.0));
-    let backups = read.into_iter().map(|it| it.2).collect();
+    let holds = super::holds::all(session)?;
+    let backups = read
+        .into_iter()
+        .map(|(.., it)| Backup {
+            hold: holds.get(&it.id).copied(),
+            ..it
+        })
+        .collect();
     let found = Inventory {
         backups,
         damaged,
-        damage: None,
+        ..Inventory::default()
     };
     Ok((found, last))
 }

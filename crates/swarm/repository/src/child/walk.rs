@@ -6,7 +6,7 @@
 
 use super::both_kinds::TREE_START;
 use super::session::Session;
-use super::{now, sparse};
+use super::{large, now};
 use crate::Error;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use model::Timestamp;
@@ -254,16 +254,16 @@ impl Walk {
                 left: copy.len(),
                 file: None,
             };
-            let holes = sparse::holes(&copy);
+            let holes = large::holes(&copy);
             self.holes = self.holes.saturating_add(holes.unwrap_or(0));
             if self.holes > MAX_HOLES_TIB << 40 {
                 return Err(io::Error::other(format!(
                     "the volume's sparse files have more than {MAX_HOLES_TIB} TiB of holes: shorten them"
                 )));
             }
-            let data: Box<dyn Read + Send> = match holes {
-                Some(_) => Box::new(Skipped(self.session)),
-                None => Box::new(file),
+            let data: Box<dyn Read + Send> = match copy.len() >= large::MIN_BYTES {
+                true => Box::new(Skipped(self.session)),
+                false => Box::new(file),
             };
             open = Some(content(self.session, path.clone(), data));
         }
@@ -334,7 +334,7 @@ impl Iterator for Walk {
     }
 }
 
-/// Stands for a file whose content [`sparse`] adds afterwards.
+/// Stands for a file whose content [`large`] adds afterwards.
 struct Skipped(&'static Session);
 
 impl Read for Skipped {

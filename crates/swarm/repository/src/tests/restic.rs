@@ -134,7 +134,8 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
     let holes = File::create(it.volume.join("dir/holes")).unwrap();
     holes.write_all_at(b"end", 33 << 20).unwrap();
     let old = it.back_up().await.unwrap();
-    it.back_up().await.unwrap();
+    let held = it.back_up().await.unwrap().id;
+    hold(it.access.clone(), vec![held], true).await.unwrap();
     it.forget(&[&old]).await.unwrap();
     repair(it.access.clone(), false, quiet()).await.unwrap();
     let restic = |passphrase: &str, arguments: &[&str]| {
@@ -165,8 +166,21 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
             .success()
     );
 
+    let change = backup::NewPassphrase::begin(target, KeyBytes::default(), "new")
+        .await
+        .unwrap();
+    it.access = backup::repository_access(&change.target, "data");
+    assert!(change.finish().await.unwrap().is_empty());
+    assert!(
+        !restic("right", &["snapshots"])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
+
     let (running, writer) = it.begin_stream().await;
-    let refused = restic("right", &["prune"]).output().unwrap();
+    let refused = restic("new", &["prune"]).output().unwrap();
     let refused = String::from_utf8_lossy(&refused.stderr);
     assert!(refused.contains("already locked"), "{refused}");
     drop(writer);
@@ -174,7 +188,7 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
 
     // With its exclusive lock taken, this waits for the new password.
     let mut holder = restic(
-        "right",
+        "new",
         &["key", "passwd", "--new-password-file", "/dev/stdin"],
     );
     let mut holder = holder

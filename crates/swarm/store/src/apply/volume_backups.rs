@@ -44,14 +44,14 @@ impl Run<'_> {
             }
             VolumeBackupChange::Cancel(volume) => {
                 let (claim, now) = (self.known_claim(volume)?, self.at);
-                let is_requested = claim.backups.iter().any(|it| it.requested.is_some());
+                let is_requested = claim.backups.iter().any(|it| it.requested.is_some() || it.checks.is_requested);
                 if !is_requested && claim.backup_run().is_none() {
                     return Err(Refusal::NotNow(format!(
                         "volume {volume} has no backup that is requested or in progress"
                     )));
                 }
                 self.write_backups(claim, |it| {
-                    it.requested = None;
+(it.requested, it.checks.is_requested) = (None, false);
                     it.end_run(None, Failure::CANCELED, now);
                 });
                 Ok(())
@@ -59,6 +59,24 @@ impl Run<'_> {
             VolumeBackupChange::Checked { volume, damage } => {
                 let claim = self.known_claim(volume)?;
                 self.write_backups(claim, |it| it.set_damage(damage));
+                Ok(())
+            }
+            VolumeBackupChange::RequestCheck(volume) => {
+                let claim = self.known_claim(volume)?;
+                self.ensure_active_target()?;
+                ensure(has_backup(&claim), "the volume has no backup to check")?;
+                self.write_backups(claim, |it| it.checks.is_requested = true);
+                Ok(())
+            }
+            VolumeBackupChange::Reviewed { volume, backup } => {
+                let claim = self.known_claim(volume)?;
+                self.write_backups(claim, |it| it.review(backup));
+                Ok(())
+            }
+            VolumeBackupChange::EndCheck { id, volume, outcome } => {
+                let ((claim, run), now) = (self.known_run(id, volume)?, self.at);
+                ensure(run.phase == Phase::Checking, "that run is not a check")?;
+                self.write_backups(claim, |it| it.end_check(outcome, now));
                 Ok(())
             }
             VolumeBackupChange::SetPolicy { volume, policy } => self.set_policy(volume, policy),
@@ -116,6 +134,10 @@ impl Run<'_> {
         self.put(cluster);
         for claim in self.claims_with_backups() {
             self.write_backups(claim, |it| {
+                if is_elsewhere || !is_active {
+                    it.run.take_if(|run| run.phase == Phase::Checking);
+                    it.checks = Default::default();
+                }
                 if is_elsewhere {
                     // They were about other repositories, so the first backup is due now.
                     (it.last_good, it.failure) = (None, None);
@@ -135,7 +157,7 @@ impl Run<'_> {
         let (claim, now) = (self.known_claim(volume)?, self.at);
         self.write_backups(claim, |it| {
             it.scheduled_since = policy.every.map(|_| it.scheduled_since.unwrap_or(now));
-            it.policy.clone_from(policy);
+            it.set_policy(policy.clone());
         });
         Ok(())
     }
@@ -148,7 +170,7 @@ impl Run<'_> {
     ) -> Result<(), Refusal> {
         self.ensure_active_target()?;
         ensure(
-            matches!(phase, Phase::Preparing | Phase::Snapshot),
+            matches!(phase, Phase::Preparing | Phase::Snapshot | Phase::Checking),
             "a backup cannot begin in that phase",
         )?;
         let first = volumes.first();
@@ -176,7 +198,14 @@ impl Run<'_> {
                 progress: Progress::default(),
                 since: self.at,
             };
-            self.write_backups(claim, |it| (it.run, it.requested) = (Some(run), None));
+            if phase == Phase::Checking {
+                ensure(has_backup(&claim), "the volume has no backup to check")?;
+                self.write_backups(claim, |it| {
+                    (it.run, it.checks.is_requested) = (Some(run), false)
+                });
+            } else {
+                self.write_backups(claim, |it| (it.run, it.requested) = (Some(run), None));
+            }
         }
         Ok(())
     }
@@ -190,6 +219,10 @@ impl Run<'_> {
     ) -> Result<(), Refusal> {
         let (claim, mut run) = self.known_run(id, volume)?;
         ensure(phase >= run.phase, "the phase of a backup cannot go back")?;
+        ensure(
+            (phase == Phase::Checking) == (run.phase == Phase::Checking),
+            "a backup cannot become a check",
+        )?;
         ensure(
             (phase, progress) != (run.phase, run.progress),
             "the backup has not progressed",
@@ -212,6 +245,7 @@ impl Run<'_> {
         let ((claim, run), now) = (self.known_run(id, volume)?, self.at);
         match saved {
             Some(saved) => {
+                ensure(run.phase != Phase::Checking, "a check makes no backup")?;
                 ensure(
                     (1..=MAX_BACKUP_ID_BYTES).contains(&saved.id.len()),
                     "the ID of the backup is empty or too long",
@@ -276,12 +310,20 @@ impl Run<'_> {
     /// backup, and a backup of the volume does not show that it has not moved since.
     fn write_backups(&mut self, mut claim: Claim, write: impl FnOnce(&mut ClaimBackups)) {
         let old = claim.backups.clone();
-        write(claim.backups.get_or_insert_default());
+        let backups = claim.backups.get_or_insert_default();
+        write(backups);
+        if model::Feature::BackupGuards.is_in(self.format) {
+            backups.schedule_checks(self.at);
+        }
         if claim.backups != old {
             let event = Claim::set(self.tables, claim.volume.clone(), Some(Arc::new(claim)));
             self.events.push(event);
         }
     }
+}
+
+fn has_backup(claim: &Claim) -> bool {
+    claim.backups.iter().any(|it| it.last_good.is_some())
 }
 
 fn no_target() -> Refusal {

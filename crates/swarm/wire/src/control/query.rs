@@ -7,6 +7,16 @@ use crate::error::need;
 use crate::pb::control::{self as pb, query_request, task_selector};
 use model::control::{Query, Selector, TaskSelector};
 
+/// A write that is only tried.
+fn trial(actor: &model::Actor, write: &model::control::Write) -> pb::WriteRequest {
+    pb::WriteRequest {
+        id: None,
+        actor: Some(actor.into()),
+        write: Some(write_write(write)),
+        retry_after: None,
+    }
+}
+
 impl From<&Query> for pb::QueryRequest {
     fn from(query: &Query) -> Self {
         use query_request::Query as Kind;
@@ -36,11 +46,10 @@ impl From<&Query> for pb::QueryRequest {
                 ids: stacks.clone(),
             }),
             Query::Diagnosis => Kind::Diagnosis(pb::All {}),
-            Query::Plan(actor, write) => Kind::Plan(pb::WriteRequest {
-                id: None,
-                actor: Some(actor.as_ref().into()),
-                write: Some(write_write(write)),
-                retry_after: None,
+            Query::Plan(actor, write) => Kind::Plan(trial(actor, write)),
+            Query::WorseAfter(actor, write) => Kind::WorseAfter(trial(actor, write)),
+            Query::WhatIf(node) => Kind::WhatIf(pb::WhatIfQuery {
+                node: node.to_wire(),
             }),
         };
         pb::QueryRequest {
@@ -79,6 +88,11 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Problems(pb::All {}) => Query::Problems(None),
             Kind::ProblemsOfStacks(stacks) => Query::Problems(Some(stacks.ids)),
             Kind::Diagnosis(pb::All {}) => Query::Diagnosis,
+            Kind::WhatIf(query) => Query::WhatIf(Wire::from_wire(query.node)?),
+            Kind::WorseAfter(request) => {
+                let actor = model::Actor::from_wire(need("the actor", request.actor)?)?;
+                Query::WorseAfter(actor.into(), Box::new(read_write(request.write)?))
+            }
             Kind::Plan(request) => {
                 let actor = Option::from_wire(request.actor)?.unwrap_or_else(model::Actor::root);
                 Query::Plan(actor.into(), Box::new(read_write(request.write)?))

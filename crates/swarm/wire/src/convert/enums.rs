@@ -37,13 +37,16 @@ enumerations! {
     "the format of a receiver": model::notify::Format, pb::ReceiverFormat {
         Json = Json, Slack = Slack, Ntfy = Ntfy, Ping = Ping,
     }
+    "the effect of a lost host": model::what_if::EffectKind, crate::pb::control::EffectKind {
+        Quorum = Quorum, Volume = Volume, Service = Service, Replicas = Replicas, Address = Address, Route = Route,
+    }
     "the step of a reboot": model::reboot::Step, pb::RebootStep {
         Checking = Checking, Moving = Moving, Draining = Draining, Stopping = Stopping, Rebooting = Rebooting,
         Resuming = Resuming, Rebalancing = Rebalancing, Done = Done, Canceled = Canceled, Failed = Failed,
     }
     "the stage of a notice": model::notify::Stage, pb::NoticeStage { Waiting = Waiting, Due = Due, Told = Told }
     "the phase of a backup": model::volume::backup::Phase, pb::BackupPhase {
-        Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning,
+        Preparing = Preparing, Stopping = Stopping, Snapshot = Snapshot, Saving = Saving, Pruning = Pruning, Checking = Checking,
     }
     "the cause of a stack's revision": model::stack::StackCause, pb::StackCause {
         Deploy = Deploy, Found = Found, Rollback = Rollback, Return = Return,

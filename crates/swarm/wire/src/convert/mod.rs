@@ -23,6 +23,7 @@ mod task;
 mod trust;
 mod user;
 mod values;
+mod what_if;
 
 use crate::DecodeError;
 use crate::pb::objects as pb;

@@ -61,7 +61,9 @@ fn evidence(feature: Feature) -> &'static str {
         LabelAuthors => "ServiceSpec.labels_of ",
         MoveFaults => "VolumeMove.fault ",
         Readiness => "Route.ready ",
-        Reboots => "Change.set_reboots ",
+        Reboots | WhatIf => "Change.set_reboots ",
+        BackupGuards => "ClaimBackups.checks ",
+        NewPassphrase => "BackupTarget.wrapping_key ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }

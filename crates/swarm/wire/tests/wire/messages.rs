@@ -534,6 +534,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     secrets_and_configs,
                     stack: None,
                     reboots: Vec::new(),
+                    what_if: None,
                     plan: plan.0,
                     audit: plan.1,
                     images: plan.2,

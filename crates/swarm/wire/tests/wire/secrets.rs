@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 23] = [
+const CARRIERS: [(&str, &str); 24] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -20,6 +20,7 @@ const CARRIERS: [(&str, &str); 23] = [
     ("objects", "SecretOrConfigSpec.data"),
     ("objects", "S3Access.secret_key"),
     ("objects", "BackupTarget.key"),
+    ("objects", "BackupTarget.wrapping_key"),
     ("objects", "BackupSchedule.state_key"),
     ("objects", "BackupSetup.state_key"),
     ("objects", "ReceiverAccess.key"),
@@ -246,6 +247,7 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
     let target = objects::BackupTarget {
         location: location.clone(),
         key: text().into(),
+        wrapping_key: text().into(),
         ..Default::default()
     };
     let mut access = volume_backups::Access {

@@ -20,6 +20,7 @@ const BACKUPS: Layout = Layout {
         ("Added", "ADDED"),
         ("Host", "HOST"),
         ("Swarm", "SWARM"),
+        ("Hold", "HOLD"),
     ],
     table: r"{{.Time}}\t{{.ID}}\t{{.Size}}\t{{.Added}}\t{{.Host}}",
 };
@@ -32,8 +33,20 @@ const VOLUMES: Layout = Layout {
         ("Last", "LAST BACKUP"),
         ("Size", "SIZE"),
         ("Status", "STATUS"),
+        ("Checked", "CHECKED"),
+        ("Restored", "RESTORED"),
     ],
     table: r"{{.Name}}\t{{.Host}}\t{{.Every}}\t{{.Last}}\t{{.Size}}\t{{.Status}}",
+};
+
+/// These tables are shown only if a row needs them, so that scripts for the earlier columns go on working.
+const WITH_HOLDS: Layout = Layout {
+    table: r"{{.Time}}\t{{.ID}}\t{{.Size}}\t{{.Added}}\t{{.Host}}\t{{.Hold}}",
+    ..BACKUPS
+};
+const WITH_RESTORES: Layout = Layout {
+    table: r"{{.Name}}\t{{.Host}}\t{{.Every}}\t{{.Last}}\t{{.Size}}\t{{.Restored}}\t{{.Status}}",
+    ..VOLUMES
 };
 
 /// Flags of `volume backup ls`.
@@ -67,13 +80,31 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
                 short(&damaged.id)
             ));
         }
-        return format.write(session, &BACKUPS, backups.iter().map(backup_row).collect());
+        let layout = if backups.iter().all(|it| it.hold.is_empty()) {
+            &BACKUPS
+        } else {
+            &WITH_HOLDS
+        };
+        return format.write(session, layout, backups.iter().map(backup_row).collect());
     }
     if args.quiet && args.format.as_deref().is_none_or(|it| it == "table") {
         format.format = Some("{{.Name}}".into());
     }
     let all = overview(session, &[("repositories", "1")]).await?;
-    format.write(session, &VOLUMES, volume_rows(&all, Timestamp::now()))?;
+    let has_restores = all
+        .volumes
+        .iter()
+        .flat_map(|it| &it.backups.checks)
+        .any(|it| it.restored.is_some());
+    format.write(
+        session,
+        if has_restores {
+            &WITH_RESTORES
+        } else {
+            &VOLUMES
+        },
+        volume_rows(&all, Timestamp::now()),
+    )?;
     match &all.target {
         None => session.console.line_err(format!("WARNING: {NO_TARGET}")),
         Some(target) if target.paused => session.console.line_err(PAUSED),
@@ -109,6 +140,7 @@ fn backup_row(backup: &Backup) -> Row {
         ("Added", size(backup.added).into()),
         ("Host", backup.host.as_str().into()),
         ("Swarm", backup.swarm.as_str().into()),
+        ("Hold", backup.hold.as_str().into()),
     ])
 }
 
@@ -120,6 +152,8 @@ fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
         let none = if is_stored { "unknown" } else { "never" };
         let last = last(state, now).unwrap_or(none.into());
         let size = state.last_good.as_ref().map(|it| size(it.size));
+        let checks = state.checks.clone().unwrap_or_default();
+        let age = |at: Option<Timestamp>| at.map_or("never".into(), |at| ago(at, now));
         let row = row([
             ("Name", name.into()),
             ("Host", host.into()),
@@ -127,6 +161,8 @@ fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
             ("Last", last.into()),
             ("Size", size.unwrap_or_default().into()),
             ("Status", status.into()),
+            ("Checked", age(checks.passed).into()),
+            ("Restored", age(checks.restored).into()),
         ]);
         (name.to_owned(), row)
     };
@@ -147,14 +183,20 @@ fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
 }
 
 fn last(state: &State, now: Timestamp) -> Option<String> {
-    let saved = state.last_good.as_ref()?;
-    Some(format!("{} ago", human_duration(now.since(saved.time))))
+    Some(ago(state.last_good.as_ref()?.time, now))
+}
+
+fn ago(at: Timestamp, now: Timestamp) -> String {
+    format!("{} ago", human_duration(now.since(at)))
 }
 
 fn trouble(state: &State) -> Option<&'static str> {
     let saved = state.last_good.as_ref().map(|it| &it.run);
     match (&state.failure, state.overdue) {
         (None, false) if !state.damage.is_empty() => Some("damaged"),
+        (None, false) if !state.shrunk_from.is_empty() => Some("shrunk"),
+        (None, false) if state.checks.iter().any(|it| !it.error.is_empty()) => Some("check failed"),
+        (None, false) if state.checks.iter().any(|it| it.overdue) => Some("check overdue"),
         (None, false) => None,
         (None, true) => Some("overdue"),
         (Some(it), false) if Some(&it.run) == saved => Some("pruning failed"),

@@ -1,9 +1,12 @@
 //! `volume backup`. The commands are the same on a manager and on a host without a swarm.
 
 mod create;
+mod files;
+mod keep;
 mod list;
 mod read;
 pub(crate) mod target;
+mod verify;
 
 pub(super) use list::{stored, summary};
 pub(super) use read::restore_as_retired;
@@ -54,6 +57,30 @@ pub enum BackupCommand {
     /// Check the backups of a volume for damage
     #[command(after_help = "Example:\n  starling volume backup check --read-data data")]
     Check(read::CheckArgs),
+    /// Run the scheduled check and restore test of a volume now
+    #[command(
+        after_help = "The label starling.backup.verify has the command that must succeed on a restored copy.\n\nExample:\n  starling volume backup verify data"
+    )]
+    Verify(verify::VerifyArgs),
+    /// List the files in a backup
+    #[command(after_help = "Example:\n  starling volume backup files data images --at 24h")]
+    Files(files::FilesArgs),
+    /// Write a file or a directory of a backup to STDOUT or to a file
+    #[command(
+        after_help = "Examples:\n  starling volume backup cat data images/logo.png -o logo.png\n  starling volume backup cat data images --tar | tar -x"
+    )]
+    Cat(files::CatArgs),
+    /// Keep backups whatever the retention says, or release them
+    #[command(
+        after_help = "Examples:\n  starling volume backup hold data 4f2a91c3\n  starling volume backup hold --release data 4f2a91c3"
+    )]
+    Hold(keep::HoldArgs),
+    /// Delete backups
+    #[command(
+        visible_alias = "remove",
+        after_help = "Example:\n  starling volume backup rm data 4f2a91c3"
+    )]
+    Rm(keep::Named),
     /// Remove the damaged data from the backups of a volume
     #[command(
         after_help = "This reads all data. It fails while some backups cannot be restored in full. A new\nbackup may complete them, because it stores again what the volume still has.\n\nExample:\n  starling volume backup repair data"
@@ -72,6 +99,11 @@ pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
         BackupCommand::Create(args) => create::run(session, args).await,
         BackupCommand::Ls(args) => list::run(session, args).await,
         BackupCommand::Check(args) => read::check(session, args).await,
+        BackupCommand::Verify(args) => verify::run(session, args).await.map_err(unless_0_4),
+        BackupCommand::Files(args) => files::list(session, args).await.map_err(unless_0_4),
+        BackupCommand::Cat(args) => files::cat(session, args).await.map_err(unless_0_4),
+        BackupCommand::Hold(args) => keep::hold(session, args).await.map_err(unless_0_4),
+        BackupCommand::Rm(args) => keep::remove(session, args).await,
         BackupCommand::Repair(args) => read::repair(session, args).await,
         BackupCommand::Restore(args) => restore_volume(session, args).await,
     }
@@ -109,6 +141,19 @@ fn unless_older(error: Error) -> Error {
             ..
         } => Error::Failed(
             "this daemon has no backups of volumes: they need starling 0.4.0 or later".into(),
+        ),
+        _ => error,
+    }
+}
+
+/// The same for a route that 0.4.0 lacks too.
+fn unless_0_4(error: Error) -> Error {
+    match &error {
+        Error::Api {
+            code: Some(Code::NoSuchRoute),
+            ..
+        } => Error::Failed(
+            "this command needs a daemon with starling 0.5.0 or later: upgrade it".into(),
         ),
         _ => error,
     }

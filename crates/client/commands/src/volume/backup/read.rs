@@ -94,7 +94,7 @@ pub(super) async fn repair(session: &mut Session, args: &RepairArgs) -> Result<(
 }
 
 /// Which backup a restore takes, from where and from when.
-fn describe(backup: &Backup, source: &str) -> String {
+pub(super) fn describe(backup: &Backup, source: &str) -> String {
     let now = Timestamp::now();
     let age = match backup.time.unix_seconds() - now.unix_seconds() > CLOCK_TOLERANCE {
         true => "dated in the future by a wrong clock".into(),
@@ -152,7 +152,7 @@ pub(in crate::volume) async fn restore_as_retired(
 }
 
 /// Starts the `action` and shows its progress. Returns its last message, if that reports success.
-async fn follow(
+pub(super) async fn follow(
     session: &mut Session,
     volume: &str,
     action: &str,
@@ -160,16 +160,24 @@ async fn follow(
     doing: &str,
 ) -> Result<Progress> {
     let path = path(volume, action)?;
+    let what = match action {
+        "removal" => "removal of backups",
+        other => other,
+    };
     let mut aside = session.console.aside(false);
     let (mut lines, mut shown) = (Lines::default(), ProgressLines::default());
     let cut = |why: String| {
         Error::Failed(format!(
-            "the {action} of volume {volume} ended without a result: {why}; run it again"
+            "the {what} of volume {volume} ended without a result: {why}; run it again"
         ))
     };
     let work = async {
         let response = session.client.stream(Method::POST, &path, query).await;
-        let mut response = response.map_err(unless_older)?;
+        let mut response = response.map_err(if action == "removal" {
+            super::unless_0_4
+        } else {
+            unless_older
+        })?;
         let mut is_named = false;
         while let Some(bytes) = (response.next().await).map_err(|it| cut(it.to_string()))? {
             for line in lines.push(&bytes) {
@@ -185,7 +193,7 @@ async fn follow(
                 if !message.error.is_empty() {
                     let why = message.error;
                     return Err(Error::Failed(format!(
-                        "the {action} of volume {volume} failed: {why}"
+                        "the {what} of volume {volume} failed: {why}"
                     )));
                 }
                 if message.done {

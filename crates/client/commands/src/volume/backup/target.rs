@@ -109,7 +109,7 @@ fn no_target() -> Error {
 }
 
 /// Reads a passphrase from a file, or from stdin if that is `-`.
-fn read_passphrase(file: &Path) -> Result<String> {
+pub(crate) fn read_passphrase(file: &Path) -> Result<String> {
     let (mut bytes, limit) = (Vec::new(), MAX_PASSPHRASE_BYTES as u64 + 1);
     let (name, read) = if file != Path::new("-") {
         let read = std::fs::File::open(file).and_then(|it| it.take(limit).read_to_end(&mut bytes));

@@ -115,10 +115,13 @@ export interface Secret extends Stored {
 
 export interface VolumeBackups {
   Requested?: string;
-  Run?: { ID: string };
+  Run?: { ID: string; Phase?: string };
   LastGood?: { Run: string; Time: string };
   /** If `LastGood` has the same run, only pruning failed. */
   Failure?: { Run: string; Error: string };
+  Damage?: string;
+  Checks?: { Passed?: string; Restored?: string; Error?: string; Overdue?: boolean };
+  ShrunkFrom?: string;
   Overdue?: boolean;
 }
 
@@ -220,6 +223,17 @@ export interface Diagnosis {
   /** Those with an ID are from the list of problems. */
   Findings: { ID?: string; Severity: string; Problem: string; Remedy: string }[];
   Notes?: { ID?: string; Problem: string; Remedy: string }[];
+}
+
+export interface HostLoss {
+  NodeID: string;
+  Effects: { NeedsPerson: boolean; Summary: string; Reason: string; Remedy?: string }[];
+  Omitted?: number;
+}
+
+export interface WhatIf {
+  Hosts: HostLoss[];
+  Notes?: string[];
 }
 
 export interface Backups {

@@ -45,7 +45,7 @@ async function examine(lost: string) {
   });
 }
 
-const Finding = ({ tone, title, remedy }: { tone: Tone; title: string; remedy?: string }) => (
+export const Finding = ({ tone, title, remedy }: { tone: Tone; title: string; remedy?: string }) => (
   <li class={tone}>
     <Icon name={tone} />
     <div>

@@ -10,12 +10,14 @@ import { nodeStatus, roleOf } from "../model/nodes.ts";
 import { SEVERITY, isTrouble } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { pairs } from "../model/search.ts";
+import { IfLost, Verdict, useWhatIf } from "./what-if.tsx";
 
 const running = (host: Host) => host.tasks.filter(isServing).length;
 const versionOf = ({ node }: Host) => node.Description?.Engine?.EngineVersion ?? "";
 
 export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
   const managers = hosts.filter(({ node }) => node.Spec.Role === "manager").length;
+  const losses = new Map(useWhatIf().value?.Hosts.map((it) => [it.NodeID, it]));
   return (
     <Page title="Nodes" summary={`${count(managers, "manager")} and ${count(hosts.length - managers, "worker")}`}>
       <Table
@@ -45,6 +47,7 @@ export function Nodes({ cluster: { hosts } }: { cluster: Cluster }) {
           { title: "State", sort: ({ node }) => SEVERITY[nodeStatus(node).tone], cell: ({ node }) => <Badge status={nodeStatus(node)} /> },
           { title: "Role", sort: ({ node }) => roleOf(node), cell: ({ node }) => roleOf(node) },
           { title: "Tasks", sort: running, cell: running },
+          { title: "If lost", class: "wide", cell: ({ id }) => <Verdict loss={losses.get(id)} /> },
           { title: "Address", class: "wide mono", sort: ({ node }) => node.Status.Addr ?? "", cell: ({ node }) => node.Status.Addr },
           { title: "Version", class: "wide", sort: versionOf, cell: versionOf },
           { title: "Labels", class: "wide", cell: ({ node }) => <Tags labels={node.Spec.Labels} /> },
@@ -76,6 +79,7 @@ export function NodePage({ cluster: { hosts }, name }: { cluster: Cluster; name:
           Labels: pairs(node.Spec.Labels).length > 0 && <Tags labels={node.Spec.Labels} />,
         }}
       />
+      {node.Status.State !== "down" && <IfLost key={host.id} node={host.id} />}
       <TaskTable tasks={tasks} ofNode empty={<Empty icon="services" title="No tasks run on this node" />} />
     </Page>
   );

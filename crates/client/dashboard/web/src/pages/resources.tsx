@@ -91,6 +91,11 @@ function claimStatus(claim: Claim | undefined): Status {
 const LastBackup = ({ claim: { Backups } }: { claim: Claim }) => (
   <span class="tags" title={Backups?.Failure?.Error}>
     {Backups?.LastGood ? <Time at={Backups.LastGood.Time} /> : <span class="muted">none</span>}
+    {Backups?.Checks?.Passed && (
+      <span class="muted">
+        {Backups.Checks.Restored ? "restored" : "checked"} <Time at={Backups.Checks.Restored ?? Backups.Checks.Passed} />
+      </span>
+    )}
     {backupStates(Backups).map((status) => (
       <Badge status={status} />
     ))}

@@ -14,17 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time after which the command is killed. It suffices for the dump of a large database.
-const TIME_LIMIT: Duration = Duration::from_secs(3600);
+pub(super) const TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// The interval at which a running command counts as work.
-const SIGN_PERIOD: Duration = Duration::from_secs(1);
+pub(super) const SIGN_PERIOD: Duration = Duration::from_secs(1);
 /// The bytes of its output in an error, which is stored in the swarm's state.
-const SHOWN_BYTES: usize = 400;
+pub(super) const SHOWN_BYTES: usize = 400;
 
 /// A label's key and value.
-type Label = (&'static str, String);
+pub(super) type Label = (&'static str, String);
 
 /// Whoever has set the command need not have any right to the other writers of the volumes.
-fn may_run_in(wanted: Option<&Label>, is_managed: bool, labels: &Labels) -> bool {
+pub(super) fn may_run_in(wanted: Option<&Label>, is_managed: bool, labels: &Labels) -> bool {
     match wanted {
         None => !is_managed,
         Some((key, value)) => is_managed && labels.get(*key) == Some(value),
@@ -85,7 +85,7 @@ pub(super) async fn run(
     ))
 }
 
-fn failure(result: &ExecResult) -> String {
+pub(super) fn failure(result: &ExecResult) -> String {
     let output = result.output.trim_ascii();
     let end = String::from_utf8_lossy(&output[output.len().saturating_sub(SHOWN_BYTES)..]);
     let lead = match (end.is_empty(), result.truncated) {

@@ -17,8 +17,6 @@ use std::time::{Duration, Instant};
 
 /// What a copy is reserved for while it is being retired. No mark has a space.
 const RETIRING: &str = "its retirement";
-/// How long a failover reads the copy from the disk, which adds to the outage: 0.5 to 5 GB, depending on the disk.
-const FAILOVER_READING: Duration = Duration::from_secs(5);
 /// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
 const SCRATCH: &str = ".scratch";
 
@@ -195,7 +193,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::reserve_standby`].
     pub fn reserve_for_failover(&self, id: &str, mark: &str) -> io::Result<()> {
-        self.reserve(id, mark, Some(FAILOVER_READING))
+        self.reserve(id, mark, Some(model::volume::standby::FAILOVER_READING))
     }
 
     fn reserve(&self, id: &str, mark: &str, reading: Option<Duration>) -> io::Result<()> {

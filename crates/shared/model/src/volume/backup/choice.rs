@@ -33,6 +33,17 @@ pub struct StoredBackup {
     pub follows: Vec<String>,
     /// The ID of the swarm that made it. Empty for a host without one, and in the backups of 0.4.0.
     pub swarm: String,
+    /// Why nothing may delete it, if so.
+    pub hold: Option<Hold>,
+}
+
+/// Why a backup is held.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// A user has asked for that.
+    Manual,
+    /// The next backup was much smaller.
+    Shrunk,
 }
 
 /// Whose backups are wanted.

@@ -11,6 +11,11 @@ const EVERY: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from
 pub const MAX_PAUSE: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(300);
 /// The most backups that one rule keeps. Each run lists all of them.
 const MAX_KEPT: u32 = 100_000;
+/// The values of `keep-within`; ten years guard against typos.
+const WITHIN: RangeInclusive<Duration> =
+    Duration::from_secs(60)..=Duration::from_secs(3660 * 86_400);
+/// The default of `max-shrink`, in percent. Logs of databases come and go, but are seldom half of a volume.
+const DEFAULT_MAX_SHRINK: u32 = 50;
 /// The maximum bytes of the command, which each claim stores. A longer one belongs in a script.
 const MAX_COMMAND_BYTES: usize = 4096;
 
@@ -28,7 +33,23 @@ impl Default for SnapshotOptions {
 impl Retention {
     /// Whether no backup ever expires.
     pub fn keeps_all(&self) -> bool {
-        *self == Retention::default()
+        *self == self.unlimited()
+    }
+
+    /// The same, but no backup expires.
+    #[must_use]
+    pub fn unlimited(self) -> Retention {
+        Retention {
+            max_shrink: self.max_shrink,
+            ..Retention::default()
+        }
+    }
+
+    /// The percentage by which a backup may be smaller than the one before.
+    pub fn allowed_shrink(&self) -> u32 {
+        Some(self.max_shrink)
+            .filter(|percent| *percent > 0)
+            .unwrap_or(DEFAULT_MAX_SHRINK)
     }
 }
 
@@ -38,9 +59,23 @@ impl Policy {
         all.try_for_each(|(name, value)| self.read_backup_option(name, value))
     }
 
+    pub(crate) fn read_verify(&mut self, text: &str) -> Result<(), String> {
+        command(text).map(|command| self.check.command = command)
+    }
+
     fn read_backup_option(&mut self, name: &str, value: &str) -> Result<(), String> {
         let kept = match name {
             "every" => return duration(name, value, EVERY).map(|it| self.every = Some(it)),
+            "keep-within" => {
+                return duration(name, value, WITHIN).map(|it| self.retention.within = it);
+            }
+            "max-shrink" => return percent(name, value).map(|it| self.retention.max_shrink = it),
+            "check" if value == "never" => {
+                self.check.every = Some(Duration::ZERO);
+                return Ok(());
+            }
+            "check" => return duration(name, value, EVERY).map(|it| self.check.every = Some(it)),
+            "check-data" => return percent(name, value).map(|it| self.check.percent = it),
             "keep-last" => &mut self.retention.last,
             "keep-hourly" => &mut self.retention.hourly,
             "keep-daily" => &mut self.retention.daily,
@@ -49,7 +84,7 @@ impl Policy {
             "keep-yearly" => &mut self.retention.yearly,
             _ => {
                 return Err(format!(
-                    "unknown option {name:?}: write every, keep-last, keep-hourly, keep-daily, keep-weekly, keep-monthly or keep-yearly"
+                    "unknown option {name:?}: write every, keep-last, keep-hourly, keep-daily, keep-weekly, keep-monthly, keep-yearly, keep-within, max-shrink, check or check-data"
                 ));
             }
         };
@@ -84,6 +119,14 @@ impl SnapshotOptions {
     }
 }
 
+fn percent(name: &str, value: &str) -> Result<u32, String> {
+    let number = value
+        .strip_suffix('%')
+        .and_then(|it| it.parse().ok())
+        .filter(|it| (1..=100).contains(it));
+    number.ok_or_else(|| format!("{name} is {value:?}: write a percentage from 1% to 100%"))
+}
+
 /// The command may contain a password, so no message repeats it.
 fn command(text: &str) -> Result<String, String> {
     let text = text.trim();
@@ -98,7 +141,9 @@ fn command(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::volume::backup::{BACKUP_LABEL, BEFORE_LABEL, SNAPSHOT_LABEL};
+    use crate::volume::backup::{
+        BACKUP_LABEL, BEFORE_LABEL, CheckPolicy, SNAPSHOT_LABEL, VERIFY_LABEL,
+    };
 
     fn policy(labels: &[(&str, &str)]) -> Result<Option<Policy>, String> {
         let labels = labels.iter().map(|(k, v)| ((*k).into(), (*v).into()));
@@ -107,7 +152,7 @@ mod tests {
 
     #[test]
     fn all_options_are_read_and_spaces_are_ignored() {
-        let keep = " every = 1h30m, keep-last=1,keep-hourly=2 ,keep-daily=3,keep-weekly=4,keep-monthly=5,keep-yearly=6\n";
+        let keep = " every = 1h30m, keep-last=1,keep-hourly=2 ,keep-daily=3,keep-weekly=4,keep-monthly=5,keep-yearly=6,keep-within=2m,max-shrink=7%,check=3m,check-data=8%\n";
         let expected = Policy {
             every: Some(Duration::from_secs(5400)),
             retention: Retention {
@@ -117,6 +162,14 @@ mod tests {
                 weekly: 4,
                 monthly: 5,
                 yearly: 6,
+                within: Duration::from_secs(120),
+                max_shrink: 7,
+            },
+            check: CheckPolicy {
+                every: Some(Duration::from_secs(180)),
+                percent: 8,
+                command: "true".into(),
+                service: String::new(),
             },
             snapshot: SnapshotOptions {
                 stop: true,
@@ -127,6 +180,7 @@ mod tests {
         };
         let labels = [
             (BACKUP_LABEL, keep),
+            (VERIFY_LABEL, "true"),
             (SNAPSHOT_LABEL, "mode=stop, max-pause=200ms"),
             (BEFORE_LABEL, "dump a=b, c\n"),
         ];
@@ -156,6 +210,10 @@ mod tests {
             (BACKUP_LABEL, "every=9000h", "write a duration"),
             (BACKUP_LABEL, "keep-last=0", "from 1 to"),
             (BACKUP_LABEL, "keep-daily=100001", "from 1 to"),
+            (BACKUP_LABEL, "check-data=10", "from 1% to 100%"),
+            (BACKUP_LABEL, "max-shrink=0%", "from 1% to 100%"),
+            (BACKUP_LABEL, "check=0", "write a duration"),
+            (VERIFY_LABEL, "", "shell command"),
             (BACKUP_LABEL, &long, "over 512 bytes"),
             (SNAPSHOT_LABEL, "mode=pause", "freeze or stop"),
             (SNAPSHOT_LABEL, "max-pause=0", "from 1ms to 5m0s"),

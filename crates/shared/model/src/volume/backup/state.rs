@@ -23,6 +23,7 @@ impl Phase {
             Phase::Snapshot => "snapshot",
             Phase::Saving => "saving",
             Phase::Pruning => "pruning",
+            Phase::Checking => "checking",
         }
     }
 }
@@ -54,6 +55,8 @@ impl VolumeBackupChange {
                 | Self::Request(_)
                 | Self::Cancel(_)
                 | Self::Checked { .. }
+                | Self::RequestCheck(_)
+                | Self::Reviewed { .. }
         )
     }
 }
@@ -68,7 +71,18 @@ pub fn damage_problem(volume: &str, damage: &str) -> (String, String) {
     )
 }
 
-fn stored_error(text: &str) -> String {
+/// The problem of a volume with [`Saved::shrunk_from`], and its remedy.
+pub fn shrink_problem(volume: &str, backups: &ClaimBackups) -> Option<(String, String)> {
+    let id = backups.last_good.as_ref()?.shrunk_from.get(..8)?;
+    Some((
+        format!("volume {volume} has suddenly shrunk, so its last large backup {id} is held"),
+        format!(
+            "if data is lost, run 'starling volume use {volume} backup:{id}'; then, or if that was intended, run 'starling volume backup hold --release {volume} {id}'"
+        ),
+    ))
+}
+
+pub(super) fn stored_error(text: &str) -> String {
     let printable = |it: char| if it.is_control() { ' ' } else { it };
     text.chars().take(MAX_ERROR_CHARS).map(printable).collect()
 }
@@ -147,14 +161,32 @@ impl ClaimBackups {
     /// Which backups stay: all, after a failed check. The repository records that too, but a check may lack the right
     /// to write, and nodes of 0.4.0 ignore that record.
     pub fn retention(&self) -> super::Retention {
-        match self.damage.is_empty() {
+        match self.damage.is_empty() && self.checks.error.is_empty() {
             true => self.policy.retention,
-            false => super::Retention::default(),
+            false => self.policy.retention.unlimited(),
+        }
+    }
+
+    /// Ends the problem of a backup that was held because the volume had shrunk.
+    pub fn review(&mut self, backup: &str) {
+        if let Some(saved) = self
+            .last_good
+            .as_mut()
+            .filter(|saved| saved.shrunk_from == backup)
+        {
+            saved.shrunk_from.clear();
         }
     }
 
     /// Ends the run, if there is one. With both a backup and an error, pruning has failed.
     pub fn end_run(&mut self, saved: Option<Saved>, error: &str, now: Timestamp) {
+        if self.is_checking() {
+            let outcome = super::CheckOutcome {
+                error: error.into(),
+                ..Default::default()
+            };
+            return self.end_check(&outcome, now);
+        }
         let Some(run) = self.run.take() else {
             return;
         };
@@ -180,6 +212,12 @@ impl Claim {
     /// Fails its backup in progress, if it has one.
     pub fn fail_backup(&mut self, why: &str, now: Timestamp) {
         if let Some(backups) = &mut self.backups {
+            // An interrupted check says nothing about the backups.
+            let why = if backups.is_checking() {
+                Failure::CANCELED
+            } else {
+                why
+            };
             backups.end_run(None, why, now);
         }
     }

@@ -176,7 +176,7 @@ impl ImageBackups {
                 return Ok(None);
             }
             News::Images { images, error } => (&images & &attempt.images, reason(&error)),
-            News::Ended { .. } => return Err(NotOrdered),
+            News::Ended { .. } | News::Checked(_) => return Err(NotOrdered),
         };
         // Each attempt either adds an image and loses none, or fails and is followed by a pause.
         let error = match attempt.expected.difference(&images).next() {

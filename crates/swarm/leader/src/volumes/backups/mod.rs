@@ -12,7 +12,7 @@ mod starts;
 pub use orders::PROGRESS_PAUSE;
 pub(crate) use orders::{NotOrdered, orders, report};
 pub use runs::{DOWN_LIMIT, STALL_LIMIT};
-pub use starts::{RUNS_PER_NODE, obstacle};
+pub use starts::{RUNS_PER_NODE, check_obstacle, obstacle};
 
 pub(crate) use starts::refusal;
 
@@ -132,6 +132,11 @@ pub fn active_target(view: &Store) -> Option<&Target> {
 }
 
 fn has_work(claim: &Claim) -> bool {
-    (claim.backups.as_ref())
-        .is_some_and(|it| it.run.is_some() || it.requested.is_some() || it.policy.every.is_some())
+    (claim.backups.as_ref()).is_some_and(|it| {
+        it.run.is_some()
+            || it.requested.is_some()
+            || it.policy.every.is_some()
+            || it.checks.since.is_some()
+            || it.checks.is_requested
+    })
 }

@@ -4,9 +4,9 @@ use super::active_target;
 use super::runs::{by_run, cannot_stop, enter, failure};
 use crate::volumes::moves::reason;
 use model::volume::backup::{
-    News, Order, Phase, Progress, Report, Run, SnapshotOptions, VolumeBackupChange,
+    News, Order, Phase, Progress, Report, Retention, Run, SnapshotOptions, VolumeBackupChange,
 };
-use model::{Change, Claim, Meta, NodeId, Timestamp};
+use model::{Change, Claim, Feature, Meta, NodeId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,18 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             let policy = claim.backups.as_ref().map(|it| it.policy.clone());
             policy.unwrap_or_default()
         };
+        if run.phase == Phase::Checking {
+            let volumes = group
+                .iter()
+                .filter_map(|(claim, _)| Some(claim.backups.as_ref()?.to_check(&claim.volume)));
+            let order = Order::Check {
+                id: id.clone(),
+                volumes: volumes.collect(),
+                policy: policy(first).check,
+            };
+            all.entry(run.node.clone()).or_default().push(order);
+            continue;
+        }
         // Progress must not change the order.
         let plain = |claim: &Claim| Claim {
             meta: Meta::default(),
@@ -39,10 +51,9 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             standbys: None,
             ..claim.clone()
         };
-        let retention = |claim: &Claim| claim.backups.as_ref().map(|it| it.retention());
         let volumes = group.iter();
         let volumes =
-            volumes.map(|(it, _)| (Arc::new(plain(it)), retention(it).unwrap_or_default()));
+            volumes.map(|(it, _)| (Arc::new(plain(it)), retention(view, it).unwrap_or_default()));
         let order = Order::Volumes {
             id: id.clone(),
             volumes: volumes.collect(),
@@ -55,6 +66,18 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
         all.entry(run.node.clone()).or_default().push(order);
     }
     all
+}
+
+/// A node of 0.4.0 would delete what only `keep-within` or a hold keeps.
+fn retention(view: &Store, claim: &Claim) -> Option<Retention> {
+    let backups = claim.backups.as_ref()?;
+    let needs_guards = !backups.policy.retention.within.is_zero()
+        || backups
+            .last_good
+            .iter()
+            .any(|saved| !saved.shrunk_from.is_empty());
+    (!needs_guards || view.node(&claim.node)?.has(Feature::BackupGuards))
+        .then(|| backups.retention())
 }
 
 /// A report is about work that its node has no order for, or no longer.
@@ -78,6 +101,11 @@ pub(crate) fn report(
     let run = claim.backup_run().filter(is_ordered);
     let run = active_target(view).and(run).ok_or(NotOrdered)?;
     let may_snapshot = run.phase >= Phase::Snapshot;
+    if matches!(news, News::Progress(Phase::Checking, _) | News::Checked(_))
+        != (run.phase == Phase::Checking)
+    {
+        return Err(NotOrdered);
+    }
     let changes = match news {
         News::Progress(phase, _) if phase >= Phase::Snapshot && !may_snapshot => {
             return Err(NotOrdered);
@@ -86,7 +114,25 @@ pub(crate) fn report(
         News::Ended { saved, error } => {
             let is_id =
                 |id: &str| id.len() == ID_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
-            let saved = saved.filter(|it| may_snapshot && is_id(&it.id));
+            let mut saved = saved.filter(|it| may_snapshot && is_id(&it.id));
+            if let Some(saved) = saved
+                .as_mut()
+                .filter(|it| !is_id(&it.shrunk_from) || !view.has(Feature::BackupGuards))
+            {
+                saved.shrunk_from.clear();
+            }
+            // An older node knows no holds.
+            if let Some(saved) = saved.as_mut().filter(|_| {
+                view.node(node)
+                    .is_none_or(|it| !it.has(Feature::BackupGuards))
+            }) {
+                saved.shrunk_from = claim
+                    .backups
+                    .iter()
+                    .flat_map(|it| &it.last_good)
+                    .map(|last| last.shrunk_from.as_str())
+                    .collect();
+            }
             let error = match (&saved, error.as_str()) {
                 (None, "") => "the node reported neither a valid backup nor an error".to_owned(),
                 _ => reason(&error),
@@ -103,6 +149,14 @@ pub(crate) fn report(
                 error,
             });
             changes
+        }
+        News::Checked(mut outcome) => {
+            outcome.error = reason(&outcome.error);
+            vec![VolumeBackupChange::EndCheck {
+                id,
+                volume,
+                outcome,
+            }]
         }
         News::Images { .. } => return Err(NotOrdered),
     };

@@ -1,8 +1,8 @@
 //! The policy of each claim, from the labels of the services that write to its volume.
 
 use super::Decided;
-use model::volume::backup::{Policy, Retention, SnapshotOptions, VolumeBackupChange};
-use model::{Claim, NodeId, Service, VolumeLabels};
+use model::volume::backup::{CheckPolicy, Policy, Retention, SnapshotOptions, VolumeBackupChange};
+use model::{Claim, Feature, NodeId, Service, VolumeLabels};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
@@ -54,6 +54,16 @@ impl<'a> Writers<'a> {
         tied.into_values().collect()
     }
 
+    /// The claim, and the others on its node that one slot of the service with this ID writes to as well.
+    pub(super) fn of_same_slot(&self, claim: &'a Claim, service: &str) -> Vec<&'a Claim> {
+        let slot = self
+            .slots_of(claim)
+            .find(|(own, ..)| own.id.as_str() == service);
+        let mut claims = slot.map_or_else(|| vec![claim], |(.., claims)| claims.clone());
+        claims.retain(|other| other.node == claim.node);
+        claims
+    }
+
     /// The policies of the services that write to one of `claims` and have a label, by name.
     fn policies(&self, claims: &[&Claim], has: fn(&VolumeLabels) -> bool) -> Vec<Policy> {
         let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
@@ -61,6 +71,7 @@ impl<'a> Writers<'a> {
         let by_name = BTreeMap::from_iter(slots.filter_map(|(service, policy, _)| {
             let mut policy = policy.clone()?;
             policy.snapshot.before_service = service.id.to_string();
+            policy.check.service = service.id.to_string();
             Some((&service.spec.name, policy))
         }));
         by_name.into_values().collect()
@@ -94,13 +105,31 @@ impl<'a> Writers<'a> {
             every: all.iter().filter_map(|it| it.every).min(),
             retention: retention.unwrap_or_default(),
             snapshot,
+            check: self.check(claim, &all),
+        }
+    }
+
+    /// The shortest interval and the largest share that any of `all` names, and the command of the first service by name.
+    fn check(&self, claim: &Claim, all: &[Policy]) -> CheckPolicy {
+        let first = self
+            .policies(&[claim], |labels| labels.has_verify)
+            .into_iter()
+            .next();
+        CheckPolicy {
+            every: all
+                .iter()
+                .filter_map(|it| it.check.every)
+                .min_by_key(|every| (every.is_zero(), *every)),
+            percent: all.iter().map(|it| it.check.percent).max().unwrap_or(0),
+            ..first.unwrap_or_default().check
         }
     }
 }
 
 fn keep_both(a: Retention, b: Retention) -> Retention {
+    let stricter = std::cmp::min_by_key(a, b, Retention::allowed_shrink);
     if a.keeps_all() || b.keeps_all() {
-        return Retention::default();
+        return stricter.unlimited();
     }
     Retention {
         last: a.last.max(b.last),
@@ -109,6 +138,8 @@ fn keep_both(a: Retention, b: Retention) -> Retention {
         weekly: a.weekly.max(b.weekly),
         monthly: a.monthly.max(b.monthly),
         yearly: a.yearly.max(b.yearly),
+        within: a.within.max(b.within),
+        max_shrink: stricter.max_shrink,
     }
 }
 
@@ -138,7 +169,11 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
         let snapshot = writers.snapshot(&tied);
         let mut changes = Vec::new();
         for claim in tied {
-            let policy = writers.policy(claim, snapshot.clone());
+            let mut policy = writers.policy(claim, snapshot.clone());
+            // Releases up to 0.3.0 have accepted any label.
+            if policy.has_guards() && !view.has(Feature::BackupGuards) {
+                (policy.retention, policy.check) = Default::default();
+            }
             if !has(claim, &policy) {
                 let volume = claim.volume.clone();
                 changes.push(VolumeBackupChange::SetPolicy { volume, policy });

@@ -2,7 +2,7 @@
 
 use super::{Decided, active_target};
 use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running};
-use model::volume::backup::{Phase, Progress, Run, VolumeBackupChange};
+use model::volume::backup::{Failure, Phase, Progress, Run, VolumeBackupChange};
 use model::{BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -70,6 +70,18 @@ pub(super) fn cannot_stop(view: &Store, claims: &[&Claim]) -> Option<String> {
     Some(format!("the tasks were not stopped: {why}"))
 }
 
+/// Whether someone waits for the end of the claim's run, or its node cannot complete it. A check is then repeated later.
+fn displaces_check(view: &Store, claim: &Claim) -> bool {
+    claim.moving().is_some()
+        || view
+            .claims()
+            .any(|other| other.node == claim.node && super::starts::is_requested(other))
+        || view.is_being_rebooted(&claim.node)
+        || view
+            .node(&claim.node)
+            .is_none_or(|node| node.status.state == NodeState::Down)
+}
+
 /// Decides the next step of each run of `claims`.
 pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: &mut Decided) {
     let has_target = active_target(view).is_some();
@@ -84,6 +96,11 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
         let host = &first.host;
         let (deadline, error) = match view.node(&run.node) {
             _ if !has_target => (now, "the target was removed or paused".to_owned()),
+            _ if run.phase == Phase::Checking
+                && claims.iter().any(|claim| displaces_check(view, claim)) =>
+            {
+                (now, Failure::CANCELED.to_owned())
+            }
             None => (now, format!("node {host} was removed")),
             Some(_) if claims.iter().any(|it| view.is_in_doubt(&it.volume)) => {
                 (now, "another copy of the volume may be newer".to_owned())

@@ -5,9 +5,10 @@ use super::policies::Writers;
 use super::runs::{cannot_stop, has_job};
 use model::feature::Outdated;
 use model::node::Away;
-use model::volume::backup::{Phase, VolumeBackupChange};
+use model::volume::backup::{CheckPolicy, Phase, VolumeBackupChange};
 use model::{
-    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, Timestamp,
+    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, TaskState,
+    Timestamp,
 };
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,12 +77,54 @@ pub fn obstacle(view: &Store, claim: &Claim) -> Option<String> {
     refusal(view, claim).or_else(|| delay(view, claim))
 }
 
+/// The same for a check. One that is overdue no longer waits for a task: its failure then keeps the older backups.
+pub fn check_obstacle(view: &Store, claim: &Claim, now: Timestamp) -> Option<String> {
+    obstacle(view, claim).or_else(|| {
+        let (volume, node) = (&claim.volume, view.node(&claim.node)?);
+        let Some(check) = check_of(claim) else {
+            return Some(format!("volume {volume} has no backup yet: run 'starling volume backup create {volume}'"));
+        };
+        if !node.has(Feature::BackupGuards) {
+            return Some(Outdated::Node(node.hostname()).refusal(Feature::BackupGuards.name()));
+        }
+        if view.is_being_rebooted(&node.id) {
+            return Some(format!("node {} is being rebooted", claim.host));
+        }
+        let runs = view.tasks_using(claim).any(|task| task.service.as_str() == check.service && task.is_wanted() && task.status.state == TaskState::Running);
+        (!runs && !check.command.is_empty() && !claim.backups.as_ref()?.is_check_overdue(now)).then(|| format!("the restore test of volume {volume} needs a running task of its service, whose image and settings it uses"))
+    })
+}
+
+/// How its backups are checked, if it has any.
+fn check_of(claim: &Claim) -> Option<&CheckPolicy> {
+    claim
+        .backups
+        .as_ref()
+        .filter(|it| it.last_good.is_some())
+        .map(|it| &it.policy.check)
+}
+
+/// The volumes of a check that may begin now. A command needs all of its task's.
+fn to_check<'a>(
+    view: &Store,
+    claim: &'a Claim,
+    writers: &Writers<'a>,
+    now: Timestamp,
+) -> Option<Vec<&'a Claim>> {
+    let own = check_of(claim)?;
+    let mut tied = writers.of_same_slot(claim, &own.service);
+    tied.retain(|other| check_of(other).is_some_and(|check| check.service == own.service));
+    tied.iter()
+        .all(|other| !is_requested(other) && check_obstacle(view, other, now).is_none())
+        .then_some(tied)
+}
+
 /// Whether the volume's tasks are stopped for a snapshot.
 fn stops(claim: &Claim) -> bool {
     (claim.backups.as_ref()).is_some_and(|it| it.policy.snapshot.stop)
 }
 
-fn is_requested(claim: &Claim) -> bool {
+pub(super) fn is_requested(claim: &Claim) -> bool {
     (claim.backups.as_ref()).is_some_and(|it| it.requested.is_some())
 }
 
@@ -115,23 +158,33 @@ pub(super) fn begin(
         return;
     }
     let mut running: BTreeMap<&NodeId, BTreeSet<BackupRunId>> = BTreeMap::new();
+    // A node runs one check at a time, which leaves it room for backups.
+    let mut checking = BTreeSet::new();
     let mut due = Vec::new();
     for &claim in claims {
         if let Some(run) = claim.backup_run() {
             running.entry(&run.node).or_default().insert(run.id.clone());
-        } else if let Some(at) = claim.backups.as_ref().and_then(|it| it.next_run(now))
-            && decided.has_come(at, now)
-        {
-            due.push((at, claim));
+            checking.extend((run.phase == Phase::Checking).then_some(&run.node));
+        } else if let Some(backups) = &claim.backups {
+            let both = [
+                (backups.next_run(now), false),
+                (backups.next_check(now), true),
+            ];
+            for (at, is_check) in both {
+                due.extend(
+                    at.filter(|at| decided.has_come(*at, now))
+                        .map(|at| (at, claim, is_check)),
+                );
+            }
         }
     }
-    due.sort_by_key(|(at, claim)| (!is_requested(claim), *at));
+    due.sort_by_key(|(at, claim, is_check)| (*is_check || !is_requested(claim), *at));
     let writers = LazyCell::new(|| Writers::of(view));
     let mut begun = BTreeSet::new();
-    for (_, claim) in due {
+    for (_, claim, is_check) in due {
         if let Some(why) = refusal(view, claim) {
             // A schedule just waits, so that no pause after a failure delays the backup when the node is back.
-            if is_requested(claim) && claim.moving().is_none() {
+            if !is_check && is_requested(claim) && claim.moving().is_none() {
                 decided.proposals.push(match claim.state {
                     ClaimState::New => vec![VolumeBackupChange::Cancel(claim.volume.clone())],
                     _ => failed(BackupRunId::generate(ids), &[claim], &why),
@@ -147,6 +200,24 @@ pub(super) fn begin(
         let mut tied = writers.tied(claim);
         tied.retain(|it| it.state != ClaimState::New && !view.is_in_doubt(&it.volume));
         if (tied.iter()).any(|it| !it.allows(Intent::Backup) || delay(view, it).is_some()) {
+            continue;
+        }
+        if is_check {
+            if let Some(checked) = to_check(view, claim, &writers, now)
+                && checking.insert(&claim.node)
+            {
+                begun.extend(tied.iter().map(|it| &it.volume));
+                let (id, volumes) = (
+                    BackupRunId::generate(ids),
+                    checked.iter().map(|it| it.volume.clone()).collect(),
+                );
+                on_node.insert(id.clone());
+                decided.proposals.push(vec![VolumeBackupChange::Begin {
+                    id,
+                    volumes,
+                    phase: Phase::Checking,
+                }]);
+            }
             continue;
         }
         begun.extend(tied.iter().map(|it| &it.volume));

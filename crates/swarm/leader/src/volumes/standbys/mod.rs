@@ -15,7 +15,7 @@ pub(crate) use orders::versions;
 
 use groups::Group;
 use model::volume::moves::Image;
-use model::volume::standby::{CopyReport, CopyStatus, Member, Status};
+use model::volume::standby::{CopyReport, CopyStatus, Member, Report, Status};
 use model::{Change, Feature, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -163,6 +163,20 @@ impl Coordinator {
             }
         };
         groups::recorded(view).into_iter().map(status).collect()
+    }
+
+    /// The reports of the standbys that still count, as if one node had sent them now.
+    pub(crate) fn current_reports(&self, view: &Store, now: Duration) -> Report {
+        let members = groups::recorded(view)
+            .into_iter()
+            .flat_map(|group| &group.state.members);
+        Report {
+            copies: members
+                .filter_map(|member| self.current_report(view, member, now))
+                .collect(),
+            unconfirmed: self.unconfirmed.iter().cloned().collect(),
+            ..Report::default()
+        }
     }
 
     fn keep_only(&mut self, groups: &[Group<'_>]) {

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use model::Timestamp;
 use model::backup::S3Access;
 use model::doctor::Problem;
-use model::volume::backup::{ClaimBackups, Failure, KeyBytes, Location, Saved, Target};
+use model::volume::backup::{Checks, ClaimBackups, Failure, KeyBytes, Location, Saved, Target};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -43,6 +43,8 @@ struct StoredTarget {
     /// In Base64, like `key`.
     salt: String,
     key: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    wrapping_key: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -68,6 +70,21 @@ struct StoredVolume {
     failure: Option<StoredFailure>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     damage: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    checks: Option<StoredChecks>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct StoredChecks {
+    /// The one that the results are about.
+    command: String,
+    since: Option<i64>,
+    passed: Option<i64>,
+    restored: Option<i64>,
+    passes: u32,
+    attempts: u32,
+    attempted: Option<i64>,
+    error: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -78,6 +95,8 @@ struct StoredSaved {
     bytes: u64,
     added: u64,
     pause: Duration,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    shrunk_from: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -92,10 +111,27 @@ impl StoredVolume {
     fn of(entry: &Entry) -> StoredVolume {
         let backups = entry.backups.clone();
         // The next daemon begins a run again that this one does not end.
-        let requested = backups.run.map(|it| it.began).or(backups.requested);
+        let requested = backups
+            .run
+            .filter(|_| !entry.backups.is_checking())
+            .map(|it| it.began)
+            .or(backups.requested);
+        let nanos = |at: Option<Timestamp>| at.map(|at| at.0);
         StoredVolume {
             created_at: entry.created_at,
             damage: backups.damage,
+            checks: Some(backups.checks)
+                .filter(|it| *it != Checks::default())
+                .map(|it| StoredChecks {
+                    command: backups.policy.check.command,
+                    since: nanos(it.since),
+                    passed: nanos(it.passed),
+                    restored: nanos(it.restored),
+                    passes: it.passes,
+                    attempts: it.attempts,
+                    attempted: nanos(it.attempted),
+                    error: it.error,
+                }),
             scheduled_since: backups.scheduled_since.map(|it| it.0),
             requested: requested.map(|it| it.0),
             last_good: backups.last_good.map(|it| StoredSaved {
@@ -105,6 +141,7 @@ impl StoredVolume {
                 bytes: it.bytes,
                 added: it.added,
                 pause: it.pause,
+                shrunk_from: it.shrunk_from,
             }),
             failure: backups.failure.map(|it| StoredFailure {
                 run: it.run.to_string(),
@@ -116,7 +153,18 @@ impl StoredVolume {
     }
 
     fn into_entry(self) -> Entry {
-        let backups = ClaimBackups {
+        let checks = self.checks.unwrap_or_default();
+        let mut backups = ClaimBackups {
+            checks: Checks {
+                since: checks.since.map(Timestamp),
+                is_requested: false,
+                passed: checks.passed.map(Timestamp),
+                restored: checks.restored.map(Timestamp),
+                passes: checks.passes,
+                attempts: checks.attempts,
+                attempted: checks.attempted.map(Timestamp),
+                error: checks.error,
+            },
             scheduled_since: self.scheduled_since.map(Timestamp),
             requested: self.requested.map(Timestamp),
             last_good: self.last_good.map(|it| Saved {
@@ -126,6 +174,7 @@ impl StoredVolume {
                 bytes: it.bytes,
                 added: it.added,
                 pause: it.pause,
+                shrunk_from: it.shrunk_from,
             }),
             failure: self.failure.map(|it| Failure {
                 run: it.run.into(),
@@ -136,6 +185,7 @@ impl StoredVolume {
             damage: self.damage,
             ..ClaimBackups::default()
         };
+        backups.policy.check.command = checks.command;
         Entry {
             created_at: self.created_at,
             backups,
@@ -152,6 +202,7 @@ pub(super) fn encode(state: &State) -> Vec<u8> {
             s3: it.location.s3.clone().map(StoredS3),
             salt: STANDARD.encode(&it.salt),
             key: STANDARD.encode(&it.key.0),
+            wrapping_key: STANDARD.encode(&it.wrapping_key.0),
         }),
         volumes: (volumes.map(|(name, it)| (name.clone(), StoredVolume::of(it)))).collect(),
     };
@@ -184,6 +235,7 @@ fn decode(text: &str) -> Option<State> {
             },
             salt: STANDARD.decode(it.salt).ok()?,
             key: KeyBytes(STANDARD.decode(it.key).ok()?),
+            wrapping_key: KeyBytes(STANDARD.decode(it.wrapping_key).ok()?),
             paused: false,
         });
     }

@@ -7,8 +7,8 @@ use http::StatusCode;
 use leader::volumes::backups::STALL_LIMIT;
 use model::doctor::Problem;
 use model::volume::backup::{
-    BACKUP_LABEL, ClaimBackups, Failure, News, Phase, Progress, Report, Retention, Run,
-    SnapshotOptions, Target, VolumeBackupChange,
+    BACKUP_LABEL, CheckPolicy, CheckedVolume, ClaimBackups, Failure, News, Phase, Progress, Report,
+    Retention, Run, SnapshotOptions, Target, VolumeBackupChange, damage_problem, shrink_problem,
 };
 use model::{BackupRunId, Timestamp};
 use std::collections::BTreeMap;
@@ -38,6 +38,18 @@ pub(super) struct State {
     pub(super) unsaved: Option<Problem>,
 }
 
+fn new_run(id: &BackupRunId, phase: Phase, stops: bool, now: Timestamp) -> Run {
+    Run {
+        id: id.clone(),
+        node: "".into(),
+        began: now,
+        stops,
+        phase,
+        progress: Progress::default(),
+        since: now,
+    }
+}
+
 impl State {
     pub(super) fn check_readable(&self) -> Result<(), Error> {
         let status = StatusCode::INTERNAL_SERVER_ERROR;
@@ -58,7 +70,8 @@ impl State {
     fn update_policies(&mut self, now: Timestamp) {
         self.volumes.retain(|name, Entry { backups, .. }| {
             let covered = self.plan.covered.get(name);
-            backups.policy = covered.map(|it| it.policy.clone()).unwrap_or_default();
+            backups.set_policy(covered.map(|it| it.policy.clone()).unwrap_or_default());
+            backups.schedule_checks(now);
             let is_scheduled = backups.policy.every.is_some() && self.target.is_some();
             backups.scheduled_since = is_scheduled.then(|| backups.scheduled_since.unwrap_or(now));
             covered.is_some() || *backups != ClaimBackups::default()
@@ -96,10 +109,37 @@ impl State {
                     return refuse(StatusCode::NOT_FOUND, text);
                 };
                 backups.requested.get_or_insert(now);
+                for entry in self
+                    .volumes
+                    .values_mut()
+                    .filter(|it| it.backups.is_checking())
+                {
+                    entry.backups.end_run(None, Failure::CANCELED, now);
+                }
+            }
+            VolumeBackupChange::RequestCheck(name) => match self
+                .volumes
+                .get_mut(&name)
+                .filter(|it| it.backups.last_good.is_some())
+            {
+                Some(entry) => entry.backups.checks.is_requested = true,
+                None => {
+                    return refuse(
+                        StatusCode::CONFLICT,
+                        format!(
+                            "volume {name} has no backup yet: run 'starling volume backup create {name}'"
+                        ),
+                    );
+                }
+            },
+            VolumeBackupChange::Reviewed { volume, backup } => {
+                if let Some(entry) = self.volumes.get_mut(&volume) {
+                    entry.backups.review(&backup);
+                }
             }
             VolumeBackupChange::Cancel(name) => {
                 if let Some(Entry { backups, .. }) = self.volumes.get_mut(&name) {
-                    backups.requested = None;
+                    (backups.requested, backups.checks.is_requested) = (None, false);
                     backups.end_run(None, Failure::CANCELED, now);
                 }
             }
@@ -126,6 +166,7 @@ impl State {
                 (backups.last_good, backups.failure, backups.scheduled_since) = (None, None, None);
                 backups.damage.clear();
                 backups.end_run(None, "the target was changed or removed", now);
+                backups.checks = Default::default();
                 backups.requested = backups.requested.filter(|_| target.is_some());
             }
         }
@@ -153,9 +194,25 @@ impl State {
         (due.filter_map(|(name, it)| Some((it.backups.next_run(now)?, name)))).min()
     }
 
+    /// The same for checks.
+    fn next_check(&self, now: Timestamp) -> Option<(Timestamp, &String)> {
+        self.volumes
+            .iter()
+            .filter_map(|(name, it)| Some((it.backups.next_check(now)?, name)))
+            .min()
+    }
+
     /// When something is to be done, unless an event comes first.
     pub(super) fn next_time(&self, now: Timestamp) -> Option<Timestamp> {
-        self.deadline().or_else(|| Some(self.next_run(now)?.0))
+        self.deadline().or_else(|| {
+            Some(
+                self.next_run(now)
+                    .into_iter()
+                    .chain(self.next_check(now))
+                    .min()?
+                    .0,
+            )
+        })
     }
 
     pub(super) fn end_stalled(&mut self, now: Timestamp) {
@@ -185,19 +242,41 @@ impl State {
         for (name, entry) in &mut self.volumes {
             if *name == first || covered.group.contains(name) {
                 entry.backups.requested = None;
-                entry.backups.run = Some(Run {
-                    id: id.clone(),
-                    node: "".into(),
-                    began: now,
-                    stops: snapshot.stop,
-                    phase: Phase::Snapshot,
-                    progress: Progress::default(),
-                    since: now,
-                });
+                entry.backups.run = Some(new_run(id, Phase::Snapshot, snapshot.stop, now));
                 volumes.insert(name.clone(), entry.created_at);
             }
         }
         Some((volumes, snapshot))
+    }
+
+    /// Begins the check that has been due longest, unless a backup is requested or has been due longer.
+    pub(super) fn begin_check(
+        &mut self,
+        id: &BackupRunId,
+        now: Timestamp,
+    ) -> Option<(Vec<CheckedVolume>, CheckPolicy)> {
+        let (at, first) = self.next_check(now).map(|(at, name)| (at, name.clone()))?;
+        let is_busy = self
+            .volumes
+            .values()
+            .any(|it| it.backups.requested.is_some() || it.backups.run.is_some());
+        if at > now || is_busy || self.next_run(now).is_some_and(|(backup, _)| backup < at) {
+            return None;
+        }
+        let (covered, mut volumes) = (
+            self.plan.covered.get(&first).cloned().unwrap_or_default(),
+            Vec::new(),
+        );
+        for (name, Entry { backups, .. }) in &mut self.volumes {
+            let shares_command = covered.group.contains(name)
+                && backups.policy.check.command == covered.policy.check.command;
+            if (*name == first || shares_command) && backups.last_good.is_some() {
+                (backups.run, backups.checks.is_requested) =
+                    (Some(new_run(id, Phase::Checking, false, now)), false);
+                volumes.push(backups.to_check(name));
+            }
+        }
+        Some((volumes, covered.policy.check))
     }
 
     pub(super) fn note(&mut self, report: Report, now: Timestamp) -> Answer {
@@ -212,6 +291,7 @@ impl State {
                 (run.phase, run.progress, run.since) = (phase, progress, now);
             }
             News::Ended { saved, error } => backups.end_run(saved, &error, now),
+            News::Checked(outcome) => backups.end_check(&outcome, now),
             News::Progress(..) | News::Images { .. } => {}
         }
         Answer::Accepted
@@ -221,15 +301,22 @@ impl State {
         let of_file = self.unreadable.iter().chain(&self.unsaved);
         let of_volumes = (self.volumes.iter()).filter_map(|(name, it)| self.problem(name, it, now));
         let known = of_file.chain(&self.plan.problems).cloned();
-        let damaged = self
+        let doubts = self
             .volumes
             .iter()
-            .filter(|(_, it)| !it.backups.damage.is_empty());
-        let damaged = damaged.map(|(name, it)| {
-            let (text, remedy) = model::volume::backup::damage_problem(name, &it.backups.damage);
-            problem(text, remedy)
-        });
-        known.chain(damaged).chain(of_volumes).collect()
+            .flat_map(|(name, Entry { backups, .. })| {
+                let damage =
+                    (!backups.damage.is_empty()).then(|| damage_problem(name, &backups.damage));
+                [
+                    damage,
+                    backups.check_problem(name, now),
+                    shrink_problem(name, backups),
+                ]
+            });
+        known
+            .chain(doubts.flatten().map(|(text, remedy)| problem(text, remedy)))
+            .chain(of_volumes)
+            .collect()
     }
 
     fn problem(&self, name: &str, entry: &Entry, now: Timestamp) -> Option<Problem> {

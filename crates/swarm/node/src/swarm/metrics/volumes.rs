@@ -13,9 +13,13 @@ use std::time::Duration;
 type Reading = fn(&ClaimBackups) -> u64;
 
 #[rustfmt::skip]
-const READINGS: [(&str, &str, Reading); 2] = [
+const READINGS: [(&str, &str, Reading); 4] = [
     ("starling_volume_backup_last_success_timestamp_seconds", "The point in time of a claimed volume's last backup, or 0",
         |it| it.last_good.as_ref().map_or(0, |it| it.at.since(Timestamp::default()).as_secs())),
+    ("starling_volume_backup_last_check_timestamp_seconds", "When the last check of a volume's backups that passed began, or 0",
+        |it| it.checks.passed.map_or(0, |at| at.since(Timestamp::default()).as_secs())),
+    ("starling_volume_backup_last_restore_timestamp_seconds", "When a volume's last restore test that passed began, or 0",
+        |it| it.checks.restored.map_or(0, |at| at.since(Timestamp::default()).as_secs())),
     ("starling_volume_backup_interval_seconds", "The time between a volume's scheduled backups, or 0",
         |it| it.policy.every.as_ref().map_or(0, Duration::as_secs)),
 ];

@@ -68,7 +68,12 @@ pub(super) async fn relocate(state: &mut Snapshot, found_at: Option<Location>) -
     let (saved, location) = (target(state)?.clone(), found_at?);
     let has_target = async |location: &Location| {
         let destination = backup::Destination::at(location).ok()?;
-        let found = backup::has_salt(&destination, &saved.salt);
+        let found = async {
+            match backup::has_salt(&destination, &saved.salt).await? {
+                true => Ok(true),
+                false => backup::has_former_salt(&destination, &saved.salt).await,
+            }
+        };
         tokio::time::timeout(OFFER_LIMIT, found).await.ok()?.ok()
     };
     let place = |location: &Location| {

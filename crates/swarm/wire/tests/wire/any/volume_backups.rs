@@ -25,7 +25,9 @@ fn images() -> impl Strategy<Value = BTreeSet<String>> {
 
 fn phase() -> impl Strategy<Value = Phase> {
     use Phase::*;
-    select(vec![Preparing, Stopping, Snapshot, Saving, Pruning])
+    select(vec![
+        Preparing, Stopping, Snapshot, Saving, Pruning, Checking,
+    ])
 }
 
 fn progress() -> impl Strategy<Value = Progress> {
@@ -37,14 +39,18 @@ fn progress() -> impl Strategy<Value = Progress> {
 }
 
 fn retention() -> impl Strategy<Value = Retention> {
-    any::<[u32; 6]>().prop_map(|[last, hourly, daily, weekly, monthly, yearly]| Retention {
-        last,
-        hourly,
-        daily,
-        weekly,
-        monthly,
-        yearly,
-    })
+    (any::<[u32; 7]>(), nanos()).prop_map(
+        |([last, hourly, daily, weekly, monthly, yearly, max_shrink], within)| Retention {
+            within,
+            max_shrink,
+            last,
+            hourly,
+            daily,
+            weekly,
+            monthly,
+            yearly,
+        },
+    )
 }
 
 fn snapshot() -> BoxedStrategy<SnapshotOptions> {
@@ -58,13 +64,59 @@ fn snapshot() -> BoxedStrategy<SnapshotOptions> {
     parts.prop_map(options).boxed()
 }
 
+fn check_policy() -> BoxedStrategy<CheckPolicy> {
+    (of(nanos()), any::<u32>(), text(), text())
+        .prop_map(|(every, percent, command, service)| CheckPolicy {
+            every,
+            percent,
+            command,
+            service,
+        })
+        .boxed()
+}
+
+fn checks() -> BoxedStrategy<Checks> {
+    let parts = (
+        [(); 4].map(|()| of(time())),
+        any::<(bool, u32, u32)>(),
+        text(),
+    );
+    parts
+        .prop_map(
+            |([since, passed, restored, attempted], (is_requested, passes, attempts), error)| {
+                Checks {
+                    since,
+                    is_requested,
+                    passed,
+                    restored,
+                    passes,
+                    attempts,
+                    attempted,
+                    error,
+                }
+            },
+        )
+        .boxed()
+}
+
+fn outcome() -> BoxedStrategy<CheckOutcome> {
+    (text(), any::<[bool; 2]>())
+        .prop_map(|(error, [is_damaged, is_restored])| CheckOutcome {
+            error,
+            is_damaged,
+            is_restored,
+        })
+        .boxed()
+}
+
 fn policy() -> BoxedStrategy<Policy> {
-    let policy = |(every, retention, snapshot)| Policy {
+    let policy = |(every, retention, snapshot, check)| Policy {
+        check,
         every,
         retention,
         snapshot,
     };
-    (of(nanos()), retention(), snapshot())
+    (of(nanos()), retention(), snapshot(), check_policy())
         .prop_map(policy)
         .boxed()
 }
@@ -74,7 +126,8 @@ fn location() -> impl Strategy<Value = Location> {
 }
 
 pub fn target() -> BoxedStrategy<Target> {
-    let target = (location(), data(), data(), any::<bool>()).prop_map(|it| Target {
+    let target = (location(), data(), data(), any::<bool>(), data()).prop_map(|it| Target {
+        wrapping_key: KeyBytes(it.4),
         location: it.0,
         salt: it.1,
         key: KeyBytes(it.2),
@@ -84,7 +137,8 @@ pub fn target() -> BoxedStrategy<Target> {
 }
 
 fn saved() -> BoxedStrategy<Saved> {
-    let saved = (id(), text(), time(), any::<[u64; 2]>(), nanos()).prop_map(|it| Saved {
+    let saved = (id(), text(), time(), any::<[u64; 2]>(), nanos(), text()).prop_map(|it| Saved {
+        shrunk_from: it.5,
         run: it.0,
         id: it.1,
         at: it.2,
@@ -134,7 +188,15 @@ pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
         since: it.6,
     });
     let times = (of(time()), of(time()));
-    let state = (policy(), times, of(run), of(saved()), of(failure()), text());
+    let state = (
+        policy(),
+        times,
+        of(run),
+        of(saved()),
+        of(failure()),
+        text(),
+        checks(),
+    );
     let state = state.prop_map(|it| ClaimBackups {
         policy: it.0,
         scheduled_since: it.1.0,
@@ -143,6 +205,7 @@ pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
         last_good: it.3,
         failure: it.4,
         damage: it.5,
+        checks: it.6,
     });
     state.prop_map(Box::new).boxed()
 }
@@ -154,6 +217,13 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
         Just(RemoveTarget),
         text().prop_map(Request),
         text().prop_map(Cancel),
+        text().prop_map(RequestCheck),
+        (text(), text()).prop_map(|(volume, backup)| Reviewed { volume, backup }),
+        (id(), text(), outcome()).prop_map(|(id, volume, outcome)| EndCheck {
+            id,
+            volume,
+            outcome
+        }),
         (text(), text()).prop_map(|(volume, damage)| Checked { volume, damage }),
         (text(), policy()).prop_map(|(volume, policy)| SetPolicy { volume, policy }),
         (id(), texts(), phase()).prop_map(|(id, volumes, phase)| Begin { id, volumes, phase }),
@@ -176,7 +246,20 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
 
 pub fn orders() -> BoxedStrategy<(Vec<Order>, BTreeMap<String, Access>)> {
     let volumes = vec((claim().prop_map(Arc::new), retention()).boxed(), 0..2);
+    let checked =
+        (text(), text(), any::<[u32; 2]>()).prop_map(|(name, backup, [first, percent])| {
+            CheckedVolume {
+                name,
+                backup,
+                share: Share { first, percent },
+            }
+        });
     let order = prop_oneof![
+        (id(), vec(checked, 0..2), check_policy()).prop_map(|(id, volumes, policy)| Order::Check {
+            id,
+            volumes,
+            policy
+        }),
         (id(), volumes, snapshot(), any::<bool>()).prop_map(|it| Order::Volumes {
             id: it.0,
             volumes: it.1,
@@ -197,6 +280,7 @@ pub fn orders() -> BoxedStrategy<(Vec<Order>, BTreeMap<String, Access>)> {
 
 pub fn report() -> BoxedStrategy<Report> {
     let news = prop_oneof![
+        outcome().prop_map(News::Checked),
         (phase(), progress()).prop_map(|(phase, progress)| News::Progress(phase, progress)),
         (of(saved()), text()).prop_map(|(saved, error)| News::Ended { saved, error }),
         (images(), text()).prop_map(|(images, error)| News::Images { images, error }),

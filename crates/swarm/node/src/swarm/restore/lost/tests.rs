@@ -82,6 +82,7 @@ fn newest(repositories: impl IntoIterator<Item = (String, Vec<Backup>)>) -> Newe
             &saved(),
             &volume,
             Inventory {
+                files: Default::default(),
                 backups,
                 damaged,
                 damage: None,
@@ -116,6 +117,7 @@ fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
         &state,
         "db",
         Inventory {
+            files: Default::default(),
             backups,
             damaged,
             damage: None,
@@ -131,6 +133,7 @@ fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
     let chosen = |volume: &str, times: &[i64]| {
         let made = |at: &i64| backup(&(at - SAVED_AT).to_string(), "c", "t", *at);
         let found = Inventory {
+            files: Default::default(),
             backups: times.iter().map(made).collect(),
             damaged: Vec::new(),
             damage: None,

@@ -1,9 +1,10 @@
-//! Stores the files that are mostly holes, without reading those.
+//! Stores large files: with several threads, and without reading the holes of one that is mostly holes.
 //!
-//! rustic_core reads and hashes every zero, and lists a blob for each 128 KiB. So it gets no content for such a file,
-//! and this adds the content to the directories that it has written.
+//! rustic_core cuts and hashes a file on one thread, reads every zero, and lists a blob for each 128 KiB of those. So it
+//! gets no content for such a file, and this adds the content to the directories that it has written.
 
 use super::blobs::Blobs;
+use super::chunks::Chunker;
 use super::packs::{self, Writer};
 use super::session::Session;
 use crate::{Error, Result};
@@ -11,7 +12,7 @@ use rustic_core::repofile::{BlobType, Node, SnapshotFile};
 use rustic_core::{DataId, Id, TreeId};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{File, Metadata};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -19,15 +20,17 @@ use std::path::Path;
 
 /// The bytes of the blob that stands for a part of a long hole: the largest that restic makes.
 pub(super) const HOLE_BYTES: usize = 8 << 20;
-/// The bytes of holes from which a file is stored here. Fewer are read in a moment.
-const MIN_HOLES: u64 = 32 << 20;
+/// The bytes from which a file is stored here, and the bytes of holes from which they are skipped. Fewer take a moment.
+pub(super) const MIN_BYTES: u64 = 32 << 20;
+/// The threads that hash and encode. More would wait for the one that cuts.
+const MAX_THREADS: usize = 6;
 /// The bytes of stack for the deepest tree that a walk accepts, with room for a build without optimization.
 const STACK_BYTES: usize = 64 << 20;
 
-/// The bytes of the file's holes, if it is to be stored here.
+/// The bytes of the file's holes, if they are skipped.
 pub(super) fn holes(file: &Metadata) -> Option<u64> {
     let holes = file.len().saturating_sub(file.blocks().saturating_mul(512));
-    (holes >= MIN_HOLES && holes > file.len() / 2).then_some(holes)
+    (holes >= MIN_BYTES && holes > file.len() / 2).then_some(holes)
 }
 
 /// Gives the snapshot of the directory `root` a tree in which every file has its content.
@@ -55,7 +58,7 @@ pub(super) fn complete(
             .spawn_scoped(scope, fill)
             .map_err(Error::other)?
             .join();
-        ended.map_err(|_| Error::other("storing a sparse file has panicked"))?
+        ended.map_err(|_| Error::other("storing a large file has panicked"))?
     })?;
     let json = top.serialize().map_err(Error::other)?.0;
     snapshot.tree = filler.store(BlobType::Tree, &json)?.into();
@@ -68,7 +71,7 @@ pub(super) fn complete(
 }
 
 fn unreadable(error: impl std::fmt::Display) -> Error {
-    Error::other(format!("cannot read a sparse file: {error}"))
+    Error::other(format!("cannot read a large file: {error}"))
 }
 
 struct Filler<'a> {
@@ -94,8 +97,16 @@ impl Filler<'_> {
             if child.is_dir() {
                 has_changed |= self.directory(&open(rooted::DIRECTORY)?.into(), child)?;
             } else if child.is_file() && lacks_content {
-                let file = open(OFlags::RDONLY | OFlags::NONBLOCK)?.into();
-                child.content = Some(self.content(&file, child.meta.size)?);
+                let file = open(OFlags::RDONLY | OFlags::NONBLOCK)?;
+                let (file, size) = (File::from(file), child.meta.size);
+                child.content = Some(match holes(&file.metadata().map_err(unreadable)?) {
+                    Some(_) => self.sparse(&file, size)?,
+                    None => self.dense(&file, size)?,
+                });
+                if file.metadata().map_err(unreadable)?.len() != size {
+                    return Err(unreadable("its size has changed"));
+                }
+                self.bytes += size;
                 has_changed = true;
             }
         }
@@ -106,8 +117,53 @@ impl Filler<'_> {
         Ok(has_changed)
     }
 
+    /// This thread reads, cuts and writes, while others hash and encode.
+    fn dense(&mut self, file: &File, size: u64) -> Result<Vec<DataId>> {
+        let (session, blobs) = (self.session, self.blobs);
+        let mut batches = Chunker::new(blobs.repository.config(), file, size)?;
+        let threads = std::thread::available_parallelism()
+            .map_or(1, usize::from)
+            .min(MAX_THREADS);
+        let encode = move |chunk: Vec<u8>| {
+            let id = packs::id_of(&chunk);
+            let encoded = (!blobs.has(id, BlobType::Data))
+                .then(|| packs::encode(session, BlobType::Data, id, &chunk));
+            session.advance(chunk.len() as u64);
+            Ok((id, encoded.transpose()?))
+        };
+        std::thread::scope(|scope| {
+            let (mut content, mut working) = (Vec::new(), VecDeque::new());
+            loop {
+                while working.len() <= threads
+                    && let Some(batch) = batches.next().map_err(unreadable)?
+                {
+                    let work = move || batch.into_iter().map(encode).collect::<Result<Vec<_>>>();
+                    working.push_back(
+                        std::thread::Builder::new()
+                            .spawn_scoped(scope, work)
+                            .map_err(Error::other)?,
+                    );
+                }
+                let Some(oldest) = working.pop_front() else {
+                    return Ok(content);
+                };
+                for (id, encoded) in oldest
+                    .join()
+                    .map_err(|_| Error::other("storing a large file has panicked"))??
+                {
+                    if let Some((entry, stored)) = encoded
+                        && self.written.insert((id, false))
+                    {
+                        self.writer.copy(entry, &stored)?;
+                    }
+                    content.push(id.into());
+                }
+            }
+        })
+    }
+
     /// Cuts at fixed offsets: such files are disk images and databases, whose data does not shift.
-    fn content(&mut self, file: &File, size: u64) -> Result<Vec<DataId>> {
+    fn sparse(&mut self, file: &File, size: u64) -> Result<Vec<DataId>> {
         let block = self.blobs.repository.config().chunk_min_size();
         let (mut buffer, mut content, mut offset) = (vec![0; block], Vec::new(), 0);
         while offset < size {
@@ -129,10 +185,6 @@ impl Filler<'_> {
             offset += length;
             self.session.advance(length);
         }
-        if file.metadata().map_err(unreadable)?.len() != size {
-            return Err(unreadable("its size has changed"));
-        }
-        self.bytes += size;
         Ok(content)
     }
 

@@ -1,0 +1,179 @@
+//! Ends each run with the loss of a host, and compares the containers with the answer of `swarm what-if`: the same
+//! services, routes and addresses must stop, for no longer than it has said, and the same must be left with fewer tasks.
+
+use super::events::Event;
+use super::world::World;
+use super::{HOSTS, MANAGERS};
+use leader::what_if::{Facts, answer};
+use model::routing::RoutingKey;
+use model::what_if::{Effect, EffectKind};
+use model::{NodeId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const PERIOD: Duration = Duration::from_millis(500);
+/// How long the swarm is watched. It exceeds the workload's waits for hosts.
+const WATCHED: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct Rehearsal {
+    host: usize,
+    began: Timestamp,
+    had_router: bool,
+    effects: Vec<Effect>,
+    /// The containers of each service before the loss.
+    before: BTreeMap<String, usize>,
+    /// Until when each was seen to be stopped.
+    outages: BTreeMap<(EffectKind, String), Duration>,
+}
+
+impl World {
+    fn containers_of_services(&self) -> BTreeMap<String, usize> {
+        let (view, mut counts) = (&self.checker.reference, BTreeMap::new());
+        for (id, _) in self
+            .hosts
+            .iter()
+            .flat_map(|host| &host.containers)
+            .filter(|(_, container)| container.is_running())
+        {
+            let service = view.task(id).and_then(|task| view.service(&task.service));
+            if let Some(service) = service.filter(|service| !service.spec.mode.is_job()) {
+                *counts.entry(service.spec.name.clone()).or_default() += 1;
+            }
+        }
+        counts
+    }
+
+    fn routers(&self) -> Vec<&NodeId> {
+        let hosts = self
+            .hosts
+            .iter()
+            .filter(|host| host.router.items.contains_key(&RoutingKey::Router));
+        hosts.map(|host| &host.node).collect()
+    }
+
+    pub(super) fn begin_rehearsal(&mut self) {
+        let voters = (1..=MANAGERS as u64).map(|id| (id, true)).collect();
+        let facts = Facts {
+            now: self.now,
+            limits: Default::default(),
+            voters,
+            standbys: Default::default(),
+        };
+        let mut losses = answer(&self.checker.reference, &facts, None)
+            .unwrap_or_default()
+            .hosts;
+        if losses.len() != HOSTS {
+            return self.fail(|| format!("what-if has no answer for some hosts: {losses:?}"));
+        }
+        // The loss of most hosts stops nothing.
+        losses.sort_by_key(|loss| std::cmp::Reverse(loss.effects.len()));
+        let among = *self.rng.pick(&[2, HOSTS]);
+        let loss = losses.swap_remove(self.rng.below(among));
+        let host = self
+            .hosts
+            .iter()
+            .position(|host| host.node == loss.node)
+            .expect("a host");
+        self.trace(|| format!("predicted: {loss:?}"));
+        let rehearsal = Rehearsal {
+            host,
+            began: self.now,
+            had_router: !self.routers().is_empty(),
+            effects: loss.effects,
+            before: self.containers_of_services(),
+            outages: BTreeMap::new(),
+        };
+        self.lose_power(host);
+        self.after(Duration::ZERO, Event::Observe(Box::new(rehearsal)));
+    }
+
+    /// Returns whether the rehearsal has ended.
+    pub(super) fn observe(&mut self, mut rehearsal: Box<Rehearsal>) -> bool {
+        let (now, passed) = (
+            self.containers_of_services(),
+            self.now.since(rehearsal.began),
+        );
+        let Rehearsal {
+            host,
+            had_router,
+            before,
+            outages,
+            effects,
+            ..
+        } = &mut *rehearsal;
+        outages.extend(
+            before
+                .keys()
+                .filter(|name| !now.contains_key(*name))
+                .map(|name| ((EffectKind::Service, name.clone()), passed)),
+        );
+        let view = &self.checker.reference;
+        let (routers, mut lacks_entry) = (self.routers(), false);
+        let lost = &self.hosts[*host].node;
+        let serves =
+            |node: &NodeId| node != lost && (!view.has_routes() || routers.contains(&node));
+        for address in view
+            .cluster()
+            .iter()
+            .flat_map(|cluster| &cluster.routing.addresses)
+        {
+            let key = (EffectKind::Address, address.spec.address.addr().to_string());
+            let holder = address.holder.as_ref();
+            if (holder == Some(lost) || outages.contains_key(&key)) && !holder.is_some_and(serves) {
+                outages.insert(key, passed);
+                lacks_entry = true;
+            }
+        }
+        lacks_entry |= *had_router && routers.is_empty();
+        for service in view.routed_services() {
+            let name = &service.spec.name;
+            let has_stopped = before.contains_key(name) && !now.contains_key(name);
+            for route in service.routes_in_force().iter() {
+                if lacks_entry || (has_stopped && route.forwards()) {
+                    outages.insert((EffectKind::Route, route.key()), passed);
+                }
+            }
+        }
+        if passed < WATCHED {
+            self.after(PERIOD, Event::Observe(rehearsal));
+            return false;
+        }
+        let is_replicated = |name: &str| {
+            view.service_by_name(name)
+                .is_some_and(|service| !service.spec.mode.is_global())
+        };
+        let fewer = now
+            .iter()
+            .filter(|(name, count)| before.get(*name) > Some(count) && is_replicated(name));
+        outages.extend(fewer.map(|(name, _)| ((EffectKind::Replicas, name.clone()), passed)));
+        // The simulation of volumes checks the lost writes.
+        effects.retain(|effect| effect.kind != EffectKind::Volume);
+        let key = |effect: &Effect| (effect.kind, effect.name.clone());
+        let is_true = |effect: &Effect| {
+            effect
+                .bound
+                .map_or(outages[&key(effect)] == passed, |bound| {
+                    outages[&key(effect)] < bound
+                })
+        };
+        if !BTreeSet::from_iter(effects.iter().map(key))
+            .iter()
+            .eq(outages.keys())
+            || !effects.iter().all(is_true)
+        {
+            self.fail(|| format!("what-if has predicted {effects:?}, but there were {outages:?}"));
+        }
+        for effect in effects
+            .iter()
+            .filter(|effect| effect.kind == EffectKind::Service)
+        {
+            *if effect.needs_person {
+                &mut self.summary.stranded
+            } else {
+                &mut self.summary.interrupted
+            } += 1;
+        }
+        true
+    }
+}

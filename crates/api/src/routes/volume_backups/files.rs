@@ -1,0 +1,58 @@
+//! Single files of a backup. This host reads them, since they pass through it anyway.
+
+use super::restore::{CHUNK_BYTES, Choice};
+use super::{backend, owner, read};
+use crate::ApiError;
+use crate::body::{self, Body, json};
+use crate::router::Call;
+use api_types::volume_backup::{Backup, Files};
+use http::Response;
+use model::volume::backup::Access;
+use tokio_util::io::ReaderStream;
+
+/// The backup that a restore would take, and warnings about it.
+async fn choose(call: &Call, volume: &str) -> Result<(Access, Backup, Vec<String>), ApiError> {
+    let (choice, access) = (Choice::of(call)?, read::access(&call.api, volume).await?);
+    let stored = backend(&call.api)?.list(access.clone()).await?;
+    let (backup, warnings) = choice.among(&stored, &owner::of(&call.api, volume).await?, volume)?;
+    Ok((access, read::shown(backup), warnings))
+}
+
+/// Route `volume.list_backup_files`: Lists a directory of the backup that a restore would take.
+/// - Query `path` (`String`): A path from the volume's root.
+/// - Query `at` (`String`): Takes the newest backup at or before this time.
+/// - Query `id` (`String`): Takes the backup whose ID begins with this.
+/// - Response 200 (`volume_backup::Files`)
+pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let (access, backup, warnings) = choose(&call, volume).await?;
+    let found = backend(&call.api)?
+        .files(access, backup.id.clone(), call.query.get("path").into())
+        .await?;
+    Ok(json(&Files {
+        backup,
+        warnings,
+        ..found
+    }))
+}
+
+/// Route `volume.read_backup_file`: Returns a file of the backup that a restore would take. Damage breaks the response off.
+/// - Query `path` (`String`): A path from the volume's root.
+/// - Query `tar` (`bool`): The path is a directory, which is returned as a tar archive.
+/// - Query `at` (`String`): Takes the newest backup at or before this time.
+/// - Query `id` (`String`): Takes the backup whose ID begins with this.
+/// - Response 200: The content.
+pub(crate) async fn content(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let (access, backup, _) = choose(&call, volume).await?;
+    let content = backend(&call.api)?
+        .read_path(
+            access,
+            backup.id,
+            call.query.get("path").into(),
+            call.query.flag("tar"),
+        )
+        .await?;
+    Ok(body::stream(
+        "application/octet-stream",
+        ReaderStream::with_capacity(content, CHUNK_BYTES),
+    ))
+}

@@ -1,0 +1,418 @@
+//! Scheduled checks of a volume's backups, and tests of their restores.
+//!
+//! A check is a [run](super::Run) of its own, so it never meets a prune. It gives way to a move and to a requested backup.
+
+use super::state::stored_error;
+use super::{ClaimBackups, Failure, Phase, Policy};
+use crate::Timestamp;
+use std::time::Duration;
+
+/// The time between two checks of scheduled backups, unless the label has another.
+const DEFAULT_EVERY: Duration = Duration::from_secs(7 * 86_400);
+/// The percentage of the data that a check reads by default. Backups read all of it back in a month anyway.
+const DEFAULT_PERCENT: u32 = 10;
+/// The delay after the first failed attempt. It doubles up to the interval, since each may download the whole volume.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(600);
+/// The least and the most time that a check may be late before it is overdue; otherwise that is its interval.
+const GRACE: (Duration, Duration) = (Duration::from_secs(3600), Duration::from_secs(86_400));
+
+/// What the labels ask of checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CheckPolicy {
+    /// See [`Policy::check_every`]. Absent for the default, and zero for never.
+    pub every: Option<Duration>,
+    /// The percentage of the data that each check reads; 0 for the default.
+    pub percent: u32,
+    /// A shell command that must succeed on a restored copy; empty for none.
+    pub command: String,
+    /// The ID of the service whose label the command is. Empty for a standalone container's.
+    pub service: String,
+}
+
+/// The checks of one volume's backups. All times are the leader's.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Checks {
+    /// Since when it has a backup, a schedule of checks and its present command.
+    pub since: Option<Timestamp>,
+    /// Whether a user has asked for a check that has not begun.
+    pub is_requested: bool,
+    /// When the last check that passed began.
+    pub passed: Option<Timestamp>,
+    /// The same for the last one in which the command succeeded on a restored copy.
+    pub restored: Option<Timestamp>,
+    /// The number of checks that have passed, which selects the next share of the data.
+    pub passes: u32,
+    /// The checks since the last that passed, including those that were canceled.
+    pub attempts: u32,
+    /// When the last of those ended.
+    pub attempted: Option<Timestamp>,
+    /// Why the last of them that was not canceled has failed, if any has.
+    pub error: String,
+}
+
+/// A part of a repository's packs, which are divided into 100 by their IDs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Share {
+    /// The first hundredth.
+    pub first: u32,
+    /// How many follow from there, and after the last one from 0.
+    pub percent: u32,
+}
+
+/// A volume in the order for a check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CheckedVolume {
+    /// Its name.
+    pub name: String,
+    /// The ID of its last backup, which must exist, and is the one to restore.
+    pub backup: String,
+    /// The data to read.
+    pub share: Share,
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CheckOutcome {
+    /// Why it has failed; empty if it has passed.
+    pub error: String,
+    /// Whether that is because the repository is damaged.
+    pub is_damaged: bool,
+    /// Whether the command has succeeded on a restored copy.
+    pub is_restored: bool,
+}
+
+impl Policy {
+    /// The time between two checks, if they have a schedule.
+    pub fn check_every(&self) -> Option<Duration> {
+        let default =
+            (self.every.is_some() || !self.check.command.is_empty()).then_some(DEFAULT_EVERY);
+        self.check
+            .every
+            .or(default)
+            .filter(|every| !every.is_zero())
+    }
+
+    /// The percentage of the data that each check reads.
+    pub fn check_percent(&self) -> u32 {
+        Some(self.check.percent)
+            .filter(|percent| *percent > 0)
+            .unwrap_or(DEFAULT_PERCENT)
+    }
+
+    /// Whether it needs [`crate::Feature::BackupGuards`].
+    pub fn has_guards(&self) -> bool {
+        self.check != CheckPolicy::default()
+            || !self.retention.within.is_zero()
+            || self.retention.max_shrink > 0
+    }
+}
+
+impl ClaimBackups {
+    /// Whether its run is a check.
+    pub fn is_checking(&self) -> bool {
+        self.run
+            .as_ref()
+            .is_some_and(|run| run.phase == Phase::Checking)
+    }
+
+    /// Replaces the policy. Another command's success says nothing about this one, but only a check ends a failure.
+    pub fn set_policy(&mut self, policy: Policy) {
+        if policy.check.command != self.policy.check.command {
+            self.run.take_if(|run| run.phase == Phase::Checking);
+            let Checks {
+                passed,
+                passes,
+                error,
+                ..
+            } = std::mem::take(&mut self.checks);
+            self.checks = Checks {
+                error,
+                passed,
+                passes,
+                ..Checks::default()
+            };
+        }
+        self.policy = policy;
+    }
+
+    /// Begins or ends the schedule of checks, after a change of the policy or a backup.
+    pub fn schedule_checks(&mut self, now: Timestamp) {
+        let is_scheduled = self.policy.check_every().is_some() && self.last_good.is_some();
+        self.checks.since = is_scheduled.then(|| self.checks.since.unwrap_or(now));
+    }
+
+    /// When the schedule wants the next check, and its interval. A new command is tried at once.
+    fn check_due(&self, now: Timestamp) -> Option<(Timestamp, Duration)> {
+        let (checks, every) = (&self.checks, self.policy.check_every()?);
+        let since = checks.since?;
+        let last = checks.passed.unwrap_or(since);
+        let is_untried = !self.policy.check.command.is_empty() && checks.restored.is_none();
+        let due = match is_untried || last.is_future(now) {
+            true => since.min(now),
+            false => (last + every).max(since.min(now)),
+        };
+        Some((due, every))
+    }
+
+    /// When the next check is to begin; `None` during a run, and without a request or a schedule.
+    pub fn next_check(&self, now: Timestamp) -> Option<Timestamp> {
+        let checks = &self.checks;
+        self.last_good.as_ref().filter(|_| self.run.is_none())?;
+        if checks.is_requested {
+            return Some(Timestamp::default());
+        }
+        let (due, every) = self.check_due(now)?;
+        let delay = FIRST_RETRY_DELAY
+            .saturating_mul(2_u32.saturating_pow(checks.attempts.saturating_sub(1)));
+        Some(
+            match checks
+                .attempted
+                .filter(|at| !at.is_future(now))
+                .map(|at| at + delay.min(every))
+            {
+                Some(retry) if checks.error.is_empty() => retry.max(due),
+                None if checks.error.is_empty() => due,
+                retry => retry.unwrap_or_default(),
+            },
+        )
+    }
+
+    /// Whether no check has passed, long after one was due.
+    pub fn is_check_overdue(&self, now: Timestamp) -> bool {
+        self.check_due(now)
+            .is_some_and(|(due, every)| now > due + every.clamp(GRACE.0, GRACE.1))
+    }
+
+    /// Its part of the order for a check.
+    pub fn to_check(&self, name: &str) -> CheckedVolume {
+        let percent = self.policy.check_percent().min(100);
+        CheckedVolume {
+            name: name.into(),
+            backup: self
+                .last_good
+                .as_ref()
+                .map(|saved| saved.id.clone())
+                .unwrap_or_default(),
+            share: Share {
+                first: self.checks.passes % 100 * percent % 100,
+                percent,
+            },
+        }
+    }
+
+    /// Ends the run, if it is a check.
+    pub fn end_check(&mut self, outcome: &CheckOutcome, now: Timestamp) {
+        let Some(run) = self.run.take_if(|run| run.phase == Phase::Checking) else {
+            return;
+        };
+        let checks = &mut self.checks;
+        if outcome.error.is_empty() {
+            (checks.passed, checks.passes) = (Some(run.began), checks.passes.wrapping_add(1));
+            checks.restored = outcome.is_restored.then_some(run.began).or(checks.restored);
+            (checks.attempts, checks.attempted, checks.error) = Default::default();
+            if self.policy.check_percent() >= 100 {
+                self.damage.clear();
+            }
+            return;
+        }
+        (checks.attempts, checks.attempted) = (checks.attempts.saturating_add(1), Some(now));
+        if outcome.error != Failure::CANCELED {
+            checks.error = stored_error(&outcome.error);
+        }
+        if outcome.is_damaged {
+            self.set_damage(&outcome.error);
+        }
+    }
+
+    /// The problem of a check that has failed or is overdue, and its remedy. Damage is a problem of its own.
+    pub fn check_problem(&self, volume: &str, now: Timestamp) -> Option<(String, String)> {
+        let what = if self.policy.check.command.is_empty() {
+            "check"
+        } else {
+            "restore test"
+        };
+        let how = match self.checks.error.as_str() {
+            "" => self
+                .is_check_overdue(now)
+                .then(|| "is overdue".to_owned())?,
+            error => self
+                .damage
+                .is_empty()
+                .then(|| format!("has failed ({error})"))?,
+        };
+        Some((
+            format!("the {what} of the backups of volume {volume} {how}"),
+            format!("remove the cause, and run 'starling volume backup verify {volume}'"),
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volume::backup::Run;
+
+    const WEEK: i64 = 7 * 1440;
+
+    fn minute(minutes: i64) -> Timestamp {
+        Timestamp(minutes * 60_000_000_000)
+    }
+
+    fn policy(command: &str) -> Policy {
+        let check = CheckPolicy {
+            command: command.into(),
+            ..CheckPolicy::default()
+        };
+        Policy {
+            every: Some(Duration::from_secs(3600)),
+            check,
+            ..Policy::default()
+        }
+    }
+
+    fn backed_up(command: &str) -> ClaimBackups {
+        let mut backups = ClaimBackups::default();
+        backups.set_policy(policy(command));
+        backups.schedule_checks(minute(1));
+        backups.last_good.get_or_insert_default();
+        backups.schedule_checks(minute(5));
+        backups
+    }
+
+    fn begin(backups: &mut ClaimBackups, at: i64) {
+        let (began, phase) = (minute(at), Phase::Checking);
+        backups.run = Some(Run {
+            id: "run".into(),
+            node: "a".into(),
+            began,
+            stops: false,
+            phase,
+            progress: Default::default(),
+            since: began,
+        });
+        assert_eq!(backups.next_check(began), None);
+    }
+
+    fn pass(backups: &mut ClaimBackups, at: i64, is_restored: bool) {
+        begin(backups, at);
+        backups.end_check(
+            &CheckOutcome {
+                is_restored,
+                ..CheckOutcome::default()
+            },
+            minute(at + 1),
+        );
+    }
+
+    #[test]
+    fn scheduled_backups_are_checked_weekly_and_each_check_reads_the_next_share() {
+        let mut backups = backed_up("");
+        assert_eq!(backups.next_check(minute(5)), Some(minute(5 + WEEK)));
+        let late = 5 + WEEK + 1440;
+        assert_eq!(backups.check_problem("data", minute(late)), None);
+        assert_eq!(
+            backups.check_problem("data", minute(late + 1)).unwrap().0,
+            "the check of the backups of volume data is overdue"
+        );
+        for first in (0..100).step_by(10).chain([0]) {
+            assert_eq!(backups.to_check("data").share, Share { first, percent: 10 });
+            pass(&mut backups, late, false);
+        }
+        assert_eq!(
+            (backups.next_check(minute(late)), backups.checks.restored),
+            (Some(minute(late + WEEK)), None)
+        );
+        assert_eq!(
+            backups.next_check(minute(9)),
+            Some(minute(5)),
+            "the last one is dated in the future"
+        );
+        backups.policy.check.every = Some(Duration::ZERO);
+        assert_eq!(
+            (
+                backups.next_check(minute(late)),
+                Policy::default().check_every()
+            ),
+            (None, None)
+        );
+    }
+
+    #[test]
+    fn a_new_command_is_tried_at_once_and_gets_no_credit_for_the_last_one() {
+        let mut backups = backed_up("true");
+        assert_eq!(backups.next_check(minute(6)), Some(minute(5)));
+        pass(&mut backups, 6, true);
+        backups.set_policy(policy("true"));
+        assert_eq!(
+            (backups.checks.restored, backups.next_check(minute(7))),
+            (Some(minute(6)), Some(minute(6 + WEEK)))
+        );
+        begin(&mut backups, 8);
+        backups.set_policy(policy("false"));
+        backups.schedule_checks(minute(9));
+        assert_eq!(
+            (backups.checks.restored, backups.next_check(minute(9))),
+            (None, Some(minute(9)))
+        );
+    }
+
+    #[test]
+    fn a_failure_stops_pruning_and_outlasts_a_canceled_check() {
+        let mut backups = backed_up("true");
+        backups.policy.retention.last = 1;
+        for (error, known, retry) in [
+            (Failure::CANCELED, "", 20),
+            ("code 1", "code 1", 30),
+            (Failure::CANCELED, "code 1", 50),
+        ] {
+            begin(&mut backups, 9);
+            backups.end_run(None, error, minute(10));
+            assert_eq!(
+                (
+                    backups.checks.error.as_str(),
+                    backups.next_check(minute(10))
+                ),
+                (known, Some(minute(retry)))
+            );
+            assert_eq!(backups.retention().keeps_all(), !known.is_empty());
+            assert_eq!(
+                backups.check_problem("data", minute(10)).is_some(),
+                !known.is_empty()
+            );
+            assert!(backups.failure.is_none() && backups.damage.is_empty());
+        }
+        backups.set_policy(Policy {
+            check: CheckPolicy::default(),
+            ..backups.policy.clone()
+        });
+        backups.schedule_checks(minute(11));
+        assert!(
+            backups.retention().keeps_all()
+                && backups.next_check(minute(11)).unwrap() <= minute(11)
+        );
+        pass(&mut backups, 60, true);
+        assert!(
+            !backups.retention().keeps_all() && backups.check_problem("data", minute(61)).is_none()
+        );
+        begin(&mut backups, 70);
+        backups.end_check(
+            &CheckOutcome {
+                error: "cut".into(),
+                is_damaged: true,
+                is_restored: true,
+            },
+            minute(71),
+        );
+        assert_eq!(
+            (backups.damage.as_str(), backups.checks.restored),
+            ("cut", Some(minute(60)))
+        );
+        assert_eq!(
+            (
+                backups.next_check(minute(71)),
+                backups.check_problem("data", minute(71))
+            ),
+            (Some(minute(81)), None)
+        );
+    }
+}

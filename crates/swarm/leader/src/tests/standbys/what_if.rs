@@ -1,0 +1,359 @@
+//! The answers of `swarm what-if`. The simulator compares them with what then happens.
+
+use super::super::routing::{SITE, limit_routers, routed};
+use super::*;
+use crate::what_if::{Facts, answer, worse_after};
+use model::actor::{Grant, UserRole};
+use model::address::FloatingAddress;
+use model::dependency::{Condition, Dependency};
+use model::service::HostWait;
+use model::volume::backup::{BACKUP_LABEL, Saved, VolumeBackupChange};
+use model::what_if::{Effect, WhatIf};
+
+/// Each effect as `HOST KIND NAME SECONDS`, with a `!` if it needs a person.
+fn brief(answer: &WhatIf) -> String {
+    let effects = answer
+        .hosts
+        .iter()
+        .flat_map(|loss| loss.effects.iter().map(move |effect| (&loss.node, effect)));
+    let texts = effects.map(|(host, effect)| {
+        let seconds = effect
+            .bound
+            .map(|time| time.as_secs().to_string())
+            .unwrap_or_default();
+        format!(
+            "{host} {} {} {seconds}{}",
+            effect.kind.name(),
+            effect.name,
+            if effect.needs_person { "!" } else { "" }
+        )
+    });
+    Vec::from_iter(texts).join(", ")
+}
+
+impl Swarm {
+    fn facts(&self) -> Facts {
+        let (h, standbys) = (
+            &self.h,
+            self.coordinator.current_reports(&self.h.store, self.now),
+        );
+        let voters = h
+            .store
+            .nodes()
+            .filter_map(|node| Some((node.manager.as_ref()?.raft_id, !h.agents[&node.id].silent)));
+        Facts {
+            now: h.now,
+            limits: Limits::default(),
+            voters: voters.collect(),
+            standbys,
+        }
+    }
+
+    fn what_if(&self) -> WhatIf {
+        answer(&self.h.store, &self.facts(), None).unwrap()
+    }
+
+    fn first_effect(&self, name: &str) -> Effect {
+        self.what_if()
+            .hosts
+            .into_iter()
+            .flat_map(|loss| loss.effects)
+            .find(|effect| effect.name == name)
+            .unwrap()
+    }
+
+    fn promote(&mut self, nodes: &[&str]) {
+        for node in nodes {
+            let manager = Some(model::node::ManagerStatus {
+                raft_id: node.as_bytes()[0].into(),
+                addr: (*node).into(),
+            });
+            self.h.write(vec![Change::SetNodeManager {
+                id: (*node).into(),
+                manager,
+            }]);
+        }
+    }
+
+    fn worse(&self, role: UserRole, spec: ServiceSpec) -> String {
+        let write = match self.h.store.service_by_name(&spec.name) {
+            Some(old) => Write::UpdateService {
+                id: old.id.clone(),
+                version: old.meta.version,
+                spec: spec.into(),
+            },
+            None => Write::CreateService(spec.into()),
+        };
+        let answer = worse_after(
+            &self.h.store,
+            &self.facts(),
+            (&Grant::of(role), |_| Ok(())),
+            write,
+        )
+        .unwrap();
+        assert_eq!(answer.unexamined, 0);
+        brief(&answer)
+    }
+}
+
+#[test]
+fn a_failover_is_predicted_only_where_its_rules_allow_one() {
+    let mut s = Swarm::with(AUTO);
+    assert_eq!(brief(&s.what_if()), "a volume data 12, a service db 29");
+    for (age, blocked, loss, why) in [
+        (Some(61), "", "61", "exceeds max-loss"),
+        (Some(1), "b", "12", "in use"),
+        (None, "", "", "no complete copy"),
+    ] {
+        (s.age, s.blocked) = (age.map(Duration::from_secs), blocked);
+        s.pass(1);
+        assert_eq!(
+            brief(&s.what_if()),
+            format!("a volume data {loss}!, a service db !")
+        );
+        assert!(
+            s.first_effect("data").reason.contains(why),
+            "{:?}",
+            s.what_if()
+        );
+    }
+    let manual = Swarm::with("every=10s").first_effect("data");
+    assert!(
+        manual.needs_person
+            && manual.remedy.starts_with("add failover=auto")
+            && manual.reason.ends_with("the standby on host-b")
+    );
+}
+
+#[test]
+fn without_a_quorum_nothing_moves_and_a_lease_needs_its_standby() {
+    let mut s = Swarm::with(AUTO);
+    s.promote(&["a", "b"]);
+    let without = "a quorum  !, a volume data 12!, a service db !, b quorum  !, b service db !";
+    assert_eq!(brief(&s.what_if()), without);
+    assert!(s.first_effect("").remedy.contains("three managers"));
+    s.promote(&["c"]);
+    assert_eq!(brief(&s.what_if()), "a volume data 12, a service db 31");
+    s.edit = |_, _, report| {
+        report
+            .unconfirmed
+            .extend(report.copies.iter().map(|copy| copy.id.clone()));
+        true
+    };
+    s.pass(1);
+    assert_eq!(brief(&s.what_if()), "a volume data 12, a service db 631");
+    s.lose("c", 10);
+    assert_eq!(
+        (brief(&s.what_if()).as_str(), &s.what_if().notes[..]),
+        (
+            without,
+            &["these nodes are down already: host-c".to_owned()][..]
+        )
+    );
+    assert!(answer(&s.h.store, &s.facts(), Some(&"c".into())).is_err());
+}
+
+#[test]
+fn a_backup_limits_the_loss_unless_it_is_in_doubt() {
+    let (mut s, mut spec) = (Swarm::with(AUTO), db(1));
+    spec.labels.insert(BACKUP_LABEL.into(), "every=1h".into());
+    s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::SetTarget(
+        Box::default(),
+    ))]);
+    s.deploy(spec);
+    assert_eq!(brief(&s.what_if()), "a volume data !, a service db !");
+    let (id, saved) = (
+        s.claim().backup_run().unwrap().id.clone(),
+        Some(Saved {
+            id: "a".into(),
+            ..Saved::default()
+        }),
+    );
+    s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::End {
+        id,
+        volume: "data".into(),
+        saved,
+        error: String::new(),
+    })]);
+    assert_eq!(brief(&s.what_if()), "a volume data 3600!, a service db !");
+    assert_eq!(s.worse(UserRole::Admin, db(1)), "a volume data !");
+    s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::Checked {
+        volume: "data".into(),
+        damage: "cut".into(),
+    })]);
+    assert_eq!(s.first_effect("data").bound, None);
+}
+
+#[test]
+fn tasks_are_replaced_as_their_specs_say() {
+    let one = replicated("web", 1);
+    let check = model::container::Healthcheck {
+        interval: SECOND * 2,
+        start_period: SECOND * 10,
+        ..Default::default()
+    };
+    let limited = changed(&replicated("web", 3), |task| {
+        task.placement.get_or_insert_default().max_replicas = 1
+    });
+    for (spec, seconds, needs_person, why) in [
+        (one.clone(), Some(8), false, "starts again elsewhere"),
+        (
+            changed(&one, |task| task.container.healthcheck = Some(check)),
+            Some(20),
+            false,
+            "starts again",
+        ),
+        (
+            ServiceSpec {
+                host_wait: Some(HostWait::For(SECOND * 3600)),
+                ..one.clone()
+            },
+            Some(3608),
+            false,
+            "starts again",
+        ),
+        (
+            ServiceSpec {
+                host_wait: Some(HostWait::Forever),
+                ..one.clone()
+            },
+            None,
+            true,
+            "waits for its host",
+        ),
+        (on(&one, "c"), None, true, "finds no room"),
+        (
+            on(&spec("web", Mode::Global), "c"),
+            None,
+            true,
+            "no other node runs it",
+        ),
+        (limited, None, false, "2 of 3 are left"),
+        (
+            mounting(&replicated("web", 3), "own-{{.Task.Slot}}", false),
+            None,
+            true,
+            "2 of 3 are left, because it waits for volume own-",
+        ),
+    ] {
+        let mut s = Swarm::with(AUTO);
+        s.h.start(spec);
+        let effect = s.first_effect("web");
+        assert!(
+            (effect.bound, effect.needs_person) == (seconds.map(Duration::from_secs), needs_person)
+                && effect.reason.contains(why),
+            "{effect:?}"
+        );
+    }
+    let mut s = Swarm::with(AUTO);
+    s.h.start(spec("agent", Mode::Global));
+    s.h.start(on(&replicated("nowhere", 1), "d"));
+    s.h.start(mounting(&replicated("web", 2), "split", false));
+    assert_eq!(
+        brief(&s.what_if()),
+        "a volume data 12, a service db 29, b volume split !, c volume split !"
+    );
+    assert_eq!(
+        s.what_if().notes,
+        ["these services serve nothing now, and are left out: nowhere"]
+    );
+}
+
+#[test]
+fn a_route_stops_with_its_dependencies_its_address_and_the_last_router() {
+    let mut s = Swarm::with(AUTO);
+    let depends_on = vec![Dependency {
+        service: "db".into(),
+        condition: Condition::Started,
+    }];
+    let web = s.h.start(ServiceSpec {
+        depends_on,
+        ..routed("web", 3, SITE)
+    });
+    s.pass(2);
+    let route = s.h.service(&web).routes_in_force()[0].key();
+    assert!(s.what_if().notes[0].contains("no floating address"));
+    let mut address = FloatingAddress::default();
+    address.spec.address = "192.0.2.10/24".parse().unwrap();
+    s.h.write(crate::addresses::moved(
+        &s.h.store,
+        &address,
+        Some("c".into()),
+        "",
+        s.h.now,
+    ));
+    let expected = |time: &str| {
+        format!(
+            "a volume data 12, a service db 29, a route {route} 29, c address 192.0.2.10 {time}, c route {route} {time}"
+        )
+    };
+    assert_eq!(
+        (brief(&s.what_if()), s.what_if().notes),
+        (expected("3"), Vec::new())
+    );
+    limit_routers(&mut s.h, "node.id==c");
+    assert_eq!(brief(&s.what_if()), expected("!"));
+    let last = s
+        .what_if()
+        .hosts
+        .into_iter()
+        .flat_map(|loss| loss.effects)
+        .last();
+    assert_eq!(last.unwrap().reason, "no other node runs a router");
+}
+
+#[test]
+fn the_advice_names_the_service_that_writes_to_a_volume_now() {
+    let mut s = Swarm::with(AUTO);
+    let first = s.h.start(mounting(&replicated("first", 1), "files", false));
+    s.h.update(&first, replicated("first", 1)).unwrap();
+    s.pass(10);
+    s.h.start(mounting(&replicated("writer", 1), "files", false));
+    s.h.start(mounting(&replicated("reader", 1), "files", true));
+    assert_eq!(
+        s.first_effect("files").remedy,
+        "label service writer starling.standby=failover=auto"
+    );
+}
+
+#[test]
+fn a_write_is_worse_only_by_what_it_changes() {
+    let mut s = Swarm::with(AUTO);
+    s.h.start(replicated("web", 2));
+    let other = mounting(&replicated("other", 1), "new", false);
+    for (spec, expected) in [
+        (
+            changed(&labelled(db(1), AUTO), |task| task.force_update = 1),
+            "",
+        ),
+        (labelled(db(1), "every=5s,failover=auto"), ""),
+        (
+            labelled(db(1), "every=20s,failover=auto"),
+            "a volume data 22",
+        ),
+        (
+            labelled(db(1), "every=10s"),
+            "a volume data 12!, a service db !",
+        ),
+        (db(1), "a volume data !, a service db !"),
+        (replicated("web", 1), "b service web 12"),
+        (
+            ServiceSpec {
+                update_canary: 1,
+                ..on(&replicated("web", 2), "c")
+            },
+            "c service web !",
+        ),
+        (replicated("db", 2), ""),
+        (replicated("other", 1), ""),
+        (labelled(other.clone(), AUTO), ""),
+        (other.clone(), "a volume new !, a service other !"),
+    ] {
+        assert_eq!(s.worse(UserRole::Admin, spec), expected);
+    }
+    assert_eq!(
+        s.worse(UserRole::Deployer, other),
+        "",
+        "it is in none of its stacks"
+    );
+}

@@ -1,0 +1,426 @@
+//! The outages that follow from a simulated loss.
+
+use super::loss::Loss;
+use crate::routing::runs_router;
+use model::container::{Healthcheck, MountKind};
+use model::what_if::{Effect, EffectKind};
+use model::{NodeState, Service, Task, TaskState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use store::Store;
+
+/// The allowance for starting a container whose image is on its host.
+const START: Duration = Duration::from_secs(5);
+/// The services that a note names.
+const MAX_NAMES: usize = 5;
+pub(super) const NO_QUORUM: &str = "the managers have no quorum";
+
+pub(super) fn of_service(service: &Service, effect: Effect) -> Effect {
+    Effect {
+        stack: model::stack::of(&service.spec.labels)
+            .unwrap_or_default()
+            .into(),
+        ..effect
+    }
+}
+
+fn serving<'a>(view: &'a Store, service: &'a Service) -> impl Iterator<Item = &'a Task> {
+    let tasks = view.tasks_of_service(&service.id).map(AsRef::as_ref);
+    tasks.filter(|task: &&Task| {
+        task.placed_on()
+            .and_then(|id| view.node(id))
+            .is_some_and(|node| crate::facts::serves(task, node))
+    })
+}
+
+/// The time until a new task serves, if its health check passes by the first probe after the start period.
+fn start_time(task: &Task) -> Duration {
+    let check = task
+        .spec
+        .container
+        .healthcheck
+        .as_ref()
+        .filter(|check| check.test != ["NONE"]);
+    START
+        + check.map_or(Duration::ZERO, |check| {
+            check.start_period
+                + if check.interval.is_zero() {
+                    Healthcheck::DEFAULT_INTERVAL
+                } else {
+                    check.interval
+                }
+        })
+}
+
+/// Whether it writes to files of which the swarm does not know whether other hosts have them.
+fn has_unknown_files(service: &Service) -> bool {
+    let mut writable = service
+        .spec
+        .task
+        .container
+        .mounts
+        .iter()
+        .filter(|mount| !mount.read_only);
+    writable.any(|mount| match mount.kind {
+        MountKind::Bind(_) => !mount.source.ends_with(".sock"),
+        MountKind::Volume(_) => service.spec.mode.is_global() || !mount.is_claimable(),
+        _ => false,
+    })
+}
+
+fn length(effect: &Effect) -> Duration {
+    effect.bound.unwrap_or(Duration::MAX)
+}
+
+impl Loss<'_> {
+    pub(super) fn effects(&self) -> Vec<Effect> {
+        let mut all = self.of_volumes();
+        all.extend((!self.has_quorum).then(|| self.of_quorum()));
+        for service in self
+            .before
+            .view
+            .services()
+            .filter(|service| !service.spec.mode.is_job())
+        {
+            all.extend(
+                self.of_tasks(service)
+                    .into_iter()
+                    .map(|effect| of_service(service, effect)),
+            );
+        }
+        all.extend(self.of_addresses());
+        all.extend(self.of_routes(&all));
+        all
+    }
+
+    fn of_quorum(&self) -> Effect {
+        let remedy = match self
+            .before
+            .facts
+            .voters
+            .iter()
+            .all(|(_, is_reachable)| *is_reachable)
+        {
+            true => "run three managers ('starling node promote NODE')",
+            false => "bring back the managers that 'starling node ls' shows as unreachable",
+        };
+        Effect::new(
+            EffectKind::Quorum,
+            "",
+            None,
+            "no majority is left, so no task, volume or address moves",
+            remedy,
+        )
+    }
+
+    fn is_frozen(&self, task: &Task) -> bool {
+        let loses_lease = |name: &str| {
+            self.after
+                .claim(name)
+                .is_some_and(|claim| self.loses_lease(claim))
+        };
+        !self.has_quorum
+            && task
+                .local_volumes()
+                .iter()
+                .any(|volume| volume.writable && loses_lease(&volume.name))
+    }
+
+    fn of_tasks(&self, service: &Service) -> Vec<Effect> {
+        let (name, mut all) = (&service.spec.name, Vec::new());
+        let is_lost =
+            |task: &&Task| task.placed_on() == Some(&self.node.id) || self.is_frozen(task);
+        let (lost, left): (Vec<_>, Vec<_>) = serving(self.before.view, service).partition(is_lost);
+        let Some(first) = lost.first() else {
+            return all;
+        };
+        let then =
+            Vec::from_iter(serving(&self.after, service).filter(|task| !self.is_frozen(task)));
+        let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));
+        let missing = lost.iter().find(|task| !filled.contains(&task.slot_key()));
+        if left.is_empty() {
+            let outage = then
+                .iter()
+                .map(|task| task.status.timestamp.since(self.before.facts.now) + start_time(task))
+                .min();
+            let (reason, remedy) = match outage {
+                Some(_) => self.why_interrupted(service, first),
+                None => self.why_not_replaced(service, first),
+            };
+            all.push(Effect::new(
+                EffectKind::Service,
+                name,
+                outage,
+                reason,
+                remedy,
+            ));
+        }
+        let has_fewer = !then.is_empty()
+            && then.len() < lost.len() + left.len()
+            && !service.spec.mode.is_global();
+        if let Some(task) = missing.filter(|_| has_fewer) {
+            let (reason, remedy) = self.why_not_replaced(service, task);
+            let reason = format!(
+                "{} of {} are left, because {reason}",
+                then.len(),
+                lost.len() + left.len()
+            );
+            let effect = Effect::new(EffectKind::Replicas, name, None, reason, remedy);
+            // Whoever limits the tasks on a node has chosen to have fewer without one.
+            all.push(match self.is_at_limit(task, then.len()) {
+                true => Effect {
+                    needs_person: false,
+                    remedy: String::new(),
+                    ..effect
+                },
+                false => effect,
+            });
+        }
+        all
+    }
+
+    /// Whether the nodes that are left may have no more than `tasks` of this task's service.
+    fn is_at_limit(&self, task: &Task, tasks: usize) -> bool {
+        task.spec
+            .placement
+            .iter()
+            .filter(|placement| placement.max_replicas > 0)
+            .any(|placement| {
+                let usable = self.after.nodes().filter(|node| {
+                    node.status.state == NodeState::Ready
+                        && node.spec.availability == model::Availability::Active
+                });
+                let nodes = usable
+                    .filter(|node| model::constraint::all_match(&placement.constraints, node))
+                    .count();
+                tasks as u64 >= placement.max_replicas.saturating_mul(nodes as u64)
+            })
+    }
+
+    fn why_interrupted(&self, service: &Service, task: &Task) -> (String, String) {
+        let name = &service.spec.name;
+        match self.before.view.claims_held_by(task).first() {
+            Some(claim) => (
+                format!("it waits for the failover of volume {}", claim.volume),
+                String::new(),
+            ),
+            None if has_unknown_files(service) => (
+                "it starts again elsewhere, without the files that only this host has".into(),
+                String::new(),
+            ),
+            None if service.spec.replicas() > 1 => (
+                "all its tasks are on this host".into(),
+                format!("run 'starling service rebalance {name}'"),
+            ),
+            None => (
+                "its only task starts again elsewhere".into(),
+                format!("give service {name} a second replica"),
+            ),
+        }
+    }
+
+    /// Returns the remedy too.
+    fn why_not_replaced(&self, service: &Service, task: &Task) -> (String, String) {
+        let name = &service.spec.name;
+        let on_host = |volume: &String| {
+            self.after
+                .claim(volume)
+                .is_some_and(|claim| claim.node == self.node.id)
+        };
+        let stranded = task
+            .local_volumes()
+            .into_iter()
+            .map(|volume| volume.name)
+            .find(on_host);
+        let slot = self.after.tasks_in_slot(&service.id, &task.slot_key());
+        let pending = slot
+            .iter()
+            .rfind(|next| next.is_wanted() && next.status.state <= TaskState::Pending);
+        let make_room = format!(
+            "add a node that suits service {name}, or relax its constraints or reservations"
+        );
+        if let Some(volume) = stranded {
+            (format!("it waits for volume {volume}"), String::new())
+        } else if self.is_frozen(task) {
+            (
+                "neither the managers nor its standby can renew its lease".into(),
+                String::new(),
+            )
+        } else if !self.has_quorum {
+            (NO_QUORUM.into(), String::new())
+        } else if let Some(next) = pending {
+            (
+                format!("it finds no room: {}", next.status.error),
+                make_room,
+            )
+        } else if service.spec.mode.is_global() {
+            ("no other node runs it".into(), make_room)
+        } else if slot
+            .iter()
+            .any(|old| orchestrator::silence_reason(&self.after, old, self.after.time()).is_some())
+        {
+            (
+                "it waits for its host".into(),
+                format!("shorten --host-wait of service {name}"),
+            )
+        } else {
+            (
+                "its task is not replaced".into(),
+                format!("check the restart policy of service {name}, and 'starling swarm doctor'"),
+            )
+        }
+    }
+
+    fn of_addresses(&self) -> Vec<Effect> {
+        let [before, after] = [self.before.view, &self.after].map(|view| {
+            view.cluster()
+                .into_iter()
+                .flat_map(|cluster| &cluster.routing.addresses)
+        });
+        let held = before
+            .zip(after)
+            .filter(|(old, _)| old.holder.as_ref() == Some(&self.node.id));
+        Vec::from_iter(held.map(|(_, address)| {
+            let holder = address
+                .holder
+                .as_ref()
+                .filter(|id| **id != self.node.id)
+                .and_then(|id| self.after.node(id));
+            let job = if address.spec.on_move.is_empty() {
+                Duration::ZERO
+            } else {
+                START
+            };
+            let (outage, reason, remedy) = match holder
+                .filter(|node| !self.after.has_routes() || runs_router(&self.after, node))
+            {
+                Some(_) => (Some(self.detection + job), "it moves to another node", ""),
+                None if !self.has_quorum => (None, NO_QUORUM, ""),
+                None => (
+                    None,
+                    "no other node can serve it",
+                    "let a second node match the constraints of the address and of routers",
+                ),
+            };
+            Effect::new(
+                EffectKind::Address,
+                &address.spec.address.addr().to_string(),
+                outage,
+                reason,
+                remedy,
+            )
+        }))
+    }
+
+    /// A route stops with the last router, with any floating address, with its service, and with what that depends on.
+    fn of_routes(&self, causes: &[Effect]) -> Vec<Effect> {
+        let (view, mut all) = (self.before.view, Vec::new());
+        let of_kind = |kind| causes.iter().filter(move |cause| cause.kind == kind);
+        let stopped =
+            BTreeMap::from_iter(of_kind(EffectKind::Service).map(|cause| (&cause.name, cause)));
+        let address = of_kind(EffectKind::Address).max_by_key(|cause| length(cause));
+        let is_last_router = runs_router(view, self.node)
+            && !self
+                .after
+                .nodes()
+                .any(|node| node.status.state == NodeState::Ready && runs_router(view, node));
+        for service in view.routed_services() {
+            let needed = with_dependencies(view, service).into_iter();
+            let behind = needed
+                .filter_map(|name| stopped.get(name).copied())
+                .max_by_key(|cause| length(cause));
+            for route in service.routes_in_force().iter() {
+                let cause = address
+                    .into_iter()
+                    .chain(behind.filter(|_| route.forwards()))
+                    .max_by_key(|cause| length(cause));
+                let (outage, reason, remedy) = match cause {
+                    _ if is_last_router => (
+                        None,
+                        "no other node runs a router".into(),
+                        "add a node that matches the constraints of routers",
+                    ),
+                    Some(cause) => (
+                        cause.bound,
+                        format!("it needs {} {}", cause.kind.name(), cause.name),
+                        "",
+                    ),
+                    None => continue,
+                };
+                all.push(of_service(
+                    service,
+                    Effect::new(EffectKind::Route, &route.key(), outage, reason, remedy),
+                ));
+            }
+        }
+        all
+    }
+}
+
+/// The names of the service and of all that it depends on, also through others.
+fn with_dependencies<'a>(view: &'a Store, service: &'a Service) -> BTreeSet<&'a String> {
+    let (mut all, mut open) = (BTreeSet::new(), vec![service]);
+    while let Some(next) = open.pop() {
+        if all.insert(&next.spec.name) {
+            open.extend(
+                next.spec
+                    .depends_on
+                    .iter()
+                    .filter_map(|on| view.service_by_name(&on.service).map(AsRef::as_ref)),
+            );
+        }
+    }
+    all
+}
+
+/// What no answer covers.
+pub(super) fn notes(view: &Store, mounted: &BTreeMap<String, &Service>) -> Vec<String> {
+    let mut notes = Vec::new();
+    let mut add = |what: &str, mut names: Vec<&str>| {
+        names.sort_unstable();
+        let more = if names.len() > MAX_NAMES {
+            " and others"
+        } else {
+            ""
+        };
+        names.truncate(MAX_NAMES);
+        notes.extend((!names.is_empty()).then(|| format!("{what}: {}{more}", names.join(", "))));
+    };
+    let services = |wanted: &dyn Fn(&Service) -> bool| {
+        Vec::from_iter(
+            view.services()
+                .filter(|it| !it.is_idle() && wanted(it))
+                .map(|it| it.spec.name.as_str()),
+        )
+    };
+    let unused = view
+        .claims()
+        .filter(|claim| !mounted.contains_key(&claim.volume));
+    add(
+        "no service mounts these claimed volumes, which are left out",
+        unused.map(|claim| claim.volume.as_str()).collect(),
+    );
+    let down = view
+        .nodes()
+        .filter(|node| node.status.state == NodeState::Down);
+    add(
+        "these nodes are down already",
+        down.map(|node| node.hostname()).collect(),
+    );
+    add(
+        "these services serve nothing now, and are left out",
+        services(&|it| !it.spec.mode.is_job() && serving(view, it).next().is_none()),
+    );
+    add(
+        "these services write to bind mounts or to volumes without claims, whose files are lost unless other hosts share them",
+        services(&has_unknown_files),
+    );
+    if view.has_routes()
+        && view
+            .cluster()
+            .is_some_and(|cluster| cluster.routing.addresses.is_empty())
+    {
+        notes.push("there is no floating address, so your load balancer or DNS must stop sending clients to a lost host".into());
+    }
+    notes
+}

@@ -1,0 +1,129 @@
+//! Simulated primaries and standbys, which report to a real coordinator and obey it at once.
+
+use crate::plan::Simulation;
+use crate::volumes::standbys::Coordinator;
+use model::volume::standby::{CopyReport, Member, Report, Snapshot, Standbys, Status};
+use model::{NodeId, NodeState, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use store::Store;
+
+/// The decisions at one time. A failover or a new member needs up to four.
+const MAX_DECISIONS: usize = 8;
+
+pub(super) struct Hosts<'a> {
+    coordinator: Coordinator,
+    /// The real reports. Without them, every standby has just had a round.
+    heard: Option<&'a Report>,
+    /// The time of those reports, and of the last grants.
+    start: Timestamp,
+    /// The time from then until the leader takes office.
+    election: Duration,
+}
+
+impl Hosts<'_> {
+    pub(super) fn new(heard: Option<&Report>, start: Timestamp, election: Duration) -> Hosts<'_> {
+        Hosts {
+            coordinator: Coordinator::default(),
+            heard,
+            start,
+            election,
+        }
+    }
+
+    fn in_office(&self, now: Timestamp) -> Duration {
+        now.since(self.start + self.election)
+    }
+
+    fn copy(&self, state: &Standbys, member: &Member, passed: Duration) -> Option<CopyReport> {
+        let mut copy = match self.heard {
+            Some(heard) => heard
+                .copies
+                .iter()
+                .find(|copy| copy.id == member.id)?
+                .clone(),
+            None => CopyReport {
+                id: member.id.clone(),
+                snapshot: Some(Snapshot {
+                    term: state.term.clone(),
+                    age: Duration::ZERO,
+                    bytes: 0,
+                }),
+                reserved_for: None,
+                since_grant: Duration::ZERO,
+                error: String::new(),
+                is_blocked: false,
+            },
+        };
+        copy.since_grant += passed;
+        copy.snapshot
+            .iter_mut()
+            .for_each(|snapshot| snapshot.age += passed);
+        let failover = state
+            .failover
+            .as_ref()
+            .filter(|it| it.is_under_way() && it.to == *member);
+        copy.reserved_for = failover.map(|it| it.id.clone());
+        Some(copy)
+    }
+
+    /// Each node that is not down reports once.
+    pub(super) fn report(&mut self, view: &Store, now: Timestamp) {
+        let mut reports = BTreeMap::<&NodeId, Report>::new();
+        for (claim, state) in view
+            .claims()
+            .filter_map(|claim| Some((claim, claim.standbys.as_ref()?)))
+        {
+            reports
+                .entry(&claim.node)
+                .or_default()
+                .intact
+                .push(state.term.clone());
+            for member in &state.members {
+                reports
+                    .entry(&member.node)
+                    .or_default()
+                    .copies
+                    .extend(self.copy(state, member, now.since(self.start)));
+            }
+        }
+        for (node, mut report) in reports {
+            if view
+                .node(node)
+                .is_some_and(|node| node.status.state != NodeState::Down)
+            {
+                report.unconfirmed.extend(
+                    self.heard
+                        .iter()
+                        .flat_map(|heard| heard.unconfirmed.clone()),
+                );
+                self.coordinator.exchange(
+                    view,
+                    &BTreeMap::new(),
+                    node,
+                    report,
+                    self.in_office(now),
+                );
+            }
+        }
+    }
+
+    /// Applies the coordinator's decisions until it has none, and returns its status.
+    pub(super) fn settle(&mut self, world: &mut Simulation<'_>) -> Vec<Status> {
+        let in_office = self.in_office(world.now);
+        for _ in 0..MAX_DECISIONS {
+            self.report(world.state, world.now);
+            let decided =
+                self.coordinator
+                    .decide(world.state, in_office, world.now, &mut world.ids);
+            if decided.proposals.is_empty() {
+                break;
+            }
+            for changes in decided.proposals {
+                // The next decision sees a refusal as no change.
+                let _ = world.apply(changes);
+            }
+        }
+        self.coordinator.status(world.state, in_office)
+    }
+}

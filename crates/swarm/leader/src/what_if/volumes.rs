@@ -1,0 +1,179 @@
+//! The data that a loss takes with it.
+
+use super::effects::{NO_QUORUM, of_service};
+use super::loss::Loss;
+use model::volume::backup::BACKUP_LABEL;
+use model::volume::claim::CLAIM_LABEL;
+use model::volume::standby::{Member, STANDBY_LABEL, Standbys};
+use model::what_if::{Effect, EffectKind};
+use model::{Claim, ClaimState, NodeState};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The allowance for a round, during which a standby still has its previous snapshot.
+const ROUND: Duration = Duration::from_secs(2);
+
+impl Loss<'_> {
+    pub(super) fn of_volumes(&self) -> Vec<Effect> {
+        let (view, mut all) = (self.before.view, BTreeMap::new());
+        for claim in view
+            .claims()
+            .filter(|claim| claim.node == self.node.id && claim.state != ClaimState::New)
+        {
+            if let Some(service) = self.before.mounted.get(&claim.volume) {
+                let effect = self.of_claim(claim, &service.spec.name);
+                all.insert(claim.volume.clone(), of_service(service, effect));
+            }
+        }
+        for task in view
+            .tasks_on_node(&self.node.id)
+            .filter(|task| task.is_wanted() && task.may_run())
+        {
+            let Some(service) = view.service(&task.service) else {
+                continue;
+            };
+            for volume in task
+                .local_volumes()
+                .into_iter()
+                .filter(|volume| volume.writable && view.claim(&volume.name).is_none())
+            {
+                let remedy = match view.claims_are_on() {
+                    true => format!(
+                        "{}, or label the mount of a cache {CLAIM_LABEL}=false",
+                        ask_for_failovers(&service.spec.name)
+                    ),
+                    false => "run 'starling swarm update --volume-claims'".into(),
+                };
+                let effect = Effect::new(
+                    EffectKind::Volume,
+                    &volume.name,
+                    None,
+                    "it has no claim, so no other host has this one's files",
+                    remedy,
+                );
+                all.insert(volume.name, of_service(service, effect));
+            }
+        }
+        all.into_values().collect()
+    }
+
+    fn of_claim(&self, claim: &Claim, service: &str) -> Effect {
+        let volume = &claim.volume;
+        let state = claim
+            .standbys
+            .as_deref()
+            .filter(|state| state.policy.copies > 0);
+        let copies = state.iter().flat_map(|state| {
+            state
+                .members
+                .iter()
+                .filter_map(|member| Some((self.lag(state, member)?, member)))
+        });
+        let copies = Vec::from_iter(copies);
+        let primary = self.after.claim(volume).map(|claim| &claim.node);
+        if let Some((lag, member)) = copies
+            .iter()
+            .find(|(_, member)| Some(&member.node) == primary)
+        {
+            let reason = format!("its standby on {} takes over", member.host);
+            return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
+        }
+        let (cause, remedy) = match state {
+            None => ("it has no standby".into(), ask_for_failovers(service)),
+            Some(state) if !state.policy.is_automatic => (
+                "its failover is manual".into(),
+                format!("add failover=auto to the label {STANDBY_LABEL} of service {service}"),
+            ),
+            Some(_) if !self.has_quorum => (NO_QUORUM.into(), String::new()),
+            Some(_) => (
+                self.obstacle(volume),
+                format!(
+                    "give it a current standby on a node with room for its tasks: see 'starling volume copies {volume}'"
+                ),
+            ),
+        };
+        let copies = copies
+            .iter()
+            .map(|(lag, member)| (*lag, format!("the standby on {}", member.host)));
+        let best = copies
+            .chain(
+                self.backup_lag(claim)
+                    .map(|lag| (lag, "its last backup".into())),
+            )
+            .min();
+        let reason = match &best {
+            Some((_, source)) => format!("{cause}; you must switch to {source}"),
+            None => format!("{cause}, and it has no usable backup ({BACKUP_LABEL})"),
+        };
+        Effect {
+            needs_person: true,
+            ..Effect::new(
+                EffectKind::Volume,
+                volume,
+                best.map(|(lag, _)| lag),
+                reason,
+                remedy,
+            )
+        }
+    }
+
+    fn obstacle(&self, volume: &String) -> String {
+        let statuses = self
+            .standbys
+            .iter()
+            .filter(|status| status.volumes.contains(volume));
+        let mut texts = statuses.flat_map(|status| [&status.obstacle, &status.shortage]);
+        match texts.find(|text| !text.is_empty()) {
+            Some(why) => format!("no standby takes over ({why})"),
+            None => "no standby takes over".into(),
+        }
+    }
+
+    /// The time whose writes a standby may lack, if it has a copy.
+    fn lag(&self, state: &Standbys, member: &Member) -> Option<Duration> {
+        let usual = state.policy.every + ROUND;
+        if self.before.is_ideal {
+            return Some(usual);
+        }
+        let report = self
+            .before
+            .facts
+            .standbys
+            .copies
+            .iter()
+            .find(|copy| copy.id == member.id)?;
+        Some(usual.max(report.snapshot.as_ref()?.age))
+    }
+
+    /// The same for the last backup, unless there is reason to doubt it.
+    fn backup_lag(&self, claim: &Claim) -> Option<Duration> {
+        let (backups, now) = (claim.backups.as_ref()?, self.before.facts.now);
+        crate::volumes::backups::active_target(self.before.view)?;
+        if self.before.is_ideal {
+            return backups.policy.every;
+        }
+        let is_trusted = backups.damage.is_empty()
+            && backups.checks.error.is_empty()
+            && !backups.is_misdated(now);
+        let saved = backups.last_good.as_ref().filter(|_| is_trusted)?;
+        Some(now.since(saved.at)).max(backups.policy.every)
+    }
+
+    /// Whether the writers of a volume freeze, because neither a leader nor all its standbys renew their lease.
+    pub(super) fn loses_lease(&self, claim: &Claim) -> bool {
+        let is_down = |member: &Member| {
+            self.after
+                .node(&member.node)
+                .is_none_or(|node| node.status.state == NodeState::Down)
+        };
+        !self.has_quorum
+            && claim
+                .standbys
+                .iter()
+                .any(|state| state.needs_lease() && state.members.iter().any(is_down))
+    }
+}
+
+fn ask_for_failovers(service: &str) -> String {
+    format!("label service {service} {STANDBY_LABEL}=failover=auto")
+}

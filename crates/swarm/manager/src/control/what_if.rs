@@ -1,0 +1,54 @@
+//! Gathers the facts for [`leader::what_if`].
+
+use super::{LocalControl, on_copy};
+use crate::clock::wall;
+use leader::what_if::{self, Facts};
+use model::control::{ControlError, Found, Write};
+use model::what_if::WhatIf;
+use model::{Actor, NodeId};
+use store::Store;
+
+/// One simulation runs at a time.
+static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+
+type Prediction = Box<dyn FnOnce(&Store, &Facts) -> Result<WhatIf, ControlError> + Send>;
+
+impl LocalControl {
+    pub(super) async fn what_if(&self, node: Option<NodeId>) -> Result<Found, ControlError> {
+        self.predict(Box::new(move |view, facts| {
+            what_if::answer(view, facts, node.as_ref())
+        }))
+        .await
+    }
+
+    pub(super) async fn worse_after(
+        &self,
+        actor: &Actor,
+        write: &Write,
+    ) -> Result<Found, ControlError> {
+        let (grant, write) = (
+            actor.grant.clone(),
+            access::admit(&self.machine.view(), actor, write.clone())?,
+        );
+        self.predict(Box::new(move |view, facts| {
+            what_if::worse_after(view, facts, (&grant, crate::certificates::check_key), write)
+        }))
+        .await
+    }
+
+    async fn predict(&self, prediction: Prediction) -> Result<Found, ControlError> {
+        let facts = Facts {
+            now: wall(),
+            limits: self.driver.limits(),
+            voters: self.voters(),
+            standbys: self.standby_reports(),
+        };
+        let answer = on_copy(self, &TURN, move |view| prediction(view, &facts)).await;
+        let answer =
+            answer.ok_or_else(|| ControlError::Internal(isolation::Panicked.to_string()))??;
+        Ok(Found {
+            what_if: Some(answer),
+            ..Found::default()
+        })
+    }
+}

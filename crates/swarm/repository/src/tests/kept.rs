@@ -1,0 +1,117 @@
+//! Holds, single files and large files.
+
+use super::*;
+
+#[tokio::test]
+async fn the_last_backup_before_a_shrink_is_held_until_someone_releases_it() {
+    let it = Fixture::new();
+    it.write("rows", "many");
+    let large = it.back_up().await.unwrap();
+    it.write("rows", "");
+    for _ in 0..2 {
+        assert_eq!(
+            it.back_up().await.unwrap().shrunk_from.as_ref(),
+            Some(&large.id)
+        );
+    }
+    let set = async |id: &str, is_held| hold(it.access.clone(), vec![id.into()], is_held).await;
+    for expected in [Hold::Shrunk, Hold::Manual] {
+        let holds = Vec::from_iter(it.list().await.unwrap().iter().map(|backup| backup.hold));
+        assert_eq!(holds, [Some(expected), None, None]);
+        assert_eq!(
+            it.forget(&[&large]).await.unwrap_err().kind,
+            ErrorKind::Locked
+        );
+        set(&large.id, true).await.unwrap();
+    }
+    assert_eq!(it.back_up().await.unwrap().shrunk_from, None);
+    assert_eq!(
+        set(&"0".repeat(64), true).await.unwrap_err().kind,
+        ErrorKind::NoBackup
+    );
+    assert_eq!(
+        set("../config", false).await.unwrap_err().kind,
+        ErrorKind::NoBackup
+    );
+
+    fs::write(it.dir.path().join("data/snapshots").join(&large.id), "cut").unwrap();
+    assert_eq!(
+        repair(it.access.clone(), true, quiet())
+            .await
+            .unwrap_err()
+            .kind,
+        ErrorKind::Locked
+    );
+    set(&large.id, false).await.unwrap();
+    assert_eq!(
+        repair(it.access.clone(), true, quiet()).await.unwrap(),
+        [large.id]
+    );
+}
+
+#[tokio::test]
+async fn single_files_are_listed_and_read_without_following_symlinks() {
+    let it = Fixture::new();
+    fs::create_dir(it.volume.join("images")).unwrap();
+    it.write("images/a \"logo\"", "content");
+    std::os::unix::fs::symlink("images", it.volume.join("link")).unwrap();
+    let id = it.back_up().await.unwrap().id;
+    for (path, expected) in [
+        ("/", "images directory 0,link symlink 0"),
+        ("./images/", "a \"logo\" file 7"),
+        ("link", "link symlink 0"),
+    ] {
+        let (found, omitted) = files(it.access.clone(), id.clone(), path.into())
+            .await
+            .unwrap();
+        let found = Vec::from_iter(
+            found
+                .iter()
+                .map(|file| format!("{} {} {}", file.name, file.kind, file.size)),
+        );
+        assert_eq!((found.join(",").as_str(), omitted), (expected, 0));
+    }
+    let read = async |path: &str, as_tar| {
+        let (mut reader, mut bytes) = (
+            read_path(it.access.clone(), id.clone(), path.into(), as_tar)
+                .await
+                .map_err(|error| error.kind)?,
+            Vec::new(),
+        );
+        reader.read_to_end(&mut bytes).await.unwrap();
+        Ok(bytes)
+    };
+    assert_eq!(read("images/a \"logo\"", false).await.unwrap(), b"content");
+    let bytes = read("images", true).await.unwrap();
+    let mut tar = tarball::open(&bytes[..]).unwrap();
+    let names = Vec::from_iter(std::iter::from_fn(|| Some(tar.next_entry().unwrap()?.name)));
+    assert_eq!(names, [&b"./"[..], b"./a \"logo\""]);
+    for (path, as_tar) in [
+        ("images", false),
+        ("link", false),
+        ("link", true),
+        ("link/a \"logo\"", false),
+        ("..", true),
+    ] {
+        assert_eq!(read(path, as_tar).await, Err(ErrorKind::NoBackup), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_large_file_shares_its_blobs_with_a_small_one_that_rustic_has_cut() {
+    let (it, start) = (Fixture::new(), noise(1, 9 << 20));
+    it.write("file", &start);
+    it.back_up().await.unwrap();
+    let content = [start, vec![0; 24 << 20], noise(2, 100_000)].concat();
+    it.write("file", &content);
+    let backup = it.back_up().await.unwrap();
+    assert!(
+        backup.bytes == content.len() as u64 && (100_000..3 << 20).contains(&backup.added),
+        "{backup:?}"
+    );
+    let reader = read_path(it.access.clone(), backup.id, "file".into(), false);
+    let mut read = Vec::new();
+    reader.await.unwrap().read_to_end(&mut read).await.unwrap();
+    assert!(read == content);
+    it.check().await.unwrap();
+}
