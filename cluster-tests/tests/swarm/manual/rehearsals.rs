@@ -1,10 +1,11 @@
 //! Follows the guides on what-if and on tests of backups.
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::Cluster;
 use cluster_tests::hosts::manual::{Page, REPOSITORY, Reader};
+use cluster_tests::hosts::scrape::{self, Scrape};
+use cluster_tests::hosts::{Cluster, eventually};
 use cluster_tests::moves::is_installed;
-use test_support::not_checked;
+use test_support::{DEADLINE, not_checked};
 
 use super::operations::{reader, until};
 use crate::backup::has;
@@ -35,7 +36,10 @@ fn what_if_names_the_remedy_and_a_dry_run_what_gets_worse() -> Result<()> {
 
 #[test]
 fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
-    let cluster = super::two_hosts()?;
+    let cluster = Cluster::builder()
+        .workers(1)
+        .daemon_args(&scrape::FLAGS)
+        .start()?;
     let (page, mut reader) = (
         Page::read("docs/guides/test-backups.md")?,
         reader(&cluster)?,
@@ -45,6 +49,7 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
         cluster.dir().join("backups").display().to_string(),
     );
     reader.stand_in(DEPLOY.0, DEPLOY.1);
+    reader.sh("starling swarm update --dispatcher-heartbeat 20s")?;
     reader.sh(&format!("starling node drain m1; mkdir {target}; echo correct horse battery staple | starling backup set {target} --passphrase-file -"))?;
     reader.follows(&page, "Name a command")?;
     until(
@@ -55,7 +60,16 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
         &reader,
         "starling volume backup ls --format '{{.Last}}' | grep ago",
     )?;
+    let before = std::time::UNIX_EPOCH.elapsed()?.as_secs_f64().floor();
     reader.follows(&page, "See the result")?;
+    for kind in ["check", "restore"] {
+        let metric = format!("starling_volume_backup_last_{kind}_timestamp_seconds");
+        eventually(&metric, DEADLINE, || {
+            let time = Scrape::of(m1)?.value(&metric, "shop_data")?;
+            ensure!(time >= before, "{time} is before {before}");
+            Ok(())
+        })?;
+    }
     let last = |reader: &_| until(reader, "starling volume backup ls -q shop_data | tail -n 1");
     let large = last(&reader)?;
     reader.stand_in("4f2a91c3", &large);
