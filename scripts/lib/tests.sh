@@ -120,7 +120,8 @@ install_test_tools() {
     fi
     # All in one call, since each runs the triggers of other packages again.
     need age busybox docker docker-registry skopeo umoci git ip nft python3 python3-venv script ssh-agent xz bzip2 \
-        apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres python3-psycopg2 mke2fs mkfs.xfs mkfs.btrfs go go-gelf
+        apparmor_parser curl iptables sshd sudo prometheus promtool pebble restic postgres python3-psycopg2 mke2fs mkfs.xfs mkfs.btrfs go go-gelf \
+        haproxy pdns_server pdns-backend-sqlite3 sqlite3
     install_web_tools
     install_log_receivers
     install_test_kernel
@@ -138,6 +139,9 @@ install_test_tools() {
     if [ -z "${STARLING_WEED:-}" ] && [ ! -x "$target/seaweedfs/bin/weed" ] && have micromamba; then
         run micromamba create -y -q -p "$target/seaweedfs" -c conda-forge seaweedfs=4.18
     fi
+    if [ -z "${STARLING_OAUTH2_PROXY:-}" ] && [ ! -d "$target/oauth2-proxy" ] && have micromamba; then
+        run micromamba create -y -q -p "$target/oauth2-proxy" -c conda-forge oauth2-proxy=7.15.1
+    fi
 }
 
 # Exports the paths of those tools and of the released versions, unless the caller has set them.
@@ -149,6 +153,7 @@ export_test_tools() {
     [ ! -x "$target/seaweedfs/bin/weed" ] || export STARLING_WEED="${STARLING_WEED:-$target/seaweedfs/bin/weed}"
     [ ! -d "$target/node" ] || PATH=$target/node/bin:$PATH
     [ ! -d crates/client/dashboard/web/node_modules ] || export STARLING_WEB="${STARLING_WEB:-$PWD/crates/client/dashboard/web}"
+    [ ! -d "$target/oauth2-proxy" ] || export STARLING_OAUTH2_PROXY="${STARLING_OAUTH2_PROXY:-$target/oauth2-proxy/bin/oauth2-proxy}"
     [ ! -d "$target/released" ] || export STARLING_RELEASES="${STARLING_RELEASES:-$target/released}"
 }
 

@@ -155,6 +155,7 @@ impl World {
             volume_backups: Default::default(),
             receivers: Vec::new(),
             reboots: Default::default(),
+            encryption: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret("worker".into()),
             manager_token: JoinSecret("manager".into()),

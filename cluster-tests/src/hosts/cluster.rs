@@ -15,6 +15,7 @@ use test_support::DEADLINE;
 use super::daemon::{Daemon, helper};
 use super::host::{Harness, Host};
 use super::image;
+use super::internet::{self, Between};
 use super::keeper::{Keeper, cgroup_of, claim_dir, sweep, take_down_kept};
 use super::process::{OWN_GROUP, Process};
 use super::switch::{Switch, in_network};
@@ -25,8 +26,8 @@ const NETWORK: [u8; 3] = [10, 211, 0];
 /// Managers are .11 and up, workers .101 and up.
 const FIRST_MANAGER: u8 = 11;
 const FIRST_WORKER: u8 = 101;
-/// The address of external clients.
-pub(super) const OUTSIDE: Ipv4Addr = address_with(254);
+/// External clients are .254.
+const OUTSIDE: u8 = 254;
 /// The timeout of one query to a manager, so that a hung manager does not block querying the others.
 const LOOK_LIMIT: Duration = Duration::from_secs(2);
 
@@ -41,6 +42,7 @@ pub enum Role {
 
 /// Configures a cluster.
 pub struct Builder {
+    between: Between,
     managers: u8,
     workers: u8,
     daemon: Option<Daemon>,
@@ -62,6 +64,12 @@ impl Builder {
     /// Number of hosts `w1`, `w2`, …
     pub fn workers(mut self, count: u8) -> Builder {
         self.workers = count;
+        self
+    }
+
+    /// What lies between the hosts.
+    pub fn between(mut self, between: Between) -> Builder {
+        self.between = between;
         self
     }
 
@@ -144,7 +152,11 @@ impl Builder {
         let helper = helper()?;
         let dir = claim_dir()?;
         let keeper = Keeper::start(&helper, &dir)?;
-        let switch = Switch::create(keeper.pid(), OUTSIDE)?;
+        let network = match self.between {
+            Between::Link => NETWORK,
+            _ => internet::NETWORK,
+        };
+        let switch = Switch::create(keeper.pid(), address_with(network, OUTSIDE), self.between)?;
         let harness = Arc::new(Harness {
             helper,
             daemon,
@@ -162,7 +174,7 @@ impl Builder {
             (Role::Worker, 'w', self.workers, FIRST_WORKER),
         ] {
             for number in 0..count {
-                let address = address_with(first + number);
+                let address = address_with(network, first + number);
                 let name = format!("{letter}{}", number + 1);
                 let mut host = Host::new(&name, address, &cluster.dir, harness.clone())?;
                 host.add_daemon_args(self.host_args.get(&name).into_iter().flatten());
@@ -173,8 +185,8 @@ impl Builder {
     }
 }
 
-const fn address_with(last: u8) -> Ipv4Addr {
-    Ipv4Addr::new(NETWORK[0], NETWORK[1], NETWORK[2], last)
+const fn address_with([a, b, c]: [u8; 3], last: u8) -> Ipv4Addr {
+    Ipv4Addr::new(a, b, c, last)
 }
 
 /// Several hosts behind one switch. Dropping it takes everything down, also after a panic.
@@ -189,6 +201,7 @@ impl Cluster {
     pub fn builder() -> Builder {
         Builder {
             managers: 1,
+            between: Between::Link,
             workers: 0,
             daemon: None,
             daemon_args: Vec::new(),
@@ -243,6 +256,12 @@ impl Cluster {
         work: impl FnOnce() -> Result<T> + Send,
     ) -> Result<T> {
         in_network(&self.outside()?, work)
+    }
+
+    /// The address of external clients.
+    pub fn outside_address(&self) -> Ipv4Addr {
+        let [a, b, c, _] = self.hosts[0].1.address().octets();
+        address_with([a, b, c], OUTSIDE)
     }
 
     /// Where the hosts' directories are.

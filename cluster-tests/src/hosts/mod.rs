@@ -23,6 +23,7 @@ mod daemon;
 mod helper;
 mod host;
 mod image;
+pub mod internet;
 mod keeper;
 pub mod manual;
 pub mod packets;

@@ -11,6 +11,8 @@ use netlink_packet_route::link::{InfoData, InfoVeth};
 use nix::sched::{CloneFlags, setns};
 use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth};
 
+use super::internet::{Between, Delay, shell};
+
 const BRIDGE: &str = "br0";
 /// The bridge of partitioned hosts, which reach one another but not the others.
 const BRIDGE_APART: &str = "br1";
@@ -44,15 +46,19 @@ pub(super) fn network_of(pid: i32) -> Result<File> {
 /// The switch; it lives as long as the process that holds its namespace.
 pub(super) struct Switch {
     namespace: File,
+    between: Between,
+    delay: Option<Delay>,
 }
 
 impl Switch {
     /// Creates the bridge in the network namespace of the process `holder`, and gives it this address.
-    pub(super) fn create(holder: i32, address: Ipv4Addr) -> Result<Switch> {
-        let switch = Switch {
+    pub(super) fn create(holder: i32, address: Ipv4Addr, between: Between) -> Result<Switch> {
+        let mut switch = Switch {
             namespace: network_of(holder)?,
+            between,
+            delay: None,
         };
-        in_network(&switch.namespace, || {
+        switch.delay = in_network(&switch.namespace, || {
             netlink(async |links| {
                 // A bridge without an address of its own changes it as ports come and go, and the hosts' replies to
                 // the outside would go to the old one.
@@ -65,7 +71,7 @@ impl Switch {
                 Ok(address.execute().await?)
             })?;
             do_not_filter_bridged_frames();
-            Ok(())
+            between.start_router()
         })
         .context("cannot make the switch")?;
         Ok(switch)
@@ -116,7 +122,13 @@ impl Switch {
                 Ok(())
             })
         })
-        .with_context(|| format!("cannot give host {host} its address"))
+        .with_context(|| format!("cannot give host {host} its address"))?;
+        if self.between != Between::Link {
+            let isolate = format!("ip link set {} type bridge_slave isolated on", port(host));
+            in_network(&self.namespace, || shell(&isolate))?;
+            in_network(&inside, || shell(&self.between.of_host(address)))?;
+        }
+        Ok(())
     }
 
     /// Takes a host's link down or up, without sending any packet to the other hosts.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-use super::cluster::{Cluster, OUTSIDE};
+use super::cluster::Cluster;
 use super::host::Host;
 use super::switch::in_network;
 
@@ -42,7 +42,9 @@ fn ask_within(address: SocketAddr, patience: Duration) -> Result<String> {
 
 /// A server outside of all hosts, and where they reach it.
 pub fn serve(cluster: &Cluster) -> Result<(TcpListener, SocketAddr)> {
-    let server = in_network(&cluster.outside()?, || Ok(TcpListener::bind((OUTSIDE, 0))?))?;
+    let server = in_network(&cluster.outside()?, || {
+        Ok(TcpListener::bind((cluster.outside_address(), 0))?)
+    })?;
     let address = server.local_addr()?;
     Ok((server, address))
 }

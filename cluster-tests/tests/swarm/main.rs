@@ -39,6 +39,7 @@ mod postgres;
 mod recovery;
 mod registry_credentials;
 mod released;
+mod rented;
 mod rotation;
 mod routes;
 mod scale;

@@ -39,7 +39,7 @@ fn two_hosts() -> Result<Cluster> {
 }
 
 /// Builds the application that the guides call the shop: a web server on port 8000, with the page `/health`.
-fn build_shop(reader: &Reader<'_>, name: &str, greeting: &str) -> Result<()> {
+pub(crate) fn build_shop(reader: &Reader<'_>, name: &str, greeting: &str) -> Result<()> {
     let script = format!(
         r#"mkdir -p shop/www; cd shop; echo '{greeting}' >www/index.html; echo ok >www/health
         printf '%s\n' 'FROM busybox' 'COPY www /www' 'STOPSIGNAL SIGKILL' 'CMD ["httpd", "-f", "-p", "8000", "-h", "/www"]' >Dockerfile

@@ -45,6 +45,20 @@ impl Pebble {
         sites: Ipv4Addr,
         needs_binding: bool,
     ) -> Result<Pebble> {
+        let dns = format!(
+            "pebble-challtestsrv -defaultIPv4={sites} -defaultIPv6= -dns01=127.0.0.1:8053 -management=127.0.0.1:8055 -http01= -https01= -tlsalpn01="
+        );
+        let dns = host.run("dns", &Vec::from_iter(dns.split(' ')))?;
+        Pebble::beside(cluster, host, dns, needs_binding)
+    }
+
+    /// Starts it on a host whose DNS server is at 127.0.0.1:8053.
+    pub(crate) fn beside(
+        cluster: &Cluster,
+        host: &Host,
+        dns: Background,
+        needs_binding: bool,
+    ) -> Result<Pebble> {
         let write = |name: &str, content: &str| {
             let path = cluster.dir().join(name);
             fs::write(&path, content).map(|()| path.display().to_string())
@@ -63,16 +77,13 @@ impl Pebble {
             "externalAccountMACKeys": {BINDING.0: BINDING.1},
         }});
         let config = write("pebble.json", &config.to_string())?;
-        let dns = format!(
-            "pebble-challtestsrv -defaultIPv4={sites} -defaultIPv6= -dns01=127.0.0.1:8053 -management=127.0.0.1:8055 -http01= -https01= -tlsalpn01="
-        );
         let server = format!(
             "env -i PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 PEBBLE_AUTHZREUSE=0 {PROGRAM} -dnsserver 127.0.0.1:8053 -config {config}"
         );
         let pebble = Pebble {
             directory: format!("https://{address}:14000/dir"),
             root: cluster.dir().join("root.pem"),
-            _dns: host.run("dns", &Vec::from_iter(dns.split(' ')))?,
+            _dns: dns,
             server: host.run("pebble", &Vec::from_iter(server.split(' ')))?,
             certificate,
         };

@@ -96,7 +96,7 @@ fn filter(level: &str) -> EnvFilter {
     ];
     // The verifier would log the host of a notification's URL, which is secret. Its callers report the error.
     let default = ours.iter().fold(
-        "warn,openraft=off,sled=error,rustls_platform_verifier=off".to_owned(),
+        "warn,openraft=off,boringtun=off,sled=error,rustls_platform_verifier=off".to_owned(),
         |filter, krate| format!("{filter},{krate}={level}"),
     );
     EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default))

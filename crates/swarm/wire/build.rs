@@ -68,6 +68,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.log.JoinSecrets",
             ".starling.objects.S3Access",
             ".starling.objects.ReceiverAccess",
+            ".starling.objects.ProviderToken",
             ".starling.objects.BackupTarget",
             ".starling.objects.BackupSchedule",
             ".starling.objects.BackupSetup",
@@ -103,10 +104,11 @@ struct Field {
 }
 
 /// The files that define log entries.
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "log.proto",
     "objects.proto",
     "cluster.proto",
+    "providers.proto",
     "job_runs.proto",
     "stacks.proto",
     "move_state.proto",

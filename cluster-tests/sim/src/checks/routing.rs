@@ -44,6 +44,10 @@ fn keys_for(view: &Store, node: &NodeId) -> BTreeSet<RoutingKey> {
         return keys;
     }
     keys.insert(RoutingKey::Router);
+    let drained = view
+        .node(node)
+        .filter(|it| it.spec.availability == Availability::Drain);
+    keys.extend(drained.map(|_| RoutingKey::Drained));
     for service in view.services() {
         for route in service.routes_in_force().iter() {
             keys.insert(RoutingKey::Service(service.id.clone()));
@@ -60,7 +64,7 @@ fn keys_for(view: &Store, node: &NodeId) -> BTreeSet<RoutingKey> {
 /// Whether an item has the content of the store.
 fn is_current(view: &Store, item: &RoutingItem) -> bool {
     match item {
-        RoutingItem::Router(_) => true,
+        RoutingItem::Router(_) | RoutingItem::Drained => true,
         RoutingItem::Service(routed) => view.service(&routed.id).is_some_and(|service| {
             let since = service.canary.as_ref().map_or(u64::MAX, |it| it.since);
             let tasks = view.tasks_of_service(&service.id);

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::internet::Between;
 use cluster_tests::hosts::manual::{Example, Page, Placement};
 use cluster_tests::hosts::registries::registry;
 use cluster_tests::hosts::web::{Browser, spare_address};
@@ -19,6 +20,7 @@ use super::{Operator, SSHD, on, prepare};
 use crate::backup::schedule::{ACCESS_KEY, SECRET_KEY, server};
 use crate::backup::{Files, has};
 use crate::pebble::Pebble;
+use crate::rented::cloud;
 use crate::standbys::{REPOSITORY, program_directories};
 
 const MACHINES: &str = "Make a swarm";
@@ -50,6 +52,15 @@ fn the_guide_begins_with_at_most_eight_single_commands() -> Result<()> {
 
 #[test]
 fn the_site_survives_bad_releases_and_its_first_manager() -> Result<()> {
+    follow_guide(Between::Link)
+}
+
+#[test]
+fn it_does_on_rented_servers_too() -> Result<()> {
+    follow_guide(Between::Router)
+}
+
+fn follow_guide(between: Between) -> Result<()> {
     let weed = std::env::var("STARLING_WEED").unwrap_or_default();
     let programs = [SSHD, "/usr/bin/docker-registry", weed.as_str()];
     if !(programs.iter().all(|it| Path::new(it).exists())
@@ -67,9 +78,17 @@ fn the_site_survives_bad_releases_and_its_first_manager() -> Result<()> {
     let cluster = Cluster::builder()
         .managers(3)
         .workers(1)
+        .between(between)
         .program(["sleep", "infinity"])
         .start()?;
-    let (outside, address) = (cluster.host("w1"), spare_address(&cluster));
+    let (outside, address) = (
+        cluster.host("w1"),
+        if between == Between::Link {
+            spare_address(&cluster)
+        } else {
+            cloud::ADDRESS
+        },
+    );
     let hub = format!("{}:5000", outside.address());
     let mut servers = prepare(&cluster)?;
     servers.push(outside.run(
@@ -91,6 +110,7 @@ fn the_site_survives_bad_releases_and_its_first_manager() -> Result<()> {
         hub,
         weed,
         page: page()?,
+        cloud: cloud::start(&cluster)?,
     };
     reader.write_files()?;
     story.step("eight commands", || reader.set_up())?;
@@ -114,6 +134,8 @@ struct Reader<'a> {
     hub: String,
     weed: String,
     page: Page,
+    /// The URL of the provider's API.
+    cloud: String,
 }
 
 impl Reader<'_> {
@@ -133,6 +155,7 @@ impl Reader<'_> {
                 s3.replace("ACCESS", ACCESS_KEY)
                     .replace("SECRET", SECRET_KEY),
             ),
+            ("token.txt", cloud::TOKEN.into()),
             ("db-password.txt", "open sesame".into()),
             ("passphrase.txt", "correct horse battery staple".into()),
             ("binds.yaml", binds.to_string()),
@@ -160,6 +183,7 @@ impl Reader<'_> {
             .replace("--acme-email admin@example.com", &self.pebble.flags())
             .replace("https://s3.example.com", &s3)
             .replace("https://hooks.slack.com/services/YOURS", &slack)
+            .replace("hetzner", &format!("hetzner --url {}", self.cloud))
             .replace("stack deploy", "stack deploy -c compose.yaml -c binds.yaml");
         for (host, number) in cluster.managers().zip(1..) {
             let (address, cgroup) = (host.address(), host.cgroup());
@@ -175,7 +199,7 @@ impl Reader<'_> {
     fn as_shown(&self, output: &str) -> String {
         let cluster = self.operator.0;
         let s3 = format!("{}:8333", cluster.host("w1").address());
-        let output = output.replace(&self.browser.address.to_string(), "192.0.2.10");
+        let output = output.replace(&spare_address(cluster).to_string(), "192.0.2.10");
         let managers = cluster.managers().zip(1..);
         managers.fold(
             output.replace(&s3, "s3.example.com"),
@@ -213,7 +237,14 @@ impl Reader<'_> {
     fn set_up(&self) -> Result<()> {
         self.types_all(&self.page.examples(MACHINES)?)?;
         self.fill_stand_ins()?;
-        self.types_all(&self.page.examples(SETUP)?).map(drop)
+        let (mut setup, rented) = (
+            self.page.examples(SETUP)?,
+            self.page.examples("On rented servers")?,
+        );
+        if self.browser.address == cloud::ADDRESS {
+            setup.splice(..1, rented);
+        }
+        self.types_all(&setup).map(drop)
     }
 
     /// Creates the official images and the bucket. Pushing needs a daemon, which keeps no image.

@@ -71,3 +71,42 @@ fn traefik_s_stacks() -> Result<()> {
     reader.completes(Page::read("docs/guides/traefik.md")?)?;
     cluster.take_down()
 }
+
+/// Unlike in the guide, the server speaks only HTTPS, which checks `protocol=https` too.
+#[test]
+fn a_login_with_oauth2_proxy() -> Result<()> {
+    let Ok(program) = std::env::var("STARLING_OAUTH2_PROXY") else {
+        not_checked("oauth2-proxy", "STARLING_OAUTH2_PROXY is not set");
+        return Ok(());
+    };
+    let cluster = Cluster::builder().start()?;
+    let mut reader = quick_reader(&cluster)?;
+    reader.stand_in("port=4180", "port=4180,protocol=https");
+    let pair = rcgen::generate_simple_self_signed(["login".to_owned()])?;
+    let settings = "provider='github'\nclient_id='id'\nclient_secret='none'\ncookie_secret='0123456789abcdef0123456789abcdef'\nhtpasswd_file='/own/users'\n\
+        tls_cert_file='/own/tls.pem'\ntls_key_file='/own/tls.pem'\nhttps_address='0.0.0.0:4180'\n";
+    fs::write(reader.dir().join("login.cfg"), settings)?;
+    fs::write(
+        reader.dir().join("users"),
+        format!("ann:{}\n", bcrypt::hash("secret", 4)?),
+    )?;
+    fs::write(
+        reader.dir().join("tls.pem"),
+        pair.cert.pem() + &pair.signing_key.serialize_pem(),
+    )?;
+    reader.sh(r#"mkdir -p shop/www/cgi-bin; cd shop/www/cgi-bin; printf '#!/bin/sh\nprintf "Content-Type: text/plain\\r\\n\\r\\nHello, $HTTP_X_AUTH_REQUEST_USER"' >me; chmod +x me"#)?;
+    build_shop(&reader, "wiki", "Welcome")?;
+    let mut binds =
+        Vec::from_iter(crate::standbys::program_directories().map(|it| format!("{it}:{it}:ro")));
+    binds.extend([
+        format!("{program}:/login:ro"),
+        format!("{}:/own:ro", reader.dir().display()),
+    ]);
+    reader.stand_in(
+        "image: oauth2-proxy",
+        format!("image: busybox\n    entrypoint: [/login]\n    volumes: {binds:?}"),
+    );
+    configure_curl(&reader, &["wiki.example.com"], "insecure")?;
+    reader.completes(Page::read("docs/guides/forward-auth.md")?)?;
+    cluster.take_down()
+}

@@ -22,6 +22,10 @@ use shop::{DATABASE, Shop, UPLOADS};
 
 /// The time of writes before a fault. It exceeds an interval, so that too much can be lost.
 const WRITING: Duration = Duration::from_secs(8);
+/// The time without a fault: hundreds of heartbeats, and two new keys of each tunnel.
+const CALM: Duration = Duration::from_secs(300);
+/// What a new leader logs.
+const ELECTED: &str = "this manager leads the cluster";
 /// What a failover may cause besides the problems of a cell, while the lost host is away.
 const ALSO_TRUE: [&str; 4] = [
     "quorum-at-risk",
@@ -252,6 +256,54 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
         lists(&swarm, victim, &lasting.cloned().collect(), &passing)
     })?;
     story.end("served");
+    swarm.take_down()
+}
+
+/// Without a fault, the leader, the holder, the primaries and the tasks stay as they are.
+#[test]
+#[ignore = "scripts/slow host-drill"]
+fn nothing_moves_without_a_fault() -> Result<()> {
+    let swarm = Swarm::without_image(3, 0, 0)?;
+    let shop = Shop::deploy(&swarm, true, false)?;
+    let (client, leader) = (Client::new(&shop, true), swarm.cluster.leader()?);
+    let state = || {
+        let moved = sh(
+            leader,
+            "starling node ls; starling address ls; starling stack ps -q shop | sort",
+        )?;
+        let logs = swarm.cluster.hosts().map(|it| {
+            Ok(std::fs::read_to_string(it.log_file())?
+                .matches(ELECTED)
+                .count())
+        });
+        anyhow::Ok((moved, logs.sum::<Result<usize>>()?))
+    };
+    let (run, ()) = client.writing(|| {
+        client.writes_again()?;
+        lists(&swarm, leader, &BTreeSet::new(), &[])?;
+        let before = state()?;
+        std::thread::sleep(CALM);
+        let after = state()?;
+        ensure!(before == after && before.1 > 0, "{before:?}\n{after:?}");
+        lists(&swarm, leader, &BTreeSet::new(), &[])
+    })?;
+    println!(
+        "{}",
+        sh(
+            leader,
+            "ip -d link show starling-sec 2>&1 || true; busybox ping -qc 200 -i 0.02 $(starling node inspect -f '{{.Status.Addr}}' m3)"
+        )?
+    );
+    judge(
+        &Cell {
+            outage: Duration::ZERO,
+            loss: Duration::ZERO,
+            problems: BTreeSet::new(),
+        },
+        &run,
+        &client,
+        "no fault",
+    )?;
     swarm.take_down()
 }
 

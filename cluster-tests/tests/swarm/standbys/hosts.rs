@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::internet::Between;
 use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::{Builder, Cluster, Host, eventually};
 use serde_json::Value;
@@ -21,6 +22,11 @@ const DISK: u64 = 2000;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// What a standby logs after each round.
 pub(super) const ROUND: &str = "received a standby round";
+
+/// Whether the hosts are far apart, with public addresses.
+pub(super) fn is_distant() -> bool {
+    std::env::var_os("STARLING_DISTANCE").is_some()
+}
 
 pub(super) struct Swarm {
     /// First, because the hosts' directories can be removed only after this is dropped.
@@ -81,7 +87,11 @@ impl Swarm {
 
     /// The same, with any settings.
     pub(super) fn of(hosts: Builder, megabytes: u64) -> Result<Swarm> {
-        let cluster = hosts.without_start().start()?;
+        let between = match is_distant() {
+            true => Between::Distance,
+            false => Between::Link,
+        };
+        let cluster = hosts.between(between).without_start().start()?;
         let mut disks = Vec::new();
         if let Ok(kind) = std::env::var("STARLING_FILE_SYSTEM") {
             for host in cluster.hosts() {

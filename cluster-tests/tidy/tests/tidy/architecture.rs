@@ -32,6 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "manager",
         &[
+            "provider",
             "problems",
             "metrics",
             "pki",
@@ -104,6 +105,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "api",
         &[
+            "provider",
             "problems",
             "backend",
             "api-types",
@@ -141,6 +143,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "deploy",
         &[
             "notation",
+            "traefik",
             "dockerfile",
             "compose",
             "api-types",
@@ -173,7 +176,12 @@ const ARROWS: &[(&str, &[&str])] = &[
             "migrate",
         ],
     ),
-    ("migrate", &["notation", "api-types", "client", "console"]),
+    ("traefik", &[]),
+    ("provider", &[]),
+    (
+        "migrate",
+        &["traefik", "notation", "api-types", "client", "console"],
+    ),
     ("dashboard", &["client", "console"]),
     ("disk", &[]),
     ("async-impl", &[]),
@@ -246,6 +254,8 @@ const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
+    "provider",
+    "traefik",
     "problems",
     "routes",
     "lifecycle",

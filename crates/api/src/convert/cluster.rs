@@ -97,6 +97,7 @@ fn spec_out(spec: &ClusterSpec) -> json::Spec {
                 false => Change::Keep,
                 true => Change::Set(true),
             },
+            encrypt: Change::shown(spec.encrypt.then_some(true)),
             ..super::routing::settings_out(&spec.routing)
         })
         .filter(|ours| *ours != StarlingSwarmSpec::default()),
@@ -201,6 +202,11 @@ pub(crate) fn cluster_spec(spec: json::Spec, base: &ClusterSpec) -> Result<Clust
             spec.starling.clone().unwrap_or_default(),
             &base.routing,
         )?,
+        encrypt: match spec.starling.as_ref().map(|it| &it.encrypt) {
+            None | Some(Change::Keep) => base.encrypt,
+            Some(Change::Clear) => false,
+            Some(Change::Set(on)) => *on,
+        },
         volume_claims: match spec.starling.unwrap_or_default().volume_claims {
             Change::Keep => base.volume_claims,
             Change::Clear => false,

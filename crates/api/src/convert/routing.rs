@@ -33,6 +33,7 @@ pub(crate) fn route(status: RouteStatus) -> json::Route {
     let protocol = match (&route.redirect, route.h2c) {
         (Some(_), _) => "",
         (None, true) => "h2c",
+        _ if route.tls => "https",
         (None, false) => "http",
     };
     json::Route {
@@ -48,6 +49,17 @@ pub(crate) fn route(status: RouteStatus) -> json::Route {
             protocol: protocol.into(),
             redirect: route.redirect.unwrap_or_default(),
             strip: route.strip,
+            rewrite: route.rewrite.unwrap_or_default(),
+            exact_redirects: route.exact_redirects,
+            max_body: route.max_body.unwrap_or_default(),
+            rate: route.rate.map(|it| it.to_string()).unwrap_or_default(),
+            burst: route.rate.and_then(|it| it.burst),
+            forward_auth: route
+                .forward_auth
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            auth_headers: route.forward_auth.unwrap_or_default().headers,
             sticky: route.sticky,
             hsts: route.hsts,
             compress: route.compress,
@@ -176,5 +188,7 @@ pub(crate) fn address_spec(sent: json::AddressSpec) -> Result<AddressSpec, ApiEr
     check(&spec, "--constraint (Constraints)")?;
     spec.on_move = sent.on_move;
     check(&spec, "--on-move (OnMove)")?;
+    spec.provider = sent.provider;
+    check(&spec, "--provider (Provider)")?;
     Ok(spec)
 }

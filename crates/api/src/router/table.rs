@@ -9,7 +9,7 @@ use crate::routes::reinstate;
 use crate::routes::stacks;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, files, keep, maintain, read, restore};
-use crate::routes::{addresses, problems, routing};
+use crate::routes::{addresses, problems, providers, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
     disk_usage, doctor, events, exec, failover, images, life, login, logs, missing,
@@ -232,6 +232,10 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/addresses/create"         "address.create" Write Swarm Client |call| addresses::create(call).await;
     POST   "/addresses/{address}/move" "address.move"   Write Swarm Client |call, address| addresses::relocate(call, address).await;
     DELETE "/addresses/{address}"      "address.remove" Write Swarm Client |call, address| addresses::remove(call, address).await;
+
+    GET    "/providers"        "provider.list"   Read  Swarm Client |call| providers::list(call).await;
+    POST   "/providers/{name}" "provider.set"    Write Swarm Client |call, name| providers::set(call, name).await;
+    DELETE "/providers/{name}" "provider.remove" Write Swarm Client |call, name| providers::remove(call, name).await;
 
     GET    "/nodes"             "node.list"    Read  Node Client |call| nodes::list(call).await;
     GET    "/nodes/{id}"        "node.inspect" Read  Node Client |call, id| nodes::inspect(call, id).await;

@@ -27,6 +27,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
                 interface: it.spec.interface.clone(),
                 constraints: it.spec.constraints.clone(),
                 on_move: it.spec.on_move.clone(),
+                provider: it.spec.provider.clone(),
             },
             node_id: it
                 .holder

@@ -33,6 +33,7 @@ pub(crate) mod node_engine;
 pub(crate) mod nodes;
 pub(crate) mod notify;
 pub(crate) mod problems;
+pub(crate) mod providers;
 pub(crate) mod reboots;
 pub(crate) mod reinstate;
 pub(crate) mod routing;

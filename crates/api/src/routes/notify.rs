@@ -139,7 +139,7 @@ fn receiver(spec: ReceiverSpec) -> Result<Receiver, ApiError> {
     })
 }
 
-fn parse(url: &str) -> Option<Uri> {
+pub(super) fn parse(url: &str) -> Option<Uri> {
     let uri: Uri = url.parse().ok()?;
     let host = uri.host().filter(|it| !it.is_empty())?;
     let has_valid_port = uri.port_u16().is_some() || uri.authority()?.as_str().ends_with(host);

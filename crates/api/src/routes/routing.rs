@@ -88,9 +88,12 @@ pub(super) async fn warning(
     // A deployer does not see the ingress network, and could not replace it.
     let mut networks = networks.ok()?.networks.into_iter();
     let ingress = networks.find(|it| it.spec.ingress)?;
-    (!ingress.spec.is_encrypted() && nodes.ok()?.nodes.len() > 1).then(|| {
+    let is_encrypted = ingress.spec.is_encrypted()
+        || super::swarm::cluster(api).await.ok()?.encryption
+            >= model::encryption::Encryption::Sending;
+    (!is_encrypted && nodes.ok()?.nodes.len() > 1).then(|| {
         format!(
-            "the https requests for {} travel unencrypted between nodes, on the network {}: unless you trust the hosts' network, create it again with --ingress --opt encrypted",
+            "the https requests for {} travel unencrypted between nodes, on the network {}: unless you trust the hosts' network, run 'starling swarm update --encrypt'",
             new.name, ingress.spec.name
         )
     })

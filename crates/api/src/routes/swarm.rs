@@ -42,6 +42,9 @@ pub(crate) async fn inspect(call: Call) -> Result<Response<Body>, ApiError> {
         swarm.join_tokens(&cluster),
         labelled.collect(),
     );
+    if cluster.encryption != model::encryption::Encryption::Off {
+        answer.starling.get_or_insert_default().encryption = cluster.encryption.name().into();
+    }
     if let Some(rotation) = swarm_ca::progress(&call.api, &cluster).await? {
         answer.starling.get_or_insert_default().ca_rotation = Some(rotation);
     }
@@ -149,9 +152,15 @@ pub(crate) async fn init(call: Call) -> Result<Response<Body>, ApiError> {
     model::validate::cluster(&spec)?;
     let root = swarm_ca::own_root(&request.spec.ca_config)?;
     let force_rotate = request.spec.ca_config.force_rotate;
+    let encrypt = request
+        .spec
+        .starling
+        .as_ref()
+        .and_then(|it| it.encrypt.value().copied());
     // A recovered cluster keeps its settings. The request overrides only the ones that it sets.
     let requested = request.force_new_cluster.then_some(request.spec);
     let init = Init {
+        encrypt,
         force_new_cluster: request.force_new_cluster,
         availability: availability(&request.availability)?,
         spec,

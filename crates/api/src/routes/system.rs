@@ -91,6 +91,11 @@ async fn swarm_info(call: &Call) -> swarm::Info {
         error: local.error,
         remote_managers: None,
         warnings: local.warnings,
+        starling: local.reach.map(|it| api_types::starling::StarlingTunnels {
+            encrypted: it.is_encrypted,
+            port: it.port,
+            silent: it.silent.iter().map(|it| it.1.to_string()).collect(),
+        }),
         ..Default::default()
     };
     if !local.managers.is_empty() {

@@ -118,6 +118,7 @@ fn initial_state() -> FakeState {
         volume_backups: Default::default(),
         receivers: Vec::new(),
         reboots: Default::default(),
+        encryption: Default::default(),
         routing: Default::default(),
         worker_token: secret("w"),
         manager_token: secret("m"),

@@ -70,7 +70,7 @@ async fn labels_become_routes_and_dry_runs_name_them() {
     let created = server.post("/services/create", routed(first)).await;
     let warnings = created.expect(201).json()["Warnings"].take();
     assert_eq!(warnings.as_array().unwrap().len(), 1, "{warnings}");
-    assert!(warnings.to_string().contains("--opt encrypted"));
+    assert!(warnings.to_string().contains("--encrypt"));
     let routes = || fake.service("web").spec.routes.clone();
     assert_eq!(routes(), [Route::parse("api", first).unwrap()]);
     let shown = server.get("/services/web").await.json()["Spec"].take();
@@ -253,6 +253,7 @@ async fn writes_reach_the_leader_and_the_audit_log() {
         .await
         .expect(201);
     let spec = AddressSpec {
+        provider: String::new(),
         address: "192.0.2.10/24".parse().unwrap(),
         interface: "eth1".into(),
         constraints: vec!["node.role==manager".into()],

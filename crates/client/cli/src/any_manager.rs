@@ -35,6 +35,7 @@ pub(crate) fn serves(command: &TopCommand) -> bool {
         | TopCommand::Address { .. }
         | TopCommand::Backup { .. }
         | TopCommand::Notify { .. }
+        | TopCommand::Provider { .. }
         | TopCommand::Secret { .. }
         | TopCommand::Config { .. }
         | TopCommand::User { .. }

@@ -120,6 +120,7 @@ fn names_of(group: &str, value: &str) -> Option<Names> {
         ("address", "ADDRESS") => Some(ADDRESSES),
         ("address", "JOB") => Some(SERVICES),
         ("notify", "RECEIVER") => Some(RECEIVERS),
+        ("provider" | "address", "PROVIDER") => Some(("/providers", "/Name")),
         _ => None,
     }
 }

@@ -17,8 +17,8 @@ use clap::{ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches, Parse
 use client::{Client, Environment, Error, Host, Result};
 use commands::parse::{self, read_as_docker};
 use commands::{
-    address, backup, build, container, context, image, login, network, node, notify, route,
-    secret_or_config, service, swarm, system, user, volume,
+    address, backup, build, container, context, image, login, network, node, notify, provider,
+    route, secret_or_config, service, swarm, system, user, volume,
 };
 use console::session::Session;
 use console::{Console, FAILURE, program};
@@ -46,6 +46,7 @@ Swarm:
   stack       Manage swarm stacks
   route       List HTTP routes, and manage their certificates
   address     Manage floating addresses
+  provider    Manage the APIs of hosting providers
   backup      Back up the swarm's state and its volumes
   notify      Send notifications about problems
   secret      Manage swarm secrets
@@ -158,6 +159,13 @@ pub enum TopCommand {
         /// The subcommand
         #[command(subcommand)]
         command: backup::BackupCommand,
+    },
+    /// Manage the APIs of hosting providers
+    #[command(after_help = provider::HELP)]
+    Provider {
+        /// The subcommand
+        #[command(subcommand)]
+        command: provider::ProviderCommand,
     },
     /// Send notifications about problems
     #[command(after_help = notify::HELP)]
@@ -492,6 +500,7 @@ async fn execute(
         TopCommand::Address { command } => address::run(session, command).await,
         TopCommand::Backup { command } => backup::run(session, command).await,
         TopCommand::Notify { command } => notify::run(session, command).await,
+        TopCommand::Provider { command } => provider::run(session, command).await,
         TopCommand::User { command } => user::run(session, command).await,
         TopCommand::Ui(args) => ui::run(session, args).await,
         TopCommand::Machine(args) => machine::run(session, choice, args).await,

@@ -18,11 +18,12 @@ Examples:
   starling address move 192.0.2.10 h2";
 
 const ADD_HELP: &str = "\
-The nodes must share a link. In a cloud, name a job with --on-move that tells the provider where the address is.
+The nodes must share a link. In a cloud, name a provider, or a job that tells the cloud where the address is.
 
 Examples:
   starling address add 192.0.2.10/24
   starling address add 2001:db8::10/64 --interface eth1
+  starling address add 203.0.113.7/32 --provider cloud
   starling address add 203.0.113.7/32 --on-move assign-address";
 
 const LAYOUT: Layout = Layout {
@@ -35,6 +36,7 @@ const LAYOUT: Layout = Layout {
         ("Interface", "INTERFACE"),
         ("Constraints", "CONSTRAINTS"),
         ("OnMove", "ON MOVE"),
+        ("Provider", "PROVIDER"),
     ],
     table: r"{{.Address}}\t{{.Node}}\t{{.Since}}\t{{.Reason}}",
 };
@@ -82,6 +84,9 @@ pub struct AddArgs {
     /// A job to run on each new holder
     #[arg(long, value_name = "JOB")]
     on_move: Option<String>,
+    /// The provider whose API assigns the address to each new holder
+    #[arg(long, value_name = "PROVIDER", conflicts_with = "on_move")]
+    provider: Option<String>,
 }
 
 fn with_prefix(text: &str) -> std::result::Result<IpNet, String> {
@@ -118,9 +123,18 @@ async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> 
                 interface: args.interface.clone().unwrap_or_default(),
                 constraints: args.constraint.clone(),
                 on_move: args.on_move.clone().unwrap_or_default(),
+                provider: args.provider.clone().unwrap_or_default(),
             };
+            if args.provider.is_some() {
+                // An older daemon would ignore the field.
+                crate::provider::list(session).await?;
+            }
             let created = session.client.post("/addresses/create", &[], Some(&spec));
             created.await?;
+            if let Some(name) = &args.provider {
+                crate::provider::confirm(session, name, Some(args.address.addr().to_string()))
+                    .await?;
+            }
             session.console.line(spec.address)
         }
         AddressCommand::Ls(format) => {
@@ -163,5 +177,6 @@ fn address_row(it: Address) -> Row {
         ("Interface", it.spec.interface.into()),
         ("Constraints", it.spec.constraints.join(",").into()),
         ("OnMove", it.spec.on_move.into()),
+        ("Provider", it.spec.provider.into()),
     ])
 }

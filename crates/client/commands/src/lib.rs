@@ -15,6 +15,7 @@ pub mod node;
 pub mod notify;
 pub mod parse;
 pub mod plan;
+pub mod provider;
 pub mod prune;
 pub mod resolver;
 pub mod route;

@@ -182,7 +182,9 @@ impl SwarmFlags {
         daemon
             .client
             .post("/swarm/join", &[], Some(&request))
-            .await
-            .map(drop)
+            .await?;
+        let info: api_types::system::Info = daemon.client.get("/info", &[]).await?;
+        let mut notices = info.swarm.starling.iter().flat_map(|it| it.notices());
+        notices.try_for_each(|it| progress.step(&it))
     }
 }

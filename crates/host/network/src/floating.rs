@@ -6,7 +6,7 @@
 mod claim;
 mod connections;
 mod device;
-mod frame;
+pub(crate) mod frame;
 mod holding;
 mod keeper;
 mod probe;

@@ -16,6 +16,7 @@ mod plan;
 mod planner;
 mod ports;
 mod problems;
+mod reach;
 mod record;
 pub(crate) mod relays;
 mod reserved;
@@ -197,7 +198,21 @@ impl DataPlane {
         let news: Vec<Facts> = news.collect();
         let mut state = self.0.state.lock().await;
         state.learn(news, &self.0.settings.node);
-        self.0.update(&mut state).await
+        let updated = self.0.update(&mut state).await;
+        let targets = state.targets();
+        self.0.targets.send_if_modified(|it| {
+            std::mem::replace(it, targets) != *it || self.0.reach.borrow().is_none()
+        });
+        updated
+    }
+
+    /// Starts to probe the other hosts, and returns what that finds once facts have been applied.
+    pub fn probe_hosts(&self) -> watch::Receiver<Option<model::encryption::Reach>> {
+        isolation::plain::spawn(reach::run(
+            Arc::downgrade(&self.0),
+            self.0.targets.subscribe(),
+        ));
+        self.0.reach.subscribe()
     }
 
     /// Whether traffic is forwarded according to the latest facts, even if other steps failed.

@@ -28,7 +28,7 @@ use tokio::sync::{broadcast, watch};
 use tokio::task::JoinHandle;
 
 /// The overhead per packet: WireGuard 32, UDP 8, and IPv6 40, which a peer may use even if this host does not.
-const OVERHEAD: u32 = 80;
+pub(crate) const OVERHEAD: u32 = 80;
 /// Exists if the kernel has IPv6, which the packets inside the tunnels use.
 const IPV6: &str = "/proc/sys/net/ipv6";
 const TUN: &str = "/dev/net/tun";
@@ -72,17 +72,34 @@ impl Drop for DriverHandle {
     }
 }
 
+/// Whether this host's kernel has what encrypted networks need.
+///
+/// # Errors
+/// Fails if the kernel's network cannot be used.
+pub async fn can_encrypt() -> Result<bool, KernelError> {
+    let links = Links::open(&Namespace::current()?).await?;
+    Ok(Secure::without_key().is_possible(&links).await)
+}
+
 impl Secure {
-    /// Uses the key stored in `dir`, or generates one. The device is not created until it is needed.
-    pub(crate) async fn open(dir: &Path, links: &Links) -> Result<Secure, KernelError> {
-        let mut secure = Secure {
+    fn without_key() -> Secure {
+        Secure {
             key: None,
             kernel_has_wireguard: OnceLock::new(),
             running: Mutex::default(),
             questions: broadcast::Sender::new(QUESTIONS),
-        };
+        }
+    }
+
+    async fn is_possible(&self, links: &Links) -> bool {
         let has = |path| Path::new(path).exists();
-        if has(IPV6) && (has(TUN) || secure.kernel_has_wireguard(links).await.unwrap_or(false)) {
+        has(IPV6) && (has(TUN) || self.kernel_has_wireguard(links).await.unwrap_or(false))
+    }
+
+    /// Uses the key stored in `dir`, or generates one. The device is not created until it is needed.
+    pub(crate) async fn open(dir: &Path, links: &Links) -> Result<Secure, KernelError> {
+        let mut secure = Secure::without_key();
+        if secure.is_possible(links).await {
             let key = Key::in_directory(dir);
             let key = key.tried(|| "generate a key for encrypted networks".to_owned())?;
             secure.key = Some(key);
@@ -130,20 +147,24 @@ impl Secure {
         match self.device_of_kernel(links).await? {
             Some(device) => {
                 let now = Implementation::Kernel(peers.clone(), device.index);
-                let goes_on = running.as_ref().is_some_and(|running| {
-                    let Implementation::Kernel(known, index) = &running.by else {
-                        return false;
-                    };
-                    (running.port, known, *index) == (port, &peers, device.index)
+                let known = running.as_ref().and_then(|running| match &running.by {
+                    Implementation::Kernel(known, index)
+                        if (running.port, *index) == (port, device.index) =>
+                    {
+                        Some(known)
+                    }
+                    _ => None,
                 });
-                if !goes_on {
+                if known != Some(&peers) {
                     let peers = peers.iter().map(|(key, host)| Peer {
                         key: *key,
-                        outside: SocketAddr::new(*host, port),
+                        outside: known
+                            .is_none_or(|it| it.get(key) != Some(host))
+                            .then(|| SocketAddr::new(*host, port)),
                         inside: address_of(key),
                     });
-                    let secret = key.secret.to_bytes();
-                    wireguard::set_tunnels(host, &device, secret, port, peers.collect()).await?;
+                    let (secret, peers) = (key.secret.to_bytes(), peers.collect());
+                    wireguard::set_tunnels(host, &device, secret, port, peers).await?;
                     *running = Some(Running { port, by: now });
                 }
             }

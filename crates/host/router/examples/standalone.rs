@@ -91,6 +91,7 @@ fn update(bundle: Vec<u8>, routes: &str) -> Result<RouterUpdate, Box<dyn Error>>
             tasks: tasks.collect::<Result<_, _>>()?,
         });
         let service = RoutedService {
+            stack: String::new(),
             id: name.as_str().into(),
             name,
             routes: vec![route],

@@ -30,6 +30,17 @@ pub(crate) struct Admitted {
     shared: Arc<Shared>,
 }
 
+impl Admitted {
+    pub(crate) fn new(worker: &Worker, peer: IpAddr) -> Option<Admitted> {
+        let is_admitted =
+            isolation::lock(&worker.shared.admission).admit(peer, worker.trusts(peer));
+        is_admitted.then(|| Admitted {
+            peer,
+            shared: worker.shared.clone(),
+        })
+    }
+}
+
 impl Drop for Admitted {
     fn drop(&mut self) {
         let mut admission = isolation::lock(&self.shared.admission);
@@ -82,18 +93,7 @@ impl Listener {
     }
 
     fn admit(&self, worker: &Worker, stream: TcpStream, peer: IpAddr) -> Option<Job> {
-        let is_trusted =
-            routes::client::is_in(&worker.state.borrow().settings.trusted_proxies, peer);
-        if !isolation::lock(&worker.shared.admission).admit(peer, is_trusted) {
-            return None;
-        }
-        let (admitted, is_tls) = (
-            Admitted {
-                peer,
-                shared: worker.shared.clone(),
-            },
-            self.is_tls,
-        );
+        let (admitted, is_tls) = (Admitted::new(worker, peer)?, self.is_tls);
         Some(Box::new(move |worker| {
             worker::spawn(crate::connection::serve(
                 worker.clone(),

@@ -1,4 +1,4 @@
-//! Basic authentication against the output of `htpasswd -B`.
+//! Basic authentication against the output of `htpasswd`.
 
 use crate::page::Failure;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -82,7 +82,10 @@ impl Users {
     fn verify(&self, given: &Credentials) -> bool {
         let user = self.by_name.get(&given.user);
         let hash = user.map_or(&self.decoy, |it| &it.hash);
-        let is_right = bcrypt::verify(&given.password, hash).unwrap_or(false);
+        let bcrypt = |hash| bcrypt::verify(&given.password, hash).unwrap_or(false);
+        // In a file with both kinds, the quick one would tell that its user exists.
+        let apr1 = crate::apr1::verify(&given.password, hash).inspect(|_| _ = bcrypt(&self.decoy));
+        let is_right = apr1.unwrap_or_else(|| bcrypt(hash));
         let Some(user) = user.filter(|_| is_right) else {
             return false;
         };

@@ -24,15 +24,26 @@ pub(crate) struct Upload {
     /// How long it may be quiet.
     limit: Option<Duration>,
     is_http2: bool,
+    /// The bytes that may still come.
+    allowance: u64,
+    /// Set if a trailer could pass for a header of forward authentication.
+    drops_trailers: bool,
     stall: Stall,
 }
 
 impl Upload {
-    pub(crate) fn new(body: Incoming, limit: Option<Duration>, is_http2: bool) -> Upload {
+    pub(crate) fn new(
+        body: Incoming,
+        limit: Option<Duration>,
+        is_http2: bool,
+        route: &model::route::Route,
+    ) -> Upload {
         Upload {
             body: Some(body),
             limit,
             is_http2,
+            allowance: route.max_body.unwrap_or(u64::MAX),
+            drops_trailers: route.forward_auth.is_some(),
             stall: Stall::default(),
         }
     }
@@ -59,13 +70,21 @@ impl Body for Upload {
             // hyper reports a reset with NO_ERROR as the end of the body.
             next = Some(Err(Failure::BrokenBody));
         }
+        if let Some(Ok(frame)) = &next
+            && let Some(data) = frame.data_ref()
+        {
+            self.allowance = self
+                .allowance
+                .checked_sub(data.len() as u64)
+                .ok_or(Failure::LargeBody)?;
+        }
         // Some servers merge trailers into the headers.
         if let Some(Ok(frame)) = &mut next
             && let Some(trailers) = frame.trailers_mut()
         {
-            let passing = trailers
-                .iter()
-                .filter(|(name, _)| fields::passes(name.as_str()) == Passes::Always);
+            let passing = trailers.iter().filter(|(name, _)| {
+                !self.drops_trailers && fields::passes(name.as_str()) == Passes::Always
+            });
             *trailers = passing
                 .map(|(name, value)| (name.clone(), value.clone()))
                 .collect();

@@ -50,6 +50,7 @@ impl Catalog {
             routing,
             backends,
             egress,
+            ..
         } = update;
         let mut changes = Changes {
             egress,
@@ -122,7 +123,7 @@ impl Catalog {
                 changes.users.push((secret.id.clone(), None));
                 return Some(Box::new(move |keys| drop(keys.secrets.remove(&secret.id))));
             }
-            RoutingItem::Address(_) => {}
+            RoutingItem::Drained | RoutingItem::Address(_) => {}
         }
         None
     }
@@ -167,7 +168,7 @@ impl Catalog {
                 let key = key.ok()?;
                 return Some(Box::new(move |keys| drop(keys.secrets.insert(id, key))));
             }
-            RoutingItem::Address(_) => {}
+            RoutingItem::Drained | RoutingItem::Address(_) => {}
         }
         None
     }

@@ -34,7 +34,8 @@ pub(crate) async fn serve(
     is_tls: bool,
 ) {
     // The phases are boxed, so that an idle connection holds the memory of only one.
-    let Some((client, io)) = Box::pin(open(worker, stream, &admitted, is_tls)).await else {
+    let Some((_admitted, client, io)) = Box::pin(open(worker, stream, admitted, is_tls)).await
+    else {
         return;
     };
     if client.is_http2 {
@@ -50,11 +51,15 @@ pub(crate) async fn serve(
 async fn open(
     worker: Rc<Worker>,
     stream: std::net::TcpStream,
-    admitted: &Admitted,
+    mut admitted: Admitted,
     is_tls: bool,
-) -> Option<(Rc<Client>, ClientIo)> {
+) -> Option<(Admitted, Rc<Client>, ClientIo)> {
     stream.set_nodelay(true).ok()?;
-    let stream = TcpStream::from_std(stream).ok()?;
+    let mut stream = TcpStream::from_std(stream).ok()?;
+    if worker.trusts(admitted.peer) {
+        let header = crate::balancer::take_header(&worker, &mut stream, admitted);
+        admitted = timeout(worker.shared.limits.head, header).await.ok()??;
+    }
     let (transport, server_name, is_http2): (Box<dyn Transport>, _, _) = if is_tls {
         let shared = &worker.shared;
         let stream = timeout(shared.limits.handshake, shared.tls.accept(stream))
@@ -71,7 +76,7 @@ async fn open(
         (Box::new(stream), None, false)
     };
     let client = Rc::new(Client::new(worker, admitted.peer, server_name, is_http2));
-    Some((client.clone(), ClientIo::new(transport, client)))
+    Some((admitted, client.clone(), ClientIo::new(transport, client)))
 }
 
 /// Returns the connection and its unread bytes, unless the client was too slow.
@@ -108,7 +113,7 @@ async fn linger(mut io: ClientIo) {
 }
 
 async fn serve_http2(client: &Rc<Client>, io: ClientIo) {
-    let owned = client.clone();
+    let (owned, io) = (client.clone(), &crate::batch::Batched::new(io));
     let service = service_fn(move |request| exchange::handle(&owned, request));
     let mut connection = pin!(
         http2::Builder::new(Streams(client.clone()))
@@ -130,6 +135,9 @@ async fn serve_http2(client: &Rc<Client>, io: ClientIo) {
             connection.as_mut().graceful_shutdown();
         }
         while connection.as_mut().poll(cx).is_pending() {
+            if let Poll::Ready(Err(_)) = io.poll_send(cx) {
+                break;
+            }
             match std::task::ready!(deadline.poll(cx)) {
                 Overdue::Idle => connection.as_mut().graceful_shutdown(),
                 Overdue::Slow => break,

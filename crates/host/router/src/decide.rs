@@ -3,13 +3,15 @@
 use crate::auth::{Credentials, Users};
 use crate::body::Content;
 use crate::exchange::Exchange;
+use crate::forward_auth::Question;
 use crate::limits::MAX_HEADERS;
-use crate::outbound::{Origin, Outbound};
+use crate::outbound::{Identity, Origin, Outbound};
 use crate::page::{self, Failure};
 use crate::service::Served;
 use crate::worker::State;
-use http::header::{AUTHORIZATION, HOST, TRANSFER_ENCODING};
+use http::header::{AUTHORIZATION, HOST, RETRY_AFTER, TRANSFER_ENCODING};
 use http::{HeaderName, HeaderValue, Method, Request, Response};
+use http_body::Body;
 use hyper::body::Incoming;
 use routes::head::{MAX_URI_BYTES, Seen};
 use routes::host::Authority;
@@ -17,6 +19,7 @@ use routes::table::Miss;
 use routes::{client, fields, host, path};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(crate) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -29,6 +32,7 @@ pub(crate) enum Step {
     Answer(Box<Response<Content>>),
     Forward(Outbound),
     Verify(Box<Login>),
+    Ask(Box<Question>),
 }
 
 /// A request that waits for the check of its password.
@@ -49,13 +53,7 @@ impl Login {
             .verify(client, self.users, self.given)
             .await?;
         isolation::lock(&shared.guesses).take_back(client);
-        admitted(
-            exchange,
-            self.served,
-            self.request,
-            self.origin,
-            Some(&user),
-        )
+        logged_in(exchange, self.served, self.request, self.origin, &user)
     }
 }
 
@@ -66,6 +64,10 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
         &request,
         client.end_head(&request).ok_or(Failure::Ambiguous)?,
     )?;
+    // Balancers check by address, or without any host.
+    if request.uri().path() == model::route::HEALTH_PATH {
+        return Ok(Step::Answer(Box::new(crate::balancer::health(&client)?)));
+    }
     let Authority { host, .. } = authority(&request)?;
     let path = request.uri().path();
     // Also over TLS, because an ACME server follows the redirect of a CDN.
@@ -73,7 +75,11 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
         return Ok(Step::Answer(Box::new(page::text(answer.into()))));
     }
     let served = state.table.find(&host, path, |served| {
-        served.route().auth.is_some() || !served.route().allow.is_empty()
+        let route = served.route();
+        route.has_login()
+            || !route.allow.is_empty()
+            || route.rate.is_some()
+            || route.max_body.is_some()
     });
     let served = served.map_err(|miss| match miss {
         Miss::Unknown => Failure::NoRoute,
@@ -115,8 +121,26 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
     if route.https && !origin.is_secure {
         return redirect(&format!("https://{host}"), path, &request);
     }
+    if let Some(refusal) = exceeds_rate(exchange, served, origin) {
+        return Ok(refusal);
+    }
+    if route
+        .max_body
+        .is_some_and(|most| request.body().size_hint().lower() > most)
+    {
+        return Err(Failure::LargeBody);
+    }
+    if route.forward_auth.is_some() {
+        let (served, host) = (served.clone(), host.into_owned());
+        return Ok(Step::Ask(Box::new(Question {
+            served,
+            host,
+            origin,
+            request,
+        })));
+    }
     let Some(secret) = &route.auth else {
-        return admitted(exchange, served.clone(), request, origin, None);
+        return admitted(exchange, served.clone(), request, origin, &[]);
     };
     let users = secret
         .id
@@ -133,7 +157,7 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
         return Err(Failure::TooManyRequests);
     }
     if users.remembers(&given) {
-        return admitted(exchange, served.clone(), request, origin, Some(&given.user));
+        return logged_in(exchange, served.clone(), request, origin, &given.user);
     }
     isolation::lock(guesses).count(address, now);
     Ok(Step::Verify(Box::new(Login {
@@ -204,19 +228,66 @@ fn challenge(state: &State, host: &str, path: &str) -> Option<String> {
     (orders && !is_foreign && !thumbprint.is_empty()).then(|| format!("{token}.{thumbprint}"))
 }
 
-fn admitted(
+fn exceeds_rate(exchange: &Exchange, served: &Served, origin: Origin) -> Option<Step> {
+    let (rate, shared) = (served.route().rate?, &exchange.client.worker.shared);
+    let interval = Duration::from_secs(rate.seconds.into()).checked_div(rate.requests)?;
+    let client = origin.address.unwrap_or(exchange.client.peer);
+    let wait = isolation::lock(&shared.rates)
+        .admit(
+            served.rate_key,
+            client,
+            interval,
+            rate.burst.unwrap_or(rate.requests),
+            shared.started.elapsed(),
+        )
+        .err()?;
+    let mut response = Failure::TooManyRequests.response();
+    response
+        .headers_mut()
+        .insert(RETRY_AFTER, (wait.as_secs() + 1).into());
+    Some(Step::Answer(Box::new(response)))
+}
+
+/// Tasks get the user's name in place of the password.
+fn logged_in(
+    exchange: &Exchange,
+    served: Rc<Served>,
+    mut request: Request<Incoming>,
+    origin: Origin,
+    user: &str,
+) -> Result<Step, Failure> {
+    request.headers_mut().remove(AUTHORIZATION);
+    let user = HeaderValue::try_from(user).map_err(|_| Failure::NoUsers)?;
+    admitted(
+        exchange,
+        served,
+        request,
+        origin,
+        &[(HeaderName::from_static("x-forwarded-user"), user)],
+    )
+}
+
+pub(crate) fn admitted(
     exchange: &Exchange,
     served: Rc<Served>,
     request: Request<Incoming>,
     origin: Origin,
-    user: Option<&str>,
+    identity: &Identity,
 ) -> Result<Step, Failure> {
     let route = served.route();
+    if let Some(target) = route.exact_redirects.get(request.uri().path()) {
+        let query = request.uri().query().filter(|_| !target.contains('?'));
+        let mut response =
+            page::redirect(query.map_or_else(|| target.clone(), |it| format!("{target}?{it}")))?;
+        // Browsers would remember a permanent one, even for a start page.
+        *response.status_mut() = http::StatusCode::TEMPORARY_REDIRECT;
+        return Ok(Step::Answer(Box::new(response)));
+    }
     if let Some(url) = &route.redirect {
         let rest = path::below(&route.path, request.uri().path()).unwrap_or_default();
         return redirect(url, rest, &request);
     }
-    Outbound::new(&exchange.client, served, request, origin, user).map(Step::Forward)
+    Outbound::new(&exchange.client, served, request, origin, identity).map(Step::Forward)
 }
 
 fn redirect(base: &str, path: &str, request: &Request<Incoming>) -> Result<Step, Failure> {

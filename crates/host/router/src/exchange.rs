@@ -64,6 +64,7 @@ pub(crate) fn handle(
                     break upstream::forward(&mut exchange, outbound).await;
                 }
                 Ok(Step::Verify(login)) => step = Box::pin(login.verify(&exchange)).await,
+                Ok(Step::Ask(question)) => step = Box::pin(question.ask(&mut exchange)).await,
                 Ok(Step::Answer(response)) => break Ok(*response),
                 Err(failure) => break Err(failure),
             }

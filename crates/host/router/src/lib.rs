@@ -8,13 +8,17 @@
 
 mod accept;
 mod access_log;
+mod apr1;
 mod auth;
+mod balancer;
+mod batch;
 mod body;
 mod catalog;
 mod client;
 mod connection;
 mod decide;
 mod exchange;
+mod forward_auth;
 mod guesses;
 mod gzip;
 mod input;

@@ -6,9 +6,7 @@ use crate::decide::FORWARDED_FOR;
 use crate::page::Failure;
 use crate::service::Served;
 use crate::upstream::{Caller, Http1Request, Http2Request, Task};
-use http::header::{
-    AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, TE, UPGRADE,
-};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, TE, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Version};
 use http_body::Body;
@@ -20,6 +18,9 @@ use std::rc::Rc;
 const FORWARDED_HOST: &str = "x-forwarded-host";
 const FORWARDED_PORT: &str = "x-forwarded-port";
 const FORWARDED_PREFIX: &str = "x-forwarded-prefix";
+
+/// The fields that tell a task who has logged in.
+pub(crate) type Identity = [(HeaderName, HeaderValue)];
 
 /// Where a request comes from, with what trusted proxies say.
 #[derive(Clone, Copy)]
@@ -53,6 +54,8 @@ pub(crate) struct Outbound {
     pub(crate) first: Option<Rc<Task>>,
     /// Whether the request is for the tasks whose route has `protocol=h2c`.
     pub(crate) h2c: bool,
+    /// Whether it goes to a server for forward authentication.
+    pub(crate) is_question: bool,
 }
 
 /// The head of a request, from which that for either protocol is written.
@@ -69,7 +72,8 @@ pub(crate) struct Head<'a> {
     peer: &'a str,
     origin: Origin,
     prefix: Option<&'a str>,
-    user: Option<&'a str>,
+    /// Fields that the router vouches for.
+    added: &'a [(HeaderName, HeaderValue)],
 }
 
 fn values<'a>(
@@ -99,7 +103,7 @@ impl Outbound {
         served: Rc<Served>,
         request: Request<Incoming>,
         origin: Origin,
-        user: Option<&str>,
+        identity: &Identity,
     ) -> Result<Outbound, Failure> {
         let (
             Parts {
@@ -114,6 +118,13 @@ impl Outbound {
         let (route, has_body) = (served.route(), !body.is_end_stream());
         let prefix = Some(route.path.as_str()).filter(|it| route.strip && *it != "/");
         let path = &uri.path()[prefix.map_or(0, str::len)..];
+        let rewritten = route.rewrite.as_ref().map(|new| {
+            format!(
+                "{new}{}",
+                routes::path::below(&route.path, path).unwrap_or_default()
+            )
+        });
+        let path = rewritten.as_deref().unwrap_or(path);
         let host = uri
             .authority()
             .map(|it| it.as_str())
@@ -137,7 +148,7 @@ impl Outbound {
             peer: &client.peer_text,
             origin,
             prefix,
-            user,
+            added: identity,
         };
         let caller = Caller::of(client, &headers, origin);
         let sticky = served
@@ -151,7 +162,7 @@ impl Outbound {
             && values(&headers, &CONTENT_TYPE)
                 .any(|it| fields::begins_with(it, "application/grpc"));
         let limit = (!is_grpc).then_some(client.limits().stall);
-        let upload = has_body.then(|| Upload::new(body, limit, client.is_http2));
+        let upload = has_body.then(|| Upload::new(body, limit, client.is_http2, route));
         let message = if h2c && head.upgrade.is_empty() {
             Message::Http2(Box::new(
                 Http2Request::new(&head, upload).ok_or(Failure::Ambiguous)?,
@@ -171,6 +182,54 @@ impl Outbound {
             message,
             first,
             h2c,
+            is_question: false,
+        })
+    }
+
+    /// A request without a body to the server for forward authentication that has the route `served`.
+    pub(crate) fn question(
+        client: &Client,
+        served: Rc<Served>,
+        (host, path): (&str, &str),
+        headers: &HeaderMap,
+        origin: Origin,
+        added: &[(HeaderName, HeaderValue)],
+    ) -> Option<Outbound> {
+        // The server gets only the client's address, and nothing that a proxy may have passed on unchecked.
+        let peer = origin.address?.to_string();
+        let head = Head {
+            method: &Method::GET,
+            host,
+            path,
+            query: None,
+            length: None,
+            upgrade: Vec::new(),
+            headers,
+            peer: &peer,
+            origin: Origin {
+                is_proxy: false,
+                ..origin
+            },
+            prefix: None,
+            added,
+        };
+        let first = served.choose_protocol(None);
+        let h2c = first
+            .as_ref()
+            .map_or(served.route().h2c, |it| served.target(it).h2c);
+        let message = match h2c {
+            true => Message::Http2(Box::new(Http2Request::new(&head, None)?)),
+            false => Message::Http1(Http1Request::new(&head, None)),
+        };
+        Some(Outbound {
+            served,
+            sticky: None,
+            is_repeatable: true,
+            caller: Caller::of(client, headers, origin),
+            message,
+            first,
+            h2c,
+            is_question: true,
         })
     }
 }
@@ -193,7 +252,7 @@ impl Head<'_> {
                     if has_options
                         && options.iter().any(|it| fields::lists(it.as_bytes(), text)) => {}
                 Passes::Always if name == COOKIE => cookies += 1,
-                Passes::Always if name == AUTHORIZATION && self.user.is_some() => {}
+
                 Passes::Always => put(text, value.as_bytes()),
                 Passes::FromProxy
                     if origin.is_proxy && !(self.prefix.is_some() && text == FORWARDED_PREFIX) =>
@@ -252,8 +311,8 @@ impl Head<'_> {
         if let Some(prefix) = self.prefix {
             put(FORWARDED_PREFIX, prefix.as_bytes());
         }
-        if let Some(user) = self.user {
-            put("x-forwarded-user", user.as_bytes());
+        for (name, value) in self.added {
+            put(name.as_str(), value.as_bytes());
         }
     }
 }

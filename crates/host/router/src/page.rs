@@ -15,6 +15,7 @@ pub(crate) enum Failure {
     NoRoute,
     Connect,
     SlowBody,
+    LargeBody,
     LongUri,
     Misdirected,
     TooManyRequests,
@@ -23,6 +24,8 @@ pub(crate) enum Failure {
     BadGateway,
     NoTask,
     NoUsers,
+    NoAuthServer,
+    OutOfService,
     Timeout,
 }
 
@@ -42,6 +45,15 @@ impl Failure {
             Failure::NoRoute => (404, "404 Not Found: no route has this host and path.\n"),
             Failure::Connect => (405, "405 Method Not Allowed: CONNECT is not supported.\n"),
             Failure::SlowBody => (408, "408 Request Timeout: the body stopped arriving.\n"),
+            Failure::LargeBody => (
+                413,
+                "413 Content Too Large: the body exceeds the route's limit.\n",
+            ),
+            Failure::NoAuthServer => (503, "503 Service Unavailable: logins cannot be checked.\n"),
+            Failure::OutOfService => (
+                503,
+                "503 Service Unavailable: this node should get no clients.\n",
+            ),
             Failure::LongUri => (414, "414 URI Too Long\n"),
             Failure::Misdirected => (
                 421,
@@ -71,10 +83,10 @@ impl Failure {
 
     /// Whether the rest of an HTTP/1 connection cannot be trusted.
     pub(crate) fn ends_connection(self) -> bool {
-        use Failure::{Ambiguous, BrokenBody, Connect, SlowBody, UnknownCoding};
+        use Failure::{Ambiguous, BrokenBody, Connect, LargeBody, SlowBody, UnknownCoding};
         matches!(
             self,
-            Ambiguous | BrokenBody | Connect | SlowBody | UnknownCoding
+            Ambiguous | BrokenBody | Connect | LargeBody | SlowBody | UnknownCoding
         )
     }
 

@@ -42,10 +42,20 @@ pub async fn reach(egress: &Egress, address: IpAddr, route: &Route) -> Result<()
         match (&route.ready, route.h2c) {
             (Some(path), true) => over_http2(stream, &host, path, route.https).await,
             (None, true) => greet(stream).await,
+            _ if route.tls => {
+                let stream = crate::upstream::tls::connect(address, stream).await;
+                over_http1(stream.map_err(|_| ErrorKind::InvalidData)?, &host, route).await
+            }
             (_, false) => over_http1(stream, &host, route).await,
         }
     };
-    let protocol = if route.h2c { "h2c" } else { "HTTP/1.1" };
+    let protocol = if route.h2c {
+        "h2c"
+    } else if route.tls {
+        "HTTPS"
+    } else {
+        "HTTP/1.1"
+    };
     match (timeout(ANSWER_LIMIT, ask).await, &route.ready) {
         (Err(_), _) => Err(format!("port {port} gives no answer in {ANSWER_LIMIT:?}")),
         (Ok(Err(error)), _) if error.kind() == ErrorKind::InvalidData => Err(format!(
@@ -66,10 +76,14 @@ fn scheme(https: bool) -> &'static str {
     if https { "https" } else { "http" }
 }
 
-async fn over_http1(mut stream: TcpStream, host: &str, route: &Route) -> io::Result<u16> {
+async fn over_http1(
+    mut stream: impl crate::client::Transport,
+    host: &str,
+    route: &Route,
+) -> io::Result<u16> {
     let (method, path) = match &route.ready {
         Some(path) => ("GET", path.as_str()),
-        None => ("OPTIONS", if route.strip { "/" } else { &route.path }),
+        None => ("OPTIONS", route.task_path()),
     };
     let scheme = scheme(route.https);
     let request = format!(

@@ -18,6 +18,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::Instant;
 
 /// What all threads use.
 pub(crate) struct Shared {
@@ -26,6 +27,10 @@ pub(crate) struct Shared {
     pub(crate) tls: tokio_rustls::TlsAcceptor,
     pub(crate) verifier: Verifier,
     pub(crate) guesses: Mutex<Guesses>,
+    pub(crate) rates: Mutex<routes::rate::Rates>,
+    /// From when `rates` counts time.
+    pub(crate) started: Instant,
+    pub(crate) health: Mutex<crate::balancer::Health>,
     /// A permit for each gzip encoder.
     pub(crate) encoders: Arc<Semaphore>,
     pub(crate) access_log: AccessLog,
@@ -67,6 +72,9 @@ impl Server {
             certificates,
             verifier: Verifier::new(count),
             guesses: Mutex::default(),
+            rates: Mutex::default(),
+            started: Instant::now(),
+            health: Mutex::default(),
             encoders: Arc::new(Semaphore::new(limits.encoders.min(Semaphore::MAX_PERMITS))),
             access_log: AccessLog::start(access_log)?,
             admission: Mutex::new(Admission::new(limits.connections)),
@@ -93,6 +101,7 @@ impl Server {
     /// from a client is touched.
     pub fn apply(&self, update: RouterUpdate) -> Vec<String> {
         let mut control = isolation::lock(&self.control);
+        isolation::lock(&self.shared.health).is_out_of_service = update.is_out_of_service;
         let certificates = &self.shared.certificates;
         let changes = Arc::new(control.catalog.apply(update, certificates, &self.steps));
         self.on_each(move |worker| worker.apply(&changes));
@@ -108,6 +117,16 @@ impl Server {
             })();
         }
         control.catalog.problems()
+    }
+
+    /// Notes that its daemon has left or returned.
+    pub fn set_has_daemon(&self, has_daemon: bool) {
+        isolation::lock(&self.shared.health).daemon_left = (!has_daemon).then(Instant::now);
+    }
+
+    /// Whether a trusted proxy has asked for this router's health.
+    pub fn is_checked(&self) -> bool {
+        isolation::lock(&self.shared.health).is_checked
     }
 
     /// A number that grows while [`Server::apply`] works. Returns only once each thread has shown that it serves.

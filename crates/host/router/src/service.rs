@@ -20,9 +20,13 @@ const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
 
 /// A name for `text` that is the same on every router and does not reveal it.
 pub(crate) fn opaque(text: &str) -> String {
+    format!("{:016x}", hash(text))
+}
+
+fn hash(text: &str) -> u64 {
     let digest = ring::digest::digest(&ring::digest::SHA256, text.as_bytes());
     let first = digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
-    format!("{:016x}", u64::from_be_bytes(*first))
+    u64::from_be_bytes(*first)
 }
 
 /// The ready tasks of a service.
@@ -67,6 +71,8 @@ pub(crate) struct Served {
     headers: Vec<(HeaderName, Option<HeaderValue>)>,
     /// The name of the cookie, with `sticky`.
     pub(crate) cookie: Option<String>,
+    /// What its clients' requests are counted under. A new rate begins a new count.
+    pub(crate) rate_key: u64,
     pub(crate) counters: Rc<RefCell<RouteCounters>>,
 }
 
@@ -105,6 +111,9 @@ impl Served {
             index,
             tasks: tasks.clone(),
             rotation: Cell::default(),
+            rate_key: route
+                .rate
+                .map_or(0, |it| hash(&format!("{} {it:?}", route.key()))),
             headers: headers.collect(),
             cookie: route
                 .sticky

@@ -35,6 +35,16 @@ pub(crate) struct State {
     pub(crate) table: Table<Rc<Served>>,
     pub(crate) users: BTreeMap<SecretOrConfigId, Arc<Users>>,
     services: BTreeMap<ServiceId, Service>,
+    /// The services by their stacks and names.
+    names: BTreeMap<(String, String), ServiceId>,
+}
+
+impl State {
+    /// A route by which the service with this stack and name is reached at `port`.
+    pub(crate) fn route_to(&self, name: &(String, String), port: u16) -> Option<&Rc<Served>> {
+        let routes = &self.services.get(self.names.get(name)?)?.routes;
+        routes.iter().find(|it| it.route().port == port)
+    }
 }
 
 pub(crate) struct Worker {
@@ -102,6 +112,10 @@ impl<F: Future + 'static> hyper::rt::Executor<F> for Local {
 }
 
 impl Worker {
+    pub(crate) fn trusts(&self, peer: IpAddr) -> bool {
+        routes::client::is_in(&self.state.borrow().settings.trusted_proxies, peer)
+    }
+
     pub(crate) fn apply(self: &Rc<Self>, changes: &Changes) {
         let state = &mut *self.state.borrow_mut();
         if let Some(settings) = &changes.settings {
@@ -132,6 +146,18 @@ impl Worker {
                     .table
                     .remove(&old.route().host, |it| Rc::ptr_eq(it, old));
             }
+            let name = |it: &Arc<RoutedService>| (it.stack.clone(), it.name.clone());
+            if let Some(old) = service
+                .spec
+                .as_ref()
+                .map(name)
+                .filter(|it| state.names.get(it) == Some(id))
+            {
+                state.names.remove(&old);
+            }
+            state
+                .names
+                .extend(spec.as_ref().map(|it| (name(it), id.clone())));
             service.spec.clone_from(spec);
             let Some(spec) = spec else { continue };
             for (index, route) in spec.routes.iter().enumerate() {

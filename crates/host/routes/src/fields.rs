@@ -93,14 +93,18 @@ pub fn passes(name: &str) -> Passes {
     }
 }
 
-/// CGI and its successors map `-`, `_` and sometimes all punctuation to the same character.
-fn imitates_ours(name: &str) -> bool {
-    let begins_like = |ours: &str| {
-        let alike =
-            |(ours, its): (u8, u8)| ours == its || (ours == b'-' && !its.is_ascii_alphanumeric());
-        name.len() >= ours.len() && ours.bytes().zip(name.bytes()).all(alike)
+/// Whether a task may take the field `name` for `ours`. CGI and its successors map `-`, `_` and sometimes all punctuation
+/// to the same character.
+pub fn is_alike(name: &str, ours: &str) -> bool {
+    let alike = |(ours, its): (u8, u8)| {
+        ours == its || !(ours.is_ascii_alphanumeric() || its.is_ascii_alphanumeric())
     };
-    let is_like = |ours: &str| name.len() == ours.len() && begins_like(ours);
+    name.len() == ours.len() && ours.bytes().zip(name.bytes()).all(alike)
+}
+
+fn imitates_ours(name: &str) -> bool {
+    let begins_like = |ours: &str| name.get(..ours.len()).is_some_and(|it| is_alike(it, ours));
+    let is_like = |ours: &str| is_alike(name, ours);
     begins_like("x-forwarded-")
         || is_like("x-real-ip")
         || is_like("content-length")

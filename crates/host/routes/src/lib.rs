@@ -11,6 +11,8 @@ pub mod fields;
 pub mod head;
 pub mod host;
 pub mod path;
+pub mod proxy_protocol;
+pub mod rate;
 pub mod table;
 #[cfg(test)]
 mod tests;

@@ -26,6 +26,7 @@ pub mod managers;
 pub mod mount;
 pub mod network;
 pub mod notify;
+pub mod provider;
 pub mod reboot;
 pub mod routing;
 pub mod schedule;

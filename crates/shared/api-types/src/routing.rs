@@ -41,10 +41,21 @@ go_json! {
     pub struct RouteOptions {
         /// Absent with `Redirect`.
         port: u16 = "Port" omitempty,
-        /// `http` or `h2c`; absent with `Redirect`.
+        /// `http`, `https` or `h2c`; absent with `Redirect`.
         protocol: String = "Protocol" omitempty,
         redirect: String = "Redirect" omitempty,
         strip: bool = "Strip" omitempty,
+        rewrite: String = "Rewrite" omitempty,
+        /// The targets of `redirect-exact`, by path.
+        exact_redirects: StringMap = "ExactRedirects" omitempty,
+        /// In bytes.
+        max_body: u64 = "MaxBody" omitempty,
+        /// Such as `10/s`.
+        rate: String = "Rate" omitempty,
+        burst: Option<u32> = "Burst" omitempty,
+        /// `SERVICE[@STACK]:PORT/PATH`.
+        forward_auth: String = "ForwardAuth" omitempty,
+        auth_headers: Vec<String> = "AuthHeaders" omitempty,
         sticky: bool = "Sticky" omitempty,
         hsts: bool = "HSTS" omitempty,
         compress: bool = "Compress" omitempty,
@@ -159,5 +170,7 @@ go_json! {
         constraints: Vec<String> = "Constraints" omitempty,
         /// The name of a job that runs on each new holder.
         on_move: String = "OnMove" omitempty,
+        /// The name of a provider that is told of each new holder.
+        provider: String = "Provider" omitempty,
     }
 }

@@ -219,7 +219,18 @@ go_json! {
     /// Part of the cluster: join tokens that apply labels to nodes, and the rotation of the CA.
     pub struct StarlingSwarm {
         ca_rotation: Option<CaRotation> = "CARotation" omitempty,
+        /// How far the hosts encrypt all overlays: absent, `accepting`, `sending` or `on`.
+        encryption: String = "Encryption" omitempty,
         tokens: Vec<Token> = "Tokens" omitempty,
+    }
+
+    /// Part of `Swarm` in `GET /info`: this host's tunnels to the others, once it has an ingress network.
+    pub struct StarlingTunnels {
+        encrypted: bool = "Encrypted",
+        /// Their UDP port.
+        port: u16 = "Port",
+        /// The addresses of the hosts that do not answer through them.
+        silent: Vec<String> = "Silent" omitempty,
     }
 
     /// Part of the cluster's spec.
@@ -228,6 +239,8 @@ go_json! {
         api_port: Change<u16> = "APIPort" omitempty,
         /// Whether tasks stay on the node that has their local volumes.
         volume_claims: Change<bool> = "VolumeClaims" omitempty,
+        /// Whether all overlay networks are encrypted. By default, those of a new swarm with a public address are.
+        encrypt: Change<bool> = "Encrypt" omitempty,
         /// The contact for the ACME account. Setting it or `ACMEDirectory` accepts the server's terms and turns ACME on.
         acme_email: Change<String> = "ACMEEmail" omitempty,
         /// The URL of the ACME server's directory; that of Let's Encrypt if absent.
@@ -491,5 +504,19 @@ go_json! {
         node_id: String = "NodeID" omitempty,
         /// When it began, if that is known.
         since: Option<Timestamp> = "Since" omitempty,
+    }
+}
+
+impl StarlingTunnels {
+    /// What the operator of a node that has just entered its swarm must know.
+    pub fn notices(&self) -> Vec<String> {
+        let (port, silent) = (self.port, self.silent.join(", "));
+        let mut all = vec![format!(
+            "Traffic between the hosts is encrypted, and needs UDP port {port}."
+        )];
+        if !silent.is_empty() {
+            all.push(format!("WARNING: No answer from {silent} on that port. Open it, and run 'starling swarm doctor' on a manager."));
+        }
+        if self.encrypted { all } else { Vec::new() }
     }
 }

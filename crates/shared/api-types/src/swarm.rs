@@ -157,6 +157,7 @@ go_json! {
         nodes: i64 = "Nodes" omitempty,
         managers: i64 = "Managers" omitempty,
         cluster: Option<ClusterInfo> = "Cluster" omitempty,
+        starling: Option<crate::starling::StarlingTunnels> = "Starling" omitempty,
         warnings: Vec<String> = "Warnings" omitempty,
     }
 

@@ -33,6 +33,15 @@ pub struct AddressSpec {
     pub constraints: Vec<String>,
     /// The name of a job that runs on each new holder; empty for none.
     pub on_move: String,
+    /// The name of the provider that is told of each new holder; empty for none.
+    pub provider: String,
+}
+
+impl AddressSpec {
+    /// Whether the holder's announcements on its link decide where the traffic goes, and not a provider.
+    pub fn is_on_link(&self) -> bool {
+        self.on_move.is_empty() && self.provider.is_empty()
+    }
 }
 
 /// A floating address in the replicated state. All but the spec is written by the leader.

@@ -330,6 +330,8 @@ pub enum Change {
     Receivers(Box<crate::notify::ReceiverChange>),
     /// Replaces the state of reboots. Refused unless it has the next revision.
     SetReboots(Box<crate::reboot::Reboots>),
+    /// Takes the next stage of encryption. Refused if that is another one.
+    SetEncryption(crate::encryption::Encryption),
     /// A change of the standbys of volumes, or a step of a failover.
     Standbys(crate::volume::standby::StandbyChange),
     /// Replaces the list of a node's copies of volumes. What was decided about a copy stays.

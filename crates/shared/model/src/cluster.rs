@@ -33,6 +33,8 @@ pub struct Cluster {
     pub receivers: Vec<std::sync::Arc<crate::notify::Receiver>>,
     /// The reboots of hosts.
     pub reboots: crate::reboot::Reboots,
+    /// How far the hosts have come towards [`ClusterSpec::encrypt`]. Written by the leader.
+    pub encryption: crate::encryption::Encryption,
     /// The floating addresses, and what issues the certificates of routes.
     pub routing: crate::routing::RoutingState,
     /// Secret part of the join token of workers. Written at `swarm init` and on rotation.
@@ -93,6 +95,8 @@ pub struct ClusterSpec {
     /// Whether tasks stay with their local volumes; see [`crate::volume::claim`]. `swarm init` enables it, and disabling it
     /// releases all claims.
     pub volume_claims: bool,
+    /// Whether all overlay networks are to be encrypted.
+    pub encrypt: bool,
     /// The settings of routers and of ACME.
     pub routing: crate::routing::RoutingSettings,
 }
@@ -158,6 +162,7 @@ impl Default for ClusterSpec {
             node_cert_expiry: Duration::from_secs(2160 * 3600),
             networks: NetworkDefaults::default(),
             volume_claims: false,
+            encrypt: false,
             routing: crate::routing::RoutingSettings::default(),
         }
     }

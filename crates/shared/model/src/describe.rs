@@ -3,6 +3,7 @@
 use crate::backup::BackupChange;
 use crate::control::Write;
 use crate::notify::ReceiverChange;
+use crate::provider::ProviderChange;
 use crate::reboot::RebootWrite;
 use crate::routing::RoutingWrite;
 use crate::stack::StackAction;
@@ -162,7 +163,9 @@ impl Write {
                 RoutingWrite::MoveAddress { address, .. } => ("address", "move", Address(*address), Some(Addresses)),
                 RoutingWrite::Renew(host) => ("route", "renew", Name(host), Some(Routes)),
                 RoutingWrite::Resume => ("route", "resume", Name(""), Some(Routes)),
-                RoutingWrite::Certificate(_) => {
+                RoutingWrite::Provider(ProviderChange::Set(spec)) => ("provider", "set", Name(&spec.name), Some(Feature::Providers)),
+                RoutingWrite::Provider(ProviderChange::Remove(name)) => ("provider", "remove", Name(name), Some(Feature::Providers)),
+                RoutingWrite::Certificate(_) | RoutingWrite::Provider(ProviderChange::Record { .. }) => {
                     return WriteDescription { action: None, target: Name(""), feature: Some(Routes) };
                 }
             },

@@ -140,6 +140,9 @@ features! {
     WhatIf:           "'starling swarm what-if'",             V0_5, Managers;
     BackupGuards:     "scheduled checks, holds and keep-within", V0_5, Managers | OwnNode;
     NewPassphrase:    "'starling backup passphrase'",         V0_5, Managers | AllNodes;
+    RouteOptions:     "this option of routes",                V0_5, Managers | AllNodes;
+    Providers:        "providers",                            V0_5, Managers;
+    Encryption:       "'swarm update --encrypt'",             V0_5, Managers | AllNodes;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

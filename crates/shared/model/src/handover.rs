@@ -62,10 +62,13 @@ impl Route {
     /// The route of the `owner`, leading to this one's tasks. These keep a restriction that the owner does without.
     #[must_use]
     pub fn under(&self, owner: &Route) -> Route {
+        let login = if owner.has_login() { owner } else { self };
         let restricted = if owner.allow.is_empty() { self } else { owner };
         Route {
             port: self.port,
             h2c: self.h2c,
+            tls: self.tls,
+            rewrite: self.rewrite.clone(),
             strip: self.strip,
             sticky: self.sticky,
             redirect: self.redirect.clone(),
@@ -73,7 +76,8 @@ impl Route {
             ready: self.ready.clone(),
             ready_seconds: self.ready_seconds,
             allow: restricted.allow.clone(),
-            auth: owner.auth.clone().or_else(|| self.auth.clone()),
+            auth: login.auth.clone(),
+            forward_auth: login.forward_auth.clone(),
             ..owner.clone()
         }
     }

@@ -49,6 +49,12 @@ impl Node {
         self.features().has(feature)
     }
 
+    /// The address at which it receives overlay traffic.
+    pub fn data_path(&self) -> Option<IpAddr> {
+        let own = self.description.as_ref().and_then(|it| it.data_path);
+        own.or_else(|| self.status.addr.parse().ok())
+    }
+
     /// See [`NodeDescription::disk_nearly_full`].
     pub fn disk_nearly_full(&self) -> bool {
         self.description

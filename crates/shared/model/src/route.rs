@@ -1,9 +1,11 @@
 //! Routes: the HTTP requests that the router sends to a service. A service label `starling.route[.NAME]` sets each.
 
 pub mod htpasswd;
+mod options;
 mod parse;
 mod targets;
 
+pub use options::{ForwardAuth, Rate};
 pub use parse::{is_route_label, of_labels};
 pub use targets::{Target, while_waiting};
 
@@ -57,6 +59,8 @@ const PRIVATE_DOMAINS: [&str; 15] = [
 pub const HTTP_PORT: u16 = 80;
 /// The router's port for HTTPS.
 pub const HTTPS_PORT: u16 = 443;
+/// Where routers tell a load balancer whether their node should get clients, under any host name.
+pub const HEALTH_PATH: &str = "/.well-known/starling/health";
 
 /// A route. Its host and path are unique in the swarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -73,10 +77,22 @@ pub struct Route {
     pub port: u16,
     /// Whether tasks get HTTP/2 without TLS, as gRPC needs, instead of HTTP/1.1.
     pub h2c: bool,
+    /// Whether tasks get HTTP/1.1 over TLS. Their certificates are not verified.
+    pub tls: bool,
     /// The URL to which requests are redirected, with the rest of their path and their query.
     pub redirect: Option<String>,
     /// Whether `path` is removed from requests.
     pub strip: bool,
+    /// The prefix that replaces `path` in requests.
+    pub rewrite: Option<String>,
+    /// The paths or URLs to which requests for exactly these paths are redirected.
+    pub exact_redirects: Labels,
+    /// The maximum bytes of a request's body.
+    pub max_body: Option<u64>,
+    /// The limit on each client's requests.
+    pub rate: Option<Rate>,
+    /// The service that is asked whether to admit each request.
+    pub forward_auth: Option<Box<ForwardAuth>>,
     /// Whether a cookie keeps a client with one task.
     pub sticky: bool,
     /// Whether responses get `Strict-Transport-Security`.
@@ -87,7 +103,7 @@ pub struct Route {
     pub log: bool,
     /// The clients that may use it; all when empty.
     pub allow: Vec<IpNet>,
-    /// The secret with the users for basic authentication, in the format of `htpasswd -B`.
+    /// The secret with the users for basic authentication, in the format of `htpasswd`.
     pub auth: Option<RouteSecret>,
     /// The secret with the host's certificate chain and key, in PEM.
     pub cert: Option<RouteSecret>,
@@ -141,6 +157,28 @@ impl Route {
         self.ready.is_some() || self.ready_seconds.is_some()
     }
 
+    /// Whether it has an option that a router without [`Feature::RouteOptions`] would ignore.
+    pub fn has_newer_options(&self) -> bool {
+        self.tls
+            || self.rewrite.is_some()
+            || !self.exact_redirects.is_empty()
+            || self.max_body.is_some()
+            || self.rate.is_some()
+            || self.forward_auth.is_some()
+    }
+
+    /// Whether clients must log in.
+    pub fn has_login(&self) -> bool {
+        self.auth.is_some() || self.forward_auth.is_some()
+    }
+
+    /// The path that tasks get for a request of exactly `path`.
+    pub fn task_path(&self) -> &str {
+        self.rewrite
+            .as_deref()
+            .unwrap_or(if self.strip { "/" } else { &self.path })
+    }
+
     /// The secrets that it names.
     pub fn secrets(&self) -> impl Iterator<Item = &RouteSecret> {
         self.auth.iter().chain(&self.cert)
@@ -176,6 +214,10 @@ impl ServiceSpec {
         let has_options = self.routes.iter().any(Route::has_ready_options);
         (self.task.features())
             .with(Feature::Readiness, has_options)
+            .with(
+                Feature::RouteOptions,
+                self.routes.iter().any(Route::has_newer_options),
+            )
             .with(Feature::Routes, !self.routes.is_empty())
             .with(Feature::Unready, stays)
     }

@@ -2,6 +2,8 @@
 
 use crate::address::{AddressSpec, FloatingAddress, HeldAddress, ProbedAddress};
 use crate::cluster::RootCa;
+use crate::encryption::Encryption;
+use crate::provider::{Provider, ProviderChange};
 use crate::route::{Route, Target};
 use crate::site_certificate::{
     AccountBinding, AcmeAccount, CertificateChange, CertificateStatus, PrivateKey,
@@ -55,11 +57,27 @@ pub struct RoutingState {
     pub ca: Option<RootCa>,
     /// In the order of their creation.
     pub addresses: Vec<FloatingAddress>,
+    /// In the order of their creation.
+    pub providers: Vec<Arc<Provider>>,
     /// Set in a clone, which orders no certificate and announces no address until an operator clears it.
     pub suspended: bool,
 }
 
 impl RoutingState {
+    /// The provider with this name.
+    pub fn provider(&self, name: &str) -> Option<&Arc<Provider>> {
+        self.providers.iter().find(|it| it.spec.name == name)
+    }
+
+    /// The provider with the longest zone that has this name.
+    pub fn dns_provider(&self, name: &str) -> Option<&Arc<Provider>> {
+        let zones = self
+            .providers
+            .iter()
+            .filter_map(|it| Some((it.spec.zone_of(name)?.len(), it)));
+        Some(zones.max_by_key(|it| it.0)?.1)
+    }
+
     /// The floating address with this address.
     pub fn address(&self, address: IpAddr) -> Option<&FloatingAddress> {
         let mut all = self.addresses.iter();
@@ -93,6 +111,8 @@ pub enum RoutingWrite {
     Resume,
     /// Only managers request this, and it is not audited.
     Certificate(CertificateChange),
+    /// Changes the providers.
+    Provider(ProviderChange),
 }
 
 /// A decided change of [`RoutingState`] or of certificates.
@@ -111,6 +131,8 @@ pub enum RoutingChange {
     Resume,
     /// Changes the account, the CA or a certificate.
     Certificate(CertificateChange),
+    /// Changes the providers.
+    Provider(ProviderChange),
 }
 
 /// A route, as `route ls` shows it.
@@ -154,6 +176,8 @@ pub enum RoutingItem {
     Certificate(Arc<ServedCertificate>),
     /// A secret that a route names.
     Secret(Arc<SecretOrConfig>),
+    /// The node is drained, which its router tells load balancers.
+    Drained,
     /// A floating address that this node holds.
     Address(HeldAddress),
 }
@@ -169,6 +193,8 @@ pub enum RoutingKey {
     Certificate(String),
     /// [`RoutingItem::Secret`].
     Secret(SecretOrConfigId),
+    /// [`RoutingItem::Drained`].
+    Drained,
     /// [`RoutingItem::Address`].
     Address(IpAddr),
 }
@@ -178,6 +204,7 @@ impl RoutingItem {
     pub fn key(&self) -> RoutingKey {
         match self {
             RoutingItem::Router(_) => RoutingKey::Router,
+            RoutingItem::Drained => RoutingKey::Drained,
             RoutingItem::Service(service) => RoutingKey::Service(service.id.clone()),
             RoutingItem::Certificate(served) => RoutingKey::Certificate(served.host.clone()),
             RoutingItem::Secret(secret) => RoutingKey::Secret(secret.id.clone()),
@@ -206,6 +233,8 @@ pub struct RoutedService {
     pub id: ServiceId,
     /// Its name.
     pub name: String,
+    /// Its stack; empty for none.
+    pub stack: String,
     /// Its routes.
     pub routes: Vec<Route>,
     /// The tasks that are canaries of an update that waits for its promotion.
@@ -251,10 +280,21 @@ pub struct RouterStatus {
     pub finished: Vec<IpAddr>,
     /// The outcomes for those with [`HeldAddress::only_probes`].
     pub probed: Vec<ProbedAddress>,
+    /// The stage that all of its networks have reached.
+    pub encryption: Encryption,
+    /// As in [`crate::encryption::Reach`], at that stage.
+    pub spare_works: bool,
+    /// Up to [`MAX_SILENT`] nodes that do not answer through the tunnels.
+    pub silent: Vec<NodeId>,
+    /// As many that do, but not through the spare ones.
+    pub blocked: Vec<NodeId>,
 }
 
 /// The failing routes that one node names. The leader keeps them for every node.
 pub const MAX_FAILING_ROUTES: usize = 64;
+
+/// The silent nodes that one node names. If there are more, they name it.
+pub const MAX_SILENT: usize = 64;
 
 /// What a daemon tells its router.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -265,6 +305,8 @@ pub struct RouterUpdate {
     pub backends: Vec<Backends>,
     /// How connections to tasks are made.
     pub egress: Egress,
+    /// Whether [`crate::route::HEALTH_PATH`] fails.
+    pub is_out_of_service: bool,
 }
 
 /// The ready tasks of a service.

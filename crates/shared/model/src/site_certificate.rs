@@ -94,6 +94,8 @@ pub struct Order {
     pub url: String,
     /// The token of its challenge. Empty until the server has answered, and without [`crate::Feature::OrderDetails`].
     pub token: String,
+    /// The TXT record that answers its challenge, if that is one of DNS-01. It then has no token.
+    pub txt: String,
     /// The key that is to be certified.
     pub key: PrivateKey,
     /// When it was begun.

@@ -26,6 +26,7 @@ mod volumes;
 
 use model::actor::{Grant, ROOT, STACK_LABEL, UserRole};
 use model::control::{ControlError, Found, Write};
+use model::provider::ProviderChange;
 use model::routing::RoutingWrite;
 use model::{Actor, Labels, Service, ServiceId, Task, stack};
 use std::collections::BTreeSet;
@@ -66,6 +67,15 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
             Err(denied(
                 actor,
                 "only the managers write certificates: use 'route renew', or cert=SECRET",
+            ))
+        }
+        (_, Write::Routing(it))
+            if actor.name != ROOT
+                && matches!(**it, RoutingWrite::Provider(ProviderChange::Record { .. })) =>
+        {
+            Err(denied(
+                actor,
+                "only the leader records its calls to providers",
             ))
         }
         (_, Write::VolumeBackups(it)) if !it.is_for_clients() => Err(denied(

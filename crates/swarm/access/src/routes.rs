@@ -2,7 +2,7 @@
 
 use crate::{Verdict, references, require};
 use model::actor::{Grant, UserRole};
-use model::route::{Route, RouteSecret};
+use model::route::{ForwardAuth, Route, RouteSecret};
 use model::{SecretOrConfig, SecretOrConfigId, SecretOrConfigKind, Service, ServiceSpec, stack};
 use std::sync::Arc;
 use store::Store;
@@ -67,6 +67,24 @@ pub(crate) fn sent(
     check(view, grant, stack, old, &routes)
 }
 
+/// Whether tasks of `stack` could connect to the server themselves. Routers pass on its answers, past its own `allow`.
+fn may_reach(view: &Store, grant: &Grant, stack: &str, server: &ForwardAuth) -> bool {
+    let (its_stack, name) = server.server(stack);
+    let service = view
+        .service_by_name(&name)
+        .filter(|it| stack::of(&it.spec.labels) == Some(&its_stack));
+    its_stack == stack
+        || service.is_some_and(|service| {
+            let mut networks = service
+                .spec
+                .task
+                .joined_networks()
+                .filter_map(|it| view.find_network(it).ok());
+            grant.owns(&service.spec.labels)
+                || networks.any(|it| references::is_usable(grant, stack, &it.spec.labels))
+        })
+}
+
 /// Checks resolved routes. Those that the service has may stay as they are, even if only an admin could add them.
 pub(crate) fn check(
     view: &Store,
@@ -85,6 +103,13 @@ pub(crate) fn check(
                 if hosts.is_empty() { "none" } else { &hosts }
             )
         })?;
+        if let Some(server) = &route.forward_auth {
+            require(may_reach(view, grant, stack, server), || {
+                format!(
+                    "forward-auth={server} is not allowed: name a service of this stack, or one on a network that this stack may join"
+                )
+            })?;
+        }
         for secret in route.secrets() {
             let labels = secret.id.as_ref().and_then(labels);
             references::usable(grant, stack, "secret", &secret.name, labels)?;

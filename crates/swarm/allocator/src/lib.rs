@@ -92,7 +92,8 @@ pub fn reconcile(ctx: &mut Context<'_>, view: &Store, dirty: &Dirty) -> Decision
     for network in view.networks().filter(|network| network.spec.ingress) {
         // Hosts join with the first published port or route, so that a swarm without them needs no VXLAN.
         let is_due = match network.hosts.is_empty() {
-            true => needs_ingress,
+            // They also probe their encrypted tunnels on it.
+            true => needs_ingress || view.encryption() != model::encryption::Encryption::Off,
             false => dirty.everything || !dirty.nodes.is_empty(),
         };
         if is_due && let Some(hosts) = allocation.hosts(network) {

@@ -415,6 +415,7 @@ fn subnets_come_from_the_pools_of_the_cluster() {
         volume_backups: Default::default(),
         receivers: Vec::new(),
         reboots: Default::default(),
+        encryption: Default::default(),
         routing: Default::default(),
         worker_token: secret(),
         manager_token: secret(),

@@ -99,6 +99,8 @@ pub trait Swarm: Send + Sync + 'static {
 /// The options of `swarm init`. The backend chooses addresses that are empty.
 #[derive(Clone, Debug)]
 pub struct Init {
+    /// Whether all overlays are encrypted. When absent, they are if the address is public.
+    pub encrypt: Option<bool>,
     /// Whether a manager continues as the only manager of its cluster. A host outside a cluster creates a new one.
     pub force_new_cluster: bool,
     /// `host:port`, an address, or an interface with a port.
@@ -189,6 +191,8 @@ pub struct Local {
     pub managers: Vec<(String, String)>,
     /// Warnings for the operator about this node's addresses.
     pub warnings: Vec<String>,
+    /// What this host has found out about its tunnels, if it has an ingress network.
+    pub reach: Option<model::encryption::Reach>,
 }
 
 /// States of a host's membership, as `/info` names them.

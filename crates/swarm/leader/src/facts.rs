@@ -56,7 +56,7 @@ impl Leader {
 
     /// Sends every node the changes that an entry made to its networks.
     pub(super) fn send_facts(&mut self, step: &mut Step<'_>, index: u64, events: &[Event]) {
-        let touched = touched(step.view, events);
+        let mut touched = touched(step.view, events);
         // The networks that a host needs depend on its tasks and on whether an ingress network exists.
         let mut moved: BTreeSet<&NodeId> = BTreeSet::new();
         let mut concerns_any_host = false;
@@ -80,6 +80,22 @@ impl Leader {
                         .chain(new)
                         .flat_map(|it| it.standalone_containers.values());
                     moved.extend(containers.map(|it| &it.node));
+                }
+                Event::Cluster(Changed {
+                    old: Some(old),
+                    new: Some(new),
+                    ..
+                }) if old.encryption != new.encryption => {
+                    let seen = FactSource {
+                        view: step.view,
+                        quiet: self.liveness.quiet(),
+                    };
+                    touched.extend(
+                        self.networks
+                            .iter()
+                            .flat_map(|id| seen.of_network(id))
+                            .map(|it| it.key()),
+                    );
                 }
                 _ => {}
             }
@@ -217,7 +233,7 @@ impl FactSource<'_> {
     /// All facts of a network.
     fn of_network(&self, id: &NetworkId) -> Vec<Fact> {
         let view = self.view;
-        let network = view.network(id).map(itself);
+        let network = view.network(id).map(|it| itself(view, it));
         let services = view.services().filter_map(|s| service(view, s, id));
         let members = view.taken_on(id).filter_map(|(_, holder)| match holder {
             Holder::Task(task) => view.task(task),
@@ -245,7 +261,7 @@ impl FactSource<'_> {
     fn find(&self, key: &FactKey) -> Option<Fact> {
         let view = self.view;
         match key {
-            FactKey::Network(id) => view.network(id).map(itself),
+            FactKey::Network(id) => view.network(id).map(|it| itself(view, it)),
             FactKey::Service(network, id) => service(view, view.service(id)?, network),
             FactKey::Member(network, id) => match view.task(id) {
                 Some(task) => self.member(task, network),
@@ -274,7 +290,7 @@ impl FactSource<'_> {
         if node.status.state == NodeState::Down && !task.is_wanted() {
             return None;
         }
-        let host = data_path(node)?;
+        let host = node.data_path()?;
         Some(Fact::Member(Arc::new(MemberFact {
             task: task.id.clone(),
             network: network.clone(),
@@ -284,7 +300,7 @@ impl FactSource<'_> {
             node: node.id.clone(),
             host,
             sends_from_host: sends_from_host(node),
-            tunnel_key: tunnel_key(self.view.network(network)?, node),
+            tunnel_key: tunnel_key(self.view, self.view.network(network)?, node),
             serves: serves(task, node) && !self.quiet.contains(&node.id),
         })))
     }
@@ -303,9 +319,10 @@ pub(super) fn is_well(task: &Task) -> bool {
 
 /// The fact for a network. It omits the versions, which only managers need, and the addresses of hosts and standalone
 /// containers, which are separate facts.
-fn itself(network: &Arc<Network>) -> Fact {
+fn itself(view: &Store, network: &Arc<Network>) -> Fact {
     Fact::Network(Arc::new(Network {
         meta: Meta::default(),
+        spec: Arc::new(network.spec.at_stage(view.encryption())),
         hosts: Vec::new(),
         standalone_containers: Default::default(),
         ..Network::clone(network)
@@ -334,13 +351,6 @@ fn can_be_reached(node: &Node) -> bool {
     node.status.state != NodeState::Down && node.status.away != Away::Host
 }
 
-/// The address at which a host receives overlay traffic.
-fn data_path(node: &Node) -> Option<IpAddr> {
-    let description = node.description.as_ref();
-    let own = description.and_then(|d| d.data_path);
-    own.or_else(|| node.status.addr.parse().ok())
-}
-
 /// Filters out the addresses that the node cannot use.
 fn reachable(node: &Node, addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
     let lacks_ipv6 = node.description.as_ref().is_some_and(|d| d.lacks_ipv6);
@@ -350,9 +360,11 @@ fn reachable(node: &Node, addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr
 }
 
 /// The node's tunnel key, for encrypted networks only.
-fn tunnel_key(network: &Network, node: &Node) -> Option<TunnelKey> {
+fn tunnel_key(view: &Store, network: &Network, node: &Node) -> Option<TunnelKey> {
+    let is_needed =
+        network.spec.is_encrypted() || view.encryption() != model::encryption::Encryption::Off;
     let description = node.description.as_ref();
-    description.and_then(|d| d.tunnel_key.filter(|_| network.spec.is_encrypted()))
+    description.and_then(|d| d.tunnel_key.filter(|_| is_needed))
 }
 
 fn note_task(touched: &mut BTreeSet<FactKey>, task: &Task) {
@@ -382,6 +394,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
             Event::Service(Changed { old, new, .. }) => services.extend(old.iter().chain(new)),
             Event::Network(Changed { id, old, new, .. }) => {
                 // Changes to the network's hosts do not change the network's own fact.
+                let itself = |it| itself(view, it);
                 if old.as_ref().map(itself) != new.as_ref().map(itself) {
                     networks.push(FactKey::Network(id.clone()));
                 }
@@ -413,7 +426,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
                             )
                         });
                         (
-                            data_path(node),
+                            node.data_path(),
                             sends_from_host(node),
                             can_be_reached(node),
                             node.status.state == NodeState::Down,
@@ -466,9 +479,9 @@ fn host(view: &Store, network: &Network, host_endpoint: &HostEndpoint) -> Option
         names: Vec::new(),
         addresses: reachable(node, host_endpoint.addresses.iter().map(|a| a.addr())),
         node: node.id.clone(),
-        host: data_path(node)?,
+        host: node.data_path()?,
         sends_from_host: sends_from_host(node),
-        tunnel_key: tunnel_key(network, node),
+        tunnel_key: tunnel_key(view, network, node),
         serves: false,
     })))
 }
@@ -515,9 +528,9 @@ fn standalone_container(
             standalone_container.addresses.iter().map(|a| a.addr()),
         ),
         node: node.id.clone(),
-        host: data_path(node)?,
+        host: node.data_path()?,
         sends_from_host: sends_from_host(node),
-        tunnel_key: tunnel_key(network, node),
+        tunnel_key: tunnel_key(view, network, node),
         serves: false,
     })))
 }

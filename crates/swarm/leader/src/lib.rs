@@ -20,6 +20,7 @@ mod assign;
 mod backlog;
 pub mod certificates;
 mod disks;
+mod encryption;
 mod facts;
 pub mod feed;
 mod handover;
@@ -32,6 +33,7 @@ mod members;
 pub mod notify;
 pub mod pacing;
 mod plan;
+pub mod providers;
 mod rebalance;
 pub mod reboots;
 pub mod recovery;
@@ -93,6 +95,8 @@ pub struct Leader {
     read_until: Option<Timestamp>,
     /// Whether the log format has room for full disks.
     records_disks: bool,
+    /// The node for which the next stage of encryption last had to wait.
+    encryption_awaits: Option<NodeId>,
     leaving: leaving::Leaving,
     /// The networks that the feed has.
     networks: BTreeSet<model::NetworkId>,
@@ -133,6 +137,7 @@ impl Leader {
             liveness: liveness::Liveness::default(),
             read_until: None,
             records_disks: false,
+            encryption_awaits: None,
             leaving: leaving::Leaving::default(),
             networks: BTreeSet::new(),
             routing: routing::Routing::default(),
@@ -184,6 +189,7 @@ impl Leader {
             self.announce_routers(&mut step);
             self.release_stops(&mut step);
             self.propose_reports(&mut step);
+            self.switch_encryption(&mut step);
             self.run_loops(&mut step);
             self.schedule_wake_up(&mut step);
         }

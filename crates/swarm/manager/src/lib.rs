@@ -39,6 +39,7 @@ mod manager;
 mod membership;
 mod notify;
 pub mod older;
+mod providers;
 mod reboots;
 mod roles;
 mod router_check;

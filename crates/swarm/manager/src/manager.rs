@@ -76,6 +76,7 @@ struct Running {
     volumes: JoinHandle<()>,
     certificates: JoinHandle<()>,
     reboots: JoinHandle<()>,
+    providers: JoinHandle<()>,
 }
 
 /// The configuration of a manager.
@@ -188,6 +189,7 @@ impl Manager {
             let volumes = isolation::plain::spawn(volume_orders::run(here.clone(), node.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
             let reboots = isolation::plain::spawn(crate::reboots::run(here.clone()));
+            let providers = isolation::plain::spawn(crate::providers::run(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
                 server,
@@ -198,6 +200,7 @@ impl Manager {
                 volumes,
                 certificates,
                 reboots,
+                providers,
             });
             Ok(manager)
         })
@@ -500,6 +503,7 @@ impl Manager {
             images,
             certificates,
             reboots,
+            providers,
         }) = running
         else {
             return;
@@ -510,6 +514,7 @@ impl Manager {
         volumes.abort();
         certificates.abort();
         reboots.abort();
+        providers.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();
         driver.abort();

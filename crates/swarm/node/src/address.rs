@@ -8,6 +8,31 @@ use std::net::{IpAddr, SocketAddr};
 /// The remedy for a node that has lost its advertised address.
 pub(super) const NEW_ADDRESS: &str = "give the host its address back, or run 'starling swarm change-address --advertise-addr NEW' on it";
 
+/// Clients send 0.0.0.0 for all addresses, which does not include one of IPv6. `[::]` takes both families.
+pub(super) fn in_family_of(advertised: IpAddr, listen: SocketAddr) -> SocketAddr {
+    match advertised.is_ipv6() && listen.ip().is_unspecified() {
+        true => (std::net::Ipv6Addr::UNSPECIFIED, listen.port()).into(),
+        false => listen,
+    }
+}
+
+/// New addresses of a node that has listened on `before`.
+fn replacing(
+    before: Option<SocketAddr>,
+    listen: Option<SocketAddr>,
+    advertise: Option<SocketAddr>,
+) -> Recover {
+    let widened = advertise
+        .zip(listen.or(before))
+        .map(|(to, listen)| in_family_of(to.ip(), listen));
+    Recover {
+        listen: widened
+            .filter(|it| listen.is_some() || Some(*it) != before)
+            .or(listen),
+        advertise,
+    }
+}
+
 /// The listen and advertise addresses for `swarm init`.
 pub(super) async fn at_init(
     listen: &str,
@@ -16,7 +41,7 @@ pub(super) async fn at_init(
     let interfaces = network::interfaces().await.map_err(no_interfaces)?;
     let listen = network::resolve_listen(listen, &interfaces).map_err(wrong)?;
     let advertise = network::resolve_advertise(advertise, listen, &interfaces).map_err(wrong)?;
-    Ok((listen, advertise))
+    Ok((in_family_of(advertise.ip(), listen), advertise))
 }
 
 /// The same for `swarm join`. Without an advertise address or a specific listen address, the route to the remote
@@ -60,7 +85,7 @@ pub(super) async fn at_recovery(
         let listen = listen.or(before).unwrap_or(asked);
         Some(network::resolve_advertise(advertise, listen, &interfaces).map_err(wrong)?)
     };
-    Ok(Recover { listen, advertise })
+    Ok(replacing(before, listen, advertise))
 }
 
 /// The same for `swarm change-address`. Without a new advertised address, only its port follows the listener.
@@ -91,7 +116,7 @@ pub(super) async fn at_change(
             "a node that listens on {listen} cannot be reached at {advertise}: give --advertise-addr the same address"
         )));
     }
-    Ok(Recover { listen, advertise })
+    Ok(replacing(before, listen, advertise))
 }
 
 /// Resolves the address for overlay traffic, or returns `None` if none was requested.

@@ -60,6 +60,16 @@ impl KnownFacts {
         }
     }
 
+    /// The swarm's stage of encryption, unless the networks differ in it.
+    pub(super) fn stage(&self) -> Option<model::encryption::Encryption> {
+        let mut stages = self.facts.values().map_while(|fact| match fact {
+            Fact::Network(network) => Some(network.spec.swarm_stage()),
+            _ => None,
+        });
+        let first = stages.next().unwrap_or_default();
+        stages.all(|it| it == first).then_some(first)
+    }
+
     pub(super) fn name(&self, network: &NetworkId) -> Option<&str> {
         self.network(network)
             .map(|network| network.spec.name.as_str())

@@ -1,5 +1,6 @@
 //! Applies the managers' network facts to this host's data plane in order, and attaches tasks to their networks.
 
+mod avoided;
 mod examining;
 mod facts_view;
 mod reach;
@@ -17,6 +18,7 @@ use engine::Engine;
 use futures_util::future::BoxFuture;
 use isolation::lock;
 use model::assignment::AssignedTask;
+use model::encryption::Encryption;
 use model::network::{Attachment, Facts, Port, Protocol, TunnelKey};
 use model::{NetworkId, NodeId, ServiceId, TaskId};
 use network::{DataPlane, Joining, PlaneError, Settings};
@@ -363,34 +365,45 @@ impl Follower {
         let mut next = Instant::now();
         let mut warned: Option<Instant> = None;
         let mut saved = Saved::default();
+        let (mut probed, mut avoided) = (self.plane.probe_hosts(), avoided::Avoided::default());
         loop {
             let mut news = Vec::new();
-            let first = match last {
-                // Retry after the delay, or earlier with the next message.
-                Some(_) => timeout(RETRY, incoming.recv()).await.ok(),
-                None => Some(incoming.recv().await),
-            };
-            match first {
-                Some(Some(first)) => news.push(first),
-                Some(None) => return,
-                None => {}
+            tokio::select! {
+                first = incoming.recv() => match first {
+                    Some(first) => news.push(first),
+                    None => return,
+                },
+                Ok(()) = probed.changed() => {}
+                () = tokio::time::sleep(RETRY), if last.is_some() => {}
             }
             tokio::time::sleep_until(next).await;
             let began = Instant::now();
-            loop {
-                match incoming.try_recv() {
-                    Ok(next) => news.push(next),
-                    Err(TryRecvError::Empty) => break,
-                    Err(TryRecvError::Disconnected) => return,
+            let mut reach = probed.borrow_and_update().clone();
+            let (stage, corrections) = {
+                // Under this lock, the known facts are exactly those that have been queued.
+                let known = lock(&self.known);
+                loop {
+                    match incoming.try_recv() {
+                        Ok(next) => news.push(next),
+                        Err(TryRecvError::Empty) => break,
+                        Err(TryRecvError::Disconnected) => return,
+                    }
                 }
-            }
+                (
+                    known.stage(),
+                    reach.as_ref().and_then(|it| {
+                        avoided.corrections(&known.facts, &it.avoided, it.is_encrypted)
+                    }),
+                )
+            };
             if let Some(newest) = news.last() {
                 (came, index) = (newest.came, newest.index);
             }
-            let news: Vec<Facts> = news.into_iter().map(|news| news.facts).collect();
+            let mut news: Vec<Facts> = news.into_iter().map(|news| news.facts).collect();
             if let Err(error) = saved.save(&self.dir, &news, || lock(&self.known).all()) {
                 tracing::warn!(%error, "a new daemon will know this host's networks only from the managers");
             }
+            news.extend(corrections);
             let applied = self.plane.apply(news.clone()).await;
             let pause = (began.elapsed() * BATCH_INTERVAL_FACTOR).min(MAX_BATCH_INTERVAL);
             next = (began + BATCH_INTERVAL).max(Instant::now() + pause);
@@ -399,6 +412,13 @@ impl Follower {
             // Routers learn of a task after the kernel, and forget it before the leader is told.
             let (follows, egress) = (self.plane.follows().await, self.plane.egress().await);
             self.host.routing().inform(news, egress).await;
+            if let Some(reach) = &mut reach {
+                // A host that cannot set up encrypted tunnels must not prevent turning them off.
+                reach.spare_works &= Some(reach.stage) == stage
+                    && (applied.is_ok() || reach.stage == Encryption::Sending);
+                reach.is_cut_off &= avoided.lacks_service;
+            }
+            self.host.routing().set_tunnels(stage, reach);
             if follows {
                 self.follows.send_replace(index);
             }

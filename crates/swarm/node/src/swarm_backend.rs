@@ -105,7 +105,8 @@ impl backend::Swarm for SwarmBackend {
             listen_addr,
             advertise_addr,
             data_path_addr,
-            spec,
+            mut spec,
+            encrypt,
             root,
             force_rotate,
             availability,
@@ -125,6 +126,18 @@ impl backend::Swarm for SwarmBackend {
         self.swarm.must_be_outside()?;
         let addresses = self.first_addresses(&listen_addr, advertise_addr, &data_path_addr);
         let (listen, advertise, data_path) = addresses.await?;
+        if encrypt.unwrap_or(model::encryption::is_public(
+            data_path.unwrap_or(advertise.ip()),
+        )) {
+            spec.encrypt = network::can_encrypt()
+                .await
+                .map_err(|it| ControlError::Internal(it.to_string()))?;
+            if encrypt.is_some() && !spec.encrypt {
+                return Err(ControlError::FailedPrecondition(
+                    network::PlaneError::NoEncryption.to_string(),
+                ));
+            }
+        }
         let init = swarm::Init {
             listen,
             advertise,
@@ -160,7 +173,9 @@ impl backend::Swarm for SwarmBackend {
             token,
             availability,
         };
-        Ok(self.swarm.join(join).await?)
+        self.swarm.join(join).await?;
+        self.host.routing().tunnels_checked().await;
+        Ok(())
     }
 
     async fn change_address(&self, request: AddressRequest) -> Result<(), ControlError> {
@@ -242,6 +257,7 @@ impl backend::Swarm for SwarmBackend {
             error: info.error,
             node_id: info.node.map(|id| id.to_string()).unwrap_or_default(),
             warnings,
+            reach: self.host.routing().reach(),
             node_addr: info.addr,
             control_available: info.control_available,
             managers: info.managers,

@@ -106,6 +106,8 @@ kinds! {
         "a task is ready, or the service wants none";
     RouteFailing "route-failing" "routes" "Many of a route's responses are errors of the server"
         "three quarters of its responses have a status below 500, or it has had no requests for two minutes";
+    RouteAuth "route-auth" "routes" "Routers cannot reach the service that a route's `forward-auth` names"
+        "that service has a route to the port";
     RouteCertificate "route-certificate" "certificates" "A route's certificate is missing, or is not being renewed"
         "the name has the certificate that it needs";
     AddressUnheld "address-unheld" "addresses" "No node holds a floating address"
@@ -114,6 +116,14 @@ kinds! {
         "its holder serves it, or another node can";
     AddressJob "address-job" "addresses" "The job that tells your cloud where a floating address is has not succeeded"
         "the job runs on the holder";
+    ProviderCall "provider-call" "addresses" "A provider's API does not move an address or change a DNS record"
+        "the call succeeds";
+    HostUnreached "host-unreached" "tunnels" "Hosts do not reach each other's tasks, as behind a firewall or NAT"
+        "they answer through the tunnels";
+    EncryptionBlocked "encryption-blocked" "tunnels" "A change of `--encrypt` waits, because a host's new tunnels get no answer"
+        "they answer, or the change is taken back";
+    OverlaysUnencrypted "overlays-unencrypted" "tunnels" "Tasks' traffic crosses public networks without encryption, or a change of `--encrypt` is incomplete"
+        "all hosts encrypt, or the change is complete";
     RoutesSuspended "routes-suspended" "routes" "A clone orders no certificates, and announces no floating addresses"
         "the clone's routes are resumed";
     IngressUnencrypted "ingress-unencrypted" "routes" "HTTPS requests cross the network between hosts without encryption"
@@ -187,6 +197,8 @@ impl Kind {
             Kind::ClockSkew
                 | Kind::RouteWithoutTasks
                 | Kind::RouteFailing
+                | Kind::RouteAuth
+                | Kind::OverlaysUnencrypted
                 | Kind::RootCertificate
                 | Kind::UserCertificate
                 | Kind::BackupOverdue

@@ -11,6 +11,7 @@ mod hosts;
 mod jobs;
 mod kind;
 mod labels;
+mod providers;
 mod reports;
 mod route_errors;
 mod routes;
@@ -20,6 +21,7 @@ mod stacks;
 mod standbys;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 mod upkeep;
 mod volumes;
 
@@ -60,6 +62,8 @@ pub struct Facts {
     pub routes: Vec<RouteStatus>,
     /// The keys of the routes that each node's router keeps answering with errors.
     pub failing_routes: BTreeMap<NodeId, Vec<String>>,
+    /// The nodes that give each node no answer through the tunnels, and those that give none through the spare ones.
+    pub silent: BTreeMap<NodeId, [Vec<NodeId>; 2]>,
     /// What nodes say about their own hosts.
     pub hosts: BTreeMap<NodeId, Arc<HostReport>>,
     /// The [`skew`] of each node that has one.
@@ -86,6 +90,11 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     all.extend(facts.root_expiry.and_then(|at| upkeep::of_root(at, now)));
     all.extend(upkeep::of_swarm(view, cluster, now));
     all.extend(stacks::of_swarm(view));
+    all.extend(tunnels::unencrypted(view, cluster));
+    for of_spare in [false, true] {
+        all.extend(tunnels::unreached(view, cluster, facts, of_spare));
+    }
+    all.extend(providers::of_swarm(&cluster.routing));
     all.extend(routes::of_swarm(view, cluster, &facts.routes, now));
     all.extend(route_errors::of_swarm(view, facts));
     all.extend(labels::of_swarm(view));

@@ -36,6 +36,7 @@ pub(crate) fn of_swarm(
         state: &cluster.routing,
         has_router: view.nodes().any(|node| may_route(node)),
         crosses_in_clear: view.nodes().len() > 1
+            && cluster.encryption < model::encryption::Encryption::Sending
             && networks.any(|it| it.ingress && !it.is_encrypted()),
         now,
     };
@@ -51,10 +52,34 @@ impl Routing<'_> {
         [
             self.of_swarm(),
             self.of_tasks(),
+            self.of_auth_servers(),
             self.of_certificates(),
             self.of_addresses(),
         ]
         .concat()
+    }
+
+    fn of_auth_servers(&self) -> Vec<Problem> {
+        let reached = std::collections::BTreeSet::from_iter(
+            self.routes
+                .iter()
+                .map(|it| (&it.stack, &it.service_name, it.route.port)),
+        );
+        let missing = |it: &RouteStatus| {
+            let server = it.route.forward_auth.as_ref()?;
+            let ((stack, name), port) = (server.server(&it.stack), server.port);
+            let text = format!(
+                "route {} admits nobody, because forward-auth finds no service {name} with a route to port {port}",
+                it.route.url()
+            );
+            let remedy = "give that service a route to this port; write one of another stack as SERVICE@STACK";
+            (!reached.contains(&(&stack, &name, port))).then(|| Problem {
+                stack: it.stack.clone(),
+                service: it.service_name.clone(),
+                ..Kind::RouteAuth.error(&it.route.key(), text, remedy)
+            })
+        };
+        self.routes.iter().filter_map(missing).collect()
     }
 
     fn of_swarm(&self) -> Vec<Problem> {
@@ -73,8 +98,7 @@ impl Routing<'_> {
         if self.crosses_in_clear && self.routes.iter().any(is_decrypted) {
             let problem =
                 "HTTPS requests cross the ingress network between hosts without encryption";
-            let remedy = "unless the network between the hosts is trusted, remove all routes and published ports, run 'starling network rm ingress' \
-                and 'starling network create -d overlay --ingress --opt encrypted ingress', and add them again";
+            let remedy = "unless the network between the hosts is trusted, run 'starling swarm update --encrypt'";
             all.push(Kind::IngressUnencrypted.note(SWARM, problem, remedy));
         }
         all

@@ -63,6 +63,8 @@ pub(crate) struct Hello {
     pub(crate) drains: bool,
     /// The number of its requests in progress.
     pub(crate) requests: usize,
+    /// Whether a load balancer checks its health.
+    pub(crate) is_checked: bool,
 }
 
 /// Identifies an executable by its device, inode and modification time. Some file systems reuse inodes.

@@ -184,7 +184,7 @@ impl Run<'_> {
             Change::CreateCluster(_) | Change::UpdateCluster { .. } | Change::SetTokens { .. } => {
                 self.change_cluster(change)
             }
-            Change::SetUsers { .. } => self.change_cluster(change),
+            Change::SetUsers { .. } | Change::SetEncryption(_) => self.change_cluster(change),
             Change::SetTrust { .. } => self.change_cluster(change),
             Change::Backup(change) => self.change_backups(change),
             Change::Stack(change) => self.change_stack(change),

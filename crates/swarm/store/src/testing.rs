@@ -279,6 +279,7 @@ pub(crate) fn cluster() -> Change {
         volume_backups: Default::default(),
         receivers: Vec::new(),
         reboots: Default::default(),
+        encryption: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),

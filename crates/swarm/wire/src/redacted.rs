@@ -104,6 +104,12 @@ impl Debug for objects::AccountBinding {
     }
 }
 
+impl Debug for objects::ProviderToken {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.write_str("ProviderToken(…)")
+    }
+}
+
 impl Debug for objects::ReceiverAccess {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.write_str("ReceiverAccess(…)")

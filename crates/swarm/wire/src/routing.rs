@@ -110,14 +110,14 @@ messages! {
     RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate }
     CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at, ends_soon }
     RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint, acme_tokens, lists_tokens }
-    RoutedService = pb::RoutedService { id, name, routes, canaries, targets }
+    RoutedService = pb::RoutedService { id, name, stack, routes, canaries, targets }
     TaskTargets = pb::TaskTargets { tasks, targets }
-    Target = pb::Target { port, h2c }
+    Target = pb::Target { port, h2c, tls }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
     HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation, finishes, only_probes }
     ProbedAddress = pb::ProbedAddress { address: ADDRESS, owner }
-    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed, failing_routes }
-    RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault }
+    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed, failing_routes, encryption, spare_works, silent, blocked }
+    RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault, is_out_of_service }
     Backends = pb::Backends { service, tasks }
     Egress = pb::Egress { device, source: ADDRESS }
     RouteCounters = pb::RouteCounters { service, route, responses, latency, latency_micros }
@@ -133,7 +133,7 @@ oneof! {
     RoutingWrite = pb::routing_write::Write;
     messages { MoveAddress = MoveAddress(pb::MoveAddress) { address: ADDRESS, to } }
     values {
-        AddAddress.0 = AddAddress, RemoveAddress.0 = RemoveAddress: ADDRESS, Renew.0 = Renew,
+        AddAddress.0 = AddAddress, RemoveAddress.0 = RemoveAddress: ADDRESS, Renew.0 = Renew, Provider.0 = Provider,
         Certificate.0 = Certificate,
     }
     units { Resume = Resume(Nothing {}) }
@@ -144,12 +144,13 @@ oneof! {
     values {
         Router.0 = Router, Service.0 = Service, Certificate.0 = Certificate, Secret.0 = Secret, Address.0 = Address,
     }
+    units { Drained = Drained(Nothing {}) }
 }
 
 oneof! {
     RoutingKey = pb::routing_key::Key;
     values { Service.0 = Service, Certificate.0 = Certificate, Secret.0 = Secret, Address.0 = Address: ADDRESS }
-    units { Router = Router(Nothing {}) }
+    units { Router = Router(Nothing {}), Drained = Drained(Nothing {}) }
 }
 
 impl Wire<pb::RoutingUpdate> for RoutingUpdate {

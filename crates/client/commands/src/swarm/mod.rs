@@ -4,6 +4,7 @@ mod address;
 mod backup;
 mod ca;
 mod doctor;
+mod encrypt;
 mod routing;
 mod token;
 mod unlock;
@@ -187,6 +188,9 @@ pub struct SpecFlags {
     /// Keep tasks on the hosts that have their volumes (default true in new swarms); false releases all claims
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub volume_claims: Option<bool>,
+    /// Encrypt all traffic of tasks between hosts (default true in a new swarm with a public address)
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    pub encrypt: Option<bool>,
     #[command(flatten)]
     routing: routing::RoutingFlags,
 }
@@ -208,6 +212,9 @@ impl SpecFlags {
             self.cert_expiry.unwrap_or(spec.ca_config.node_cert_expiry);
         if let Some(port) = self.api_port {
             spec.starling.get_or_insert_default().api_port = Change::Set(port);
+        }
+        if let Some(on) = self.encrypt {
+            spec.starling.get_or_insert_default().encrypt = Change::Set(on);
         }
         if let Some(on) = self.volume_claims {
             spec.starling.get_or_insert_default().volume_claims = Change::Set(on);
@@ -434,6 +441,7 @@ async fn init(session: &mut Session, args: &InitArgs) -> Result<()> {
     if args.autolock {
         unlock::print_key(session, false).await?;
     }
+    encrypt::after_init(session, &info.swarm, args.spec.encrypt)?;
     args.spec.routing.confirm(session).await
 }
 
@@ -482,7 +490,9 @@ async fn join(session: &mut Session, args: &JoinArgs) -> Result<()> {
         } else {
             "worker"
         }
-    ))
+    ))?;
+    encrypt::tell(session, info.swarm.starling.as_ref());
+    Ok(())
 }
 
 /// Awaits `work` unless the user interrupts. The daemon finishes the operation regardless, so the user is told that it
@@ -557,6 +567,9 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     session.console.line("Swarm updated.")?;
     if args.autolock == Some(!was_locked) {
         unlock::after_change(session, !was_locked).await?;
+    }
+    if let Some(on) = args.spec.encrypt {
+        encrypt::after_update(session, on).await?;
     }
     Ok(())
 }

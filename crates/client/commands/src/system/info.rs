@@ -215,6 +215,9 @@ fn cluster_lines(page: &mut Page, cluster: &ClusterInfo) {
     ] {
         page.unless_empty(2, heading, value.map_or("", String::as_str));
     }
+    if ours.encrypt.value() == Some(&true) {
+        page.line(2, "Encrypt Overlays", true);
+    }
     if let Some(pem) = ours.acme_ca.value() {
         page.line(
             2,

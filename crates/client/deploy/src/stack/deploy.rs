@@ -141,6 +141,7 @@ async fn prepare(
             .iter()
             .for_each(|warning| session.console.line_err(warning));
         let shown = trial::show(session, args, &survey, &plan, &outcomes).await;
+        super::traefik_labels::show(session, stack).await;
         return shown
             .and(trial::show_worse(session, args, whole.worse))
             .map(|()| None);

@@ -11,6 +11,7 @@ mod remove;
 mod secrets_and_configs;
 mod survey;
 mod switch;
+mod traefik_labels;
 mod trial;
 mod versions;
 mod write;

@@ -116,7 +116,26 @@ pub(crate) fn translate<'a>(
         }
         migrants.push(migrant);
     }
+    suggest_routes(&migrants, report);
     Ok(migrants)
+}
+
+/// Only reports the routes: the copies keep their labels, so that Traefik still serves them after the switch.
+fn suggest_routes(migrants: &[Migrant<'_>], report: &mut Report) {
+    let services = Vec::from_iter(migrants.iter().map(|migrant| {
+        let networks = migrant.spec.task_template.networks.iter();
+        traefik::Service {
+            name: &migrant.spec.name,
+            labels: &migrant.spec.labels,
+            aliases: networks.flat_map(|it| &it.aliases).collect(),
+        }
+    }));
+    let translations = traefik::translate(&services);
+    for migrant in migrants.iter().filter(|it| it.is_open()) {
+        if let Some(found) = translations.get(migrant.spec.name.as_str()) {
+            report.add(Level::Note, &migrant.object(), found.text("    "));
+        }
+    }
 }
 
 fn state(ours: Option<&Service>) -> State<'_> {

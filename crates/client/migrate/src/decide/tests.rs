@@ -629,3 +629,23 @@ fn a_service_that_depends_on_the_default_runtime_is_a_problem() {
         assert_eq!(text, "");
     }
 }
+
+#[test]
+fn traefik_s_labels_are_noted_as_routes_with_the_middlewares_of_other_services() {
+    let mut swarms = swarms()
+        .with_service("web", 1, "data")
+        .with_service("proxy", 1, "acme");
+    swarms.source.services[0].spec.labels = of(json!({
+        "traefik.http.routers.web.rule": "Host(`example.com`)",
+        "traefik.http.routers.web.middlewares": "gzip",
+        "traefik.http.services.web.loadbalancer.server.port": "80",
+    }));
+    swarms.source.services[1].spec.labels = of(json!({
+        "traefik.http.middlewares.gzip.compress": "true",
+    }));
+    let mut report = Report::default();
+    services::translate(&swarms, &["web".to_owned()], &mut report).unwrap();
+    let route = "\n    starling.route: https://example.com,port=80,compress\n";
+    assert!(report.text().contains(route), "{}", report.text());
+    assert!(!report.holds_back("service web"));
+}

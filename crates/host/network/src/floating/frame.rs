@@ -82,7 +82,7 @@ fn multicast(mac: Mac, from: Ipv6Addr, group: Ipv6Addr, mut message: Vec<u8>) ->
 }
 
 /// The frame that asks who has an address, without claiming it (RFC 5227, 2.1.1 and RFC 4862, 5.4.2).
-pub(super) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
+pub(crate) fn probe(mac: Mac, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(own) => {
             let mut frame = arp(mac, own, (REQUEST, [0; 6]), &[]);

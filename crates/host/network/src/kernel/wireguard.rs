@@ -48,8 +48,8 @@ const AT_ONCE: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer {
     pub(crate) key: Key,
-    /// Its underlay address and port.
-    pub(crate) outside: SocketAddr,
+    /// Its underlay address and port. `None` keeps those that the kernel has learned, which differ behind NAT.
+    pub(crate) outside: Option<SocketAddr>,
     /// Its address in the tunnel.
     pub(crate) inside: IpAddr,
 }
@@ -111,11 +111,6 @@ fn set(device: u32, secret: &Key, port: u16, peers: &[Peer]) -> io::Result<()> {
 
 impl Peer {
     fn attributes(&self) -> Attributes {
-        let endpoint = socket2::SockAddr::from(self.outside);
-        // SAFETY: the library gives the length of what it points to.
-        let endpoint = unsafe {
-            std::slice::from_raw_parts(endpoint.as_ptr().cast::<u8>(), endpoint.len() as usize)
-        };
         let (family, address, length) = match self.inside {
             IpAddr::V4(inside) => (libc::AF_INET, inside.octets().to_vec(), 32),
             IpAddr::V6(inside) => (libc::AF_INET6, inside.octets().to_vec(), 128),
@@ -124,11 +119,19 @@ impl Peer {
             .bytes(FAMILY, &(family as u16).to_ne_bytes())
             .bytes(ADDRESS, &address)
             .bytes(PREFIX_LENGTH, &[length]);
-        Attributes::new()
+        let peer = Attributes::new()
             .bytes(PUBLIC_KEY, &self.key)
             .bytes(FLAGS, &REPLACE_ADDRESSES.to_ne_bytes())
-            .bytes(ENDPOINT, endpoint)
-            .nested(ADDRESSES, Attributes::new().nested(0, address))
+            .nested(ADDRESSES, Attributes::new().nested(0, address));
+        let Some(outside) = self.outside else {
+            return peer;
+        };
+        let endpoint = socket2::SockAddr::from(outside);
+        // SAFETY: the library gives the length of what it points to.
+        let endpoint = unsafe {
+            std::slice::from_raw_parts(endpoint.as_ptr().cast::<u8>(), endpoint.len() as usize)
+        };
+        peer.bytes(ENDPOINT, endpoint)
     }
 }
 

@@ -18,6 +18,8 @@ const DNS_PORT: u16 = 53;
 pub(crate) struct Overlay {
     pub(crate) names: Arc<Names>,
     pub(crate) services: Balanced,
+    /// It decides the MTU.
+    pub(crate) stage: model::encryption::Encryption,
 }
 
 /// A container's resolver, and the nftables table that redirects queries to it.
@@ -245,6 +247,15 @@ impl LocalNetworks {
                 continue;
             }
             note(self.serve_names(&mut state, container).await);
+            for endpoint in place.endpoints() {
+                let [was, is] =
+                    [&old, &state.overlays].map(|it| Some(it.get(&endpoint.network_id)?.stage));
+                if was != is
+                    && let Ok(sandbox) = state.sandbox(container)
+                {
+                    note(self.fit_mtu(endpoint, &sandbox.namespace).await);
+                }
+            }
             let gone: Vec<IpAddr> = place
                 .endpoints()
                 .filter_map(|e| gone.get(e.network_id.as_str()))

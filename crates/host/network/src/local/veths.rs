@@ -158,6 +158,23 @@ impl LocalNetworks {
         Ok(links.wait_until_running(&name).await?)
     }
 
+    /// Gives an endpoint on an overlay network the present MTU of its bridge.
+    pub(super) async fn fit_mtu(&self, endpoint: &Endpoint, inside: &Namespace) -> Result<()> {
+        let bridge = crate::plane::overlay_bridge(&endpoint.network_id.as_str().into());
+        if let (Some(bridge), Some(end)) = (
+            self.device(&bridge).await?,
+            self.device(&endpoint.veth_name()).await?,
+        ) && end.mtu != bridge.mtu
+        {
+            let links = Links::open(inside).await?;
+            links
+                .set_mtu(&links.named(&endpoint.device).await?, bridge.mtu)
+                .await?;
+            self.0.links.set_mtu(&end, bridge.mtu).await?;
+        }
+        Ok(())
+    }
+
     /// Disables the bridge ports of exited containers that had one of this endpoint's addresses.
     pub(super) async fn displace(&self, state: &mut State, new: &Endpoint) {
         let clashes = |old: &mut Endpoint| {

@@ -158,7 +158,11 @@ impl Access {
             return None;
         }
         // Encrypted networks have a port of their own, which only their tunnels reach.
-        let plain = || self.all().filter(|network| !network.spec.is_encrypted());
+        let plain = || {
+            self.all().filter(|network| {
+                !network.spec.is_encrypted() || network.spec.stage().is_switching()
+            })
+        };
         let ours = plain().filter(|network| is_ours(&network.id));
         Some(Senders {
             port: plain().next()?.data_port,

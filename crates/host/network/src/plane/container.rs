@@ -13,7 +13,7 @@ use crate::nft::{ContainerRules, Filter, Ingress, Mesh, Overlap};
 use ipnet::IpNet;
 use model::{NetworkId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ struct ContainerVeth<'a> {
     inside: String,
     mac: Mac,
     addresses: Vec<IpNet>,
-    gateway: Option<Ipv4Addr>,
+    gateway: Option<Outside>,
     /// Whether its bridge port is isolated from those of other containers.
     isolated: bool,
 }
@@ -335,8 +335,14 @@ impl Container {
             (bridge, attachment.addresses.clone(), None)
         });
         let outside = self.record.outside.zip(outside).map(|(address, outside)| {
-            let gateway = Some(outside.gateway());
-            (outside::BRIDGE.to_owned(), vec![address.into()], gateway)
+            let addresses = [address.into()]
+                .into_iter()
+                .chain(outside.v6(address.addr()));
+            (
+                outside::BRIDGE.to_owned(),
+                addresses.collect(),
+                Some(*outside),
+            )
         });
         let veths = networks.chain(outside).enumerate();
         let veths = veths.filter_map(|(number, (bridge, addresses, gateway))| {
@@ -486,7 +492,11 @@ async fn configure(namespace: &Namespace, veths: &[ContainerVeth<'_>]) -> Result
             links.add_address(&link, *address).await?;
         }
         links.bring_up(&link).await?;
-        if let Some(gateway) = veth.gateway {
+        if let Some(outside) = veth.gateway {
+            let gateway = outside.gateway();
+            if let Some(gateway) = outside.v6(gateway) {
+                links.route_all(&link, gateway.addr()).await?;
+            }
             let mtu = smallest.unwrap_or(veth.bridge.mtu);
             links.add_default_route(&link, gateway, mtu).await?;
         }

@@ -12,6 +12,7 @@ use crate::kernel::{
 use crate::{Bag, Shards};
 use futures_util::future::try_join_all;
 use model::NetworkId;
+use model::encryption::Encryption;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::IpAddr;
@@ -149,13 +150,13 @@ pub(crate) struct Attached<'a> {
 }
 
 /// Creates missing devices, updates those that differ and removes unused ones. A failing network does not block the
-/// others; the first failure is returned. `tunnels` returns the plain or the encrypted tunnels. `written` has the task
+/// others; the first failure is returned. `ends` returns the plain or the encrypted tunnels. `written` has the task
 /// locations last written, unless something else may have changed them.
 pub(crate) async fn follow(
     links: &Links,
     host: &Namespace,
     plan: &HostPlan,
-    mut tunnels: impl FnMut(bool) -> Result<Tunnels, PlaneError>,
+    mut ends: impl FnMut(bool) -> Result<Tunnels, PlaneError>,
     attached: &Attached<'_>,
     written: &mut Option<Tables>,
     failed: &mut Failed,
@@ -169,6 +170,14 @@ pub(crate) async fn follow(
     };
     remove_unused(links, &all, plan, &attached.networks, &mut note).await;
     let mut want = Tables::default();
+    // Packets must fit both kinds of tunnels from the first stage on, and without fragments.
+    let mut encrypted_mtu = None;
+    if plan.secure.is_some()
+        && let Ok(plain) = ends(false)
+        && let Ok(underlay) = underlay_mtu(links, &all, plain).await
+    {
+        encrypted_mtu = Some(underlay.saturating_sub(crate::secure::OVERHEAD + OVERHEAD_V6));
+    }
     for encrypted in [false, true] {
         let networks = plan.networks.iter();
         let networks = networks.filter(|(_, segment)| segment.encrypted == encrypted);
@@ -176,7 +185,7 @@ pub(crate) async fn follow(
         if networks.is_empty() {
             continue;
         }
-        let found = match tunnels(encrypted) {
+        let found = match ends(encrypted) {
             Ok(tunnels) => underlay_mtu(links, &all, tunnels)
                 .await
                 .map(|mtu| (tunnels, mtu)),
@@ -190,12 +199,18 @@ pub(crate) async fn follow(
                 continue;
             }
         };
-        let mtu = inner_mtu(underlay, tunnels);
         for (network, segment) in networks {
+            let mtu = match segment.stage {
+                Encryption::Off => None,
+                _ => encrypted_mtu,
+            }
+            .unwrap_or(inner_mtu(underlay, tunnels));
             // Packets larger than the tunnel's MTU would be lost.
             let mut mtu = segment.mtu.map_or(mtu, |asked| asked.min(mtu));
             // The kernel fragments packets that are too large for the underlay, but not over IPv6.
-            if segment.has_v6 && (tunnels.address.is_ipv4() || encrypted) {
+            if segment.has_v6
+                && (tunnels.address.is_ipv4() || encrypted || segment.stage.is_switching())
+            {
                 mtu = mtu.max(LEAST_OF_V6);
             }
             let devices = match devices(links, &all, network, segment, tunnels, mtu).await {
@@ -218,8 +233,24 @@ pub(crate) async fn follow(
                 note(error);
                 None
             });
+            let spare = async {
+                let Some((name, port)) = segment.spare(network) else {
+                    return Ok(None);
+                };
+                let wanted = Vxlan {
+                    name: &name,
+                    vni: segment.vni,
+                    local: ends(!encrypted)?.address,
+                    port,
+                    mtu,
+                };
+                Ok(Some(
+                    vxlan(links, &all, &wanted, &devices.bridge, true).await?,
+                ))
+            };
+            let spare = spare.await.map_err(&mut note).ok().flatten();
             let table = Table::new(
-                (devices.bridge.index, devices.tunnel),
+                (devices.bridge.index, devices.tunnel, spare),
                 host_endpoint,
                 segment,
                 &attached.macs,
@@ -248,12 +279,26 @@ async fn remove_unused(
     let wanted: BTreeSet<String> = wanted
         .map(|network| plan::short(network.as_str()))
         .collect();
+    let planned = BTreeMap::from_iter(
+        plan.networks
+            .iter()
+            .map(|it| (plan::short(it.0.as_str()), it)),
+    );
     let stray = |link: &&Link| {
         let of = match &link.kind {
             Kind::Bridge if link.mac.is_some_and(Mac::is_bridge) => {
                 link.name.strip_prefix(plan::BRIDGE)
             }
-            Kind::Vxlan { .. } => link.name.strip_prefix(plan::TUNNEL),
+            Kind::Vxlan { .. } => {
+                let of = [plan::TUNNEL, plan::ENCRYPTED_TUNNEL]
+                    .into_iter()
+                    .find_map(|it| link.name.strip_prefix(it));
+                if let Some((id, segment)) = of.and_then(|it| planned.get(it)) {
+                    return link.name != segment.tunnel(id)
+                        && segment.spare(id).is_none_or(|it| it.0 != link.name);
+                }
+                of
+            }
             // Host endpoints have MAC addresses like containers do; third-party devices do not.
             Kind::Veth if link.mac.is_some_and(Mac::is_endpoint) => {
                 link.name.strip_prefix(plan::HOST_ENDPOINT)
@@ -298,48 +343,64 @@ async fn devices(
     if bridge.group != LAYER2_GROUP {
         links.make_layer2(&bridge).await?;
     }
-    let name = plan::tunnel(network);
-    let kind = Kind::Vxlan {
+    let wanted = Vxlan {
+        name: &segment.tunnel(network),
         vni: segment.vni,
-        local: Some(tunnels.address),
+        local: tunnels.address,
         port: segment.port,
+        mtu,
     };
-    let tunnel = match all.get(&name) {
-        Some(tunnel) if tunnel.kind == kind => tunnel.clone(),
-        other => {
-            if let Some(other) = other {
-                links.delete(other).await?;
-            }
-            let vxlan = Vxlan {
-                name: &name,
-                vni: segment.vni,
-                local: tunnels.address,
-                port: segment.port,
-                mtu,
-            };
-            links.make_vxlan(&vxlan, bridge.index).await?;
-            links.named(&name).await?
-        }
-    };
-    if tunnel.bridge != Some(bridge.index) {
-        links.set_bridge(&tunnel, bridge.index).await?;
-    }
-    for link in [&tunnel, &bridge] {
-        if link.mtu != mtu {
-            links.set_mtu(link, mtu).await?;
-        }
-    }
-    if !tunnel.up || tunnel.bridge != Some(bridge.index) {
-        links.disable_flooding(&tunnel).await?;
-        links.bring_up_silently(&tunnel).await?;
+    let tunnel = vxlan(links, all, &wanted, &bridge, segment.spare_port.is_some()).await?;
+    if bridge.mtu != mtu {
+        links.set_mtu(&bridge, mtu).await?;
     }
     if !bridge.up {
         links.bring_up_silently(&bridge).await?;
     }
     Ok(Devices {
         bridge: Link { mtu, ..bridge },
-        tunnel: tunnel.index,
+        tunnel,
     })
+}
+
+/// Makes a VXLAN device a port of `bridge`, and returns its index.
+async fn vxlan(
+    links: &Links,
+    all: &BTreeMap<String, Link>,
+    wanted: &Vxlan<'_>,
+    bridge: &Link,
+    is_one_of_two: bool,
+) -> Result<u32, KernelError> {
+    let kind = Kind::Vxlan {
+        vni: wanted.vni,
+        local: Some(wanted.local),
+        port: wanted.port,
+    };
+    let tunnel = match all.get(wanted.name) {
+        Some(tunnel) if tunnel.kind == kind => tunnel.clone(),
+        other => {
+            if let Some(other) = other {
+                links.delete(other).await?;
+            }
+            links.make_vxlan(wanted, bridge.index).await?;
+            links.named(wanted.name).await?
+        }
+    };
+    if tunnel.bridge != Some(bridge.index) {
+        links.set_bridge(&tunnel, bridge.index).await?;
+    }
+    if tunnel.mtu != wanted.mtu {
+        links.set_mtu(&tunnel, wanted.mtu).await?;
+    }
+    // A frame for a task that has moved would otherwise circle between two hosts.
+    if is_one_of_two && !tunnel.isolated {
+        links.isolate_port(&tunnel).await?;
+    }
+    if !tunnel.up || tunnel.bridge != Some(bridge.index) {
+        links.disable_flooding(&tunnel).await?;
+        links.bring_up_silently(&tunnel).await?;
+    }
+    Ok(tunnel.index)
 }
 
 /// The locations of remote tasks, for all networks.
@@ -349,6 +410,7 @@ pub(crate) struct Tables(BTreeMap<NetworkId, Table>);
 struct Table {
     bridge: u32,
     tunnel: u32,
+    spare: Option<u32>,
     remote: Shards<Mac, Remote>,
     /// The host endpoint's device, and the tasks to which the host has routes through it.
     host_endpoint: Option<Link>,
@@ -357,7 +419,7 @@ struct Table {
 
 impl Table {
     fn new(
-        (bridge, tunnel): (u32, u32),
+        (bridge, tunnel, spare): (u32, u32, Option<u32>),
         host_endpoint: Option<Link>,
         segment: &Segment,
         attached: &BTreeSet<Mac>,
@@ -367,6 +429,7 @@ impl Table {
         Table {
             bridge,
             tunnel,
+            spare,
             remote,
             host_endpoint,
             targets: segment.targets.clone(),
@@ -422,7 +485,7 @@ impl Tables {
         let new = self.0.iter().filter_map(|(network, old)| {
             let segment = plan.networks.get(network)?;
             let new = Table::new(
-                (old.bridge, old.tunnel),
+                (old.bridge, old.tunnel, old.spare),
                 old.host_endpoint.clone(),
                 segment,
                 attached,
@@ -442,7 +505,13 @@ impl Tables {
             table.route(links, last).await?;
         }
         let (mut old, mut new) = (Entries::default(), Entries::default());
-        match last {
+        // The devices of a switch keep their entries while they change their roles.
+        let has_spares = |last: &Tables| {
+            self.0
+                .iter()
+                .all(|(id, it)| last.0.get(id).is_none_or(|last| last.spare == it.spare))
+        };
+        match last.filter(has_spares) {
             Some(last) => {
                 let none = Shards::default();
                 for (network, table) in &self.0 {
@@ -458,7 +527,10 @@ impl Tables {
                 }
             }
             None => {
-                let devices = self.0.values().flat_map(|t| [t.bridge, t.tunnel]);
+                let devices = self
+                    .0
+                    .values()
+                    .flat_map(|t| [t.bridge, t.tunnel].into_iter().chain(t.spare));
                 let devices: BTreeSet<u32> = devices.collect();
                 let neighbours = links.neighbours().await?.into_iter();
                 old.neighbours = neighbours.filter(|n| devices.contains(&n.device)).collect();
@@ -501,6 +573,9 @@ impl Entries {
         let device = table.tunnel;
         let forwarding = [None, Some(remote.host)].map(|host| Forwarding { device, mac, host });
         self.forwarding.extend(forwarding);
+        if let (Some(device), host @ Some(_)) = (table.spare, remote.spare_host) {
+            self.forwarding.insert(Forwarding { device, mac, host });
+        }
     }
 }
 

@@ -34,6 +34,13 @@ pub(crate) async fn follow(
             there_is.any(|a| a.device == there.index && a.address == wanted)
         });
         if there.mac == mac && there.up && plugged && addressed {
+            for link in port
+                .into_iter()
+                .chain([there])
+                .filter(|it| it.mtu != bridge.mtu)
+            {
+                links.set_mtu(link, bridge.mtu).await?;
+            }
             // Versions up to 0.3 set no group.
             if there.group != HOST_ENDPOINT_GROUP {
                 links.set_group(there, HOST_ENDPOINT_GROUP).await?;

@@ -4,17 +4,21 @@ use super::PlaneError;
 use crate::kernel::{Link, Links, Mac, Namespace, sysctl};
 use ipnet::{IpNet, Ipv4Net};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(crate) const BRIDGE: &str = "starling0";
 /// Larger packets would be fragmented somewhere outside the host.
 const LARGEST_PACKET: u32 = 1500;
+/// The unique local /64 of the bridge. An address in it ends with its IPv4 address.
+const SUBNET_V6: u128 = 0xfd53_7472_6c01 << 80;
 
 /// The bridge's subnet, and the address last allocated from it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outside {
     pub(crate) subnet: Ipv4Net,
     last: Ipv4Addr,
+    /// Whether the host reaches the outside only by IPv6, so that containers need that too.
+    has_v6: bool,
 }
 
 impl Outside {
@@ -24,12 +28,19 @@ impl Outside {
         Outside {
             subnet,
             last: gateway(subnet),
+            has_v6: false,
         }
     }
 
     /// The bridge's address.
     pub(crate) fn gateway(&self) -> Ipv4Addr {
         gateway(self.subnet)
+    }
+
+    /// The IPv6 address that goes with an address on the bridge, if that has IPv6.
+    pub(crate) fn v6(&self, address: Ipv4Addr) -> Option<IpNet> {
+        let address = Ipv6Addr::from(SUBNET_V6 | u128::from(address.to_bits()));
+        self.has_v6.then(|| IpNet::new_assert(address.into(), 64))
     }
 
     /// Allocates addresses round-robin, so that a container does not get packets meant for one that has just exited.
@@ -48,7 +59,7 @@ impl Outside {
 
     /// Creates the bridge if it is missing.
     pub(crate) async fn follow(
-        &self,
+        &mut self,
         links: &Links,
         host: &Namespace,
         all: &BTreeMap<String, Link>,
@@ -80,6 +91,24 @@ impl Outside {
         if !bridge.up {
             host.run(|| sysctl::enable_route_localnet(BRIDGE)).await??;
             links.bring_up_silently(&bridge).await?;
+        }
+        // Forwarding IPv6 is a setting of the whole host, so others are left without it.
+        self.has_v6 = self.has_v6
+            || (sysctl::has_v6()
+                && links.default_device(false).await?.is_some()
+                && links.default_device(true).await?.is_none());
+        if let Some(own) = self.v6(self.gateway())
+            && !addresses.iter().any(|it| it.address == own)
+        {
+            host.run(|| sysctl::forward_v6().and_then(|()| sysctl::allow_v6(BRIDGE)))
+                .await??;
+            // The host sends neighbour solicitations from the first when it forwards packets.
+            let link_local = bridge
+                .mac
+                .map(|it| IpNet::new_assert(it.link_local().into(), 64));
+            for address in link_local.into_iter().chain([own]) {
+                links.add_address(&bridge, address).await?;
+            }
         }
         links.pin_filtering(&bridge).await?;
         Ok(())

@@ -7,6 +7,7 @@ use crate::nft::Balanced;
 use crate::secure::Peers;
 use crate::{Bag, Shards};
 use ipnet::IpNet;
+use model::encryption::Encryption;
 use model::{NetworkId, ServiceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -39,6 +40,10 @@ pub(crate) struct Segment {
     pub(crate) vni: u32,
     /// Whether its packets use the encrypted tunnels.
     pub(crate) encrypted: bool,
+    /// How far the swarm's encryption has changed it.
+    pub(crate) stage: Encryption,
+    /// The UDP port of its spare VXLAN device, which only receives, while the encryption is switched.
+    pub(crate) spare_port: Option<u16>,
     /// The UDP port on which other hosts receive its packets.
     pub(crate) port: u16,
     /// The configured MTU, if any.
@@ -67,6 +72,8 @@ pub(crate) struct Segment {
 pub(crate) struct Remote {
     pub(crate) addresses: Vec<IpAddr>,
     pub(crate) host: IpAddr,
+    /// Its host in the spare tunnels.
+    pub(crate) spare_host: Option<IpAddr>,
 }
 
 /// The bridge of a network.
@@ -96,6 +103,8 @@ const HOST_ENDPOINT_PORT: &str = "sp";
 pub(crate) const BRIDGE: &str = "sb";
 /// The name prefix of VXLAN devices.
 pub(crate) const TUNNEL: &str = "sv";
+/// That of those which the swarm encrypts. Both exist during a switch.
+pub(crate) const ENCRYPTED_TUNNEL: &str = "sw";
 
 /// The part of an ID that is used in device names.
 pub(crate) fn short(id: &str) -> String {
@@ -103,6 +112,23 @@ pub(crate) fn short(id: &str) -> String {
 }
 
 impl Segment {
+    fn device(&self, network: &NetworkId, encrypted: bool) -> String {
+        match encrypted && self.stage != Encryption::Off {
+            true => format!("{ENCRYPTED_TUNNEL}{}", short(network.as_str())),
+            false => tunnel(network),
+        }
+    }
+
+    /// The name of the VXLAN device that sends.
+    pub(crate) fn tunnel(&self, network: &NetworkId) -> String {
+        self.device(network, self.encrypted)
+    }
+
+    /// The name and the port of the spare one.
+    pub(crate) fn spare(&self, network: &NetworkId) -> Option<(String, u16)> {
+        Some((self.device(network, !self.encrypted), self.spare_port?))
+    }
+
     /// Whether tasks on this network see the addresses of the clients that this host forwards.
     pub(crate) fn shows_clients(&self) -> bool {
         let mut own = self.host_endpoint.iter().map(IpNet::addr);
@@ -123,6 +149,7 @@ impl HostPlan {
             (
                 s.vni,
                 s.encrypted,
+                s.stage,
                 s.port,
                 s.mtu,
                 s.has_v6,

@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Offsets from the plain VXLAN port: to the port of encrypted tunnels, and to the VXLAN port inside them.
-const SECURE: u16 = 1;
+pub(super) const SECURE: u16 = 1;
 const INSIDE: u16 = 2;
 /// The kernel searches a container's return routes linearly, at a few nanoseconds each. Tasks see the clients of this
 /// many hosts; connections through any further host have that host's address.
@@ -75,6 +75,22 @@ impl Planner {
 
     pub(crate) fn plan(&self) -> &HostPlan {
         &self.plan
+    }
+
+    /// The hosts' own members of a network.
+    pub(super) fn hosts<'a>(&'a self, id: &'a NetworkId) -> impl Iterator<Item = &'a MemberFact> {
+        let tasks = self
+            .networks
+            .get(id)
+            .and_then(|it| it.tasks.get(HOSTS))
+            .into_iter()
+            .flatten();
+        tasks.filter_map(|task| {
+            match self.facts.get(&FactKey::Member(id.clone(), task.clone()))? {
+                Fact::Member(member) => Some(&**member),
+                _ => None,
+            }
+        })
     }
 
     /// Subnets of all networks.
@@ -286,14 +302,17 @@ fn as_service(fact: &Fact) -> Option<&ServiceFact> {
 
 /// A segment without members or services.
 fn empty(network: &Network) -> Segment {
-    let encrypted = network.spec.is_encrypted();
+    let (encrypted, stage) = (network.spec.is_encrypted(), network.spec.stage());
+    let port = |encrypted| network.data_port + if encrypted { INSIDE } else { 0 };
     Segment {
         vni: network.vni,
         encrypted,
-        port: network.data_port + if encrypted { INSIDE } else { 0 },
+        stage,
+        port: port(encrypted),
+        spare_port: stage.is_switching().then(|| port(!encrypted)),
         mtu: network.spec.mtu(),
         has_v6: network.subnets.iter().any(|s| s.net.addr().is_ipv6()),
-        secure: encrypted.then(|| SecurePlan {
+        secure: (encrypted || stage.is_switching()).then(|| SecurePlan {
             port: network.data_port + SECURE,
             inside: network.data_port + INSIDE,
             peers: Peers::new(),

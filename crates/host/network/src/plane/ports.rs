@@ -84,7 +84,7 @@ pub(crate) fn host_rules(
                 continue;
             };
             near.add(SocketAddr::new((*own).into(), opening.target));
-            // The gateway bridge has no IPv6.
+            // The gateway bridge takes no clients with IPv6.
             for address in addresses.iter().filter(|address| address.is_ipv4()) {
                 far.remove(&SocketAddr::new(*address, opening.target));
             }
@@ -114,7 +114,11 @@ pub(crate) fn host_rules(
             device: outside::BRIDGE.to_owned(),
         }));
     }
-    let outside = outside.map(|outside| (outside::BRIDGE.to_owned(), outside.subnet.into()));
+    let subnets = outside.into_iter().flat_map(|it| {
+        [it.subnet.into()]
+            .into_iter()
+            .chain(it.v6(Ipv4Addr::UNSPECIFIED))
+    });
     let host_endpoints = plan
         .networks
         .iter()
@@ -135,7 +139,7 @@ pub(crate) fn host_rules(
                 shows_clients: segment.shows_clients(),
             })
             .collect(),
-        outside: outside.into_iter().collect(),
+        outside: subnets.map(|it| (outside::BRIDGE.to_owned(), it)).collect(),
         published,
         sealed: plan
             .secure

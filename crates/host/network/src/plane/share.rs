@@ -221,13 +221,20 @@ impl Change {
 
 fn remote(network: &Network, task: &MemberFact, here: &NodeId) -> Option<(Mac, Remote)> {
     // A host without a key is unreachable: never fall back to plain text.
-    let host = match network.spec.is_encrypted() {
-        true => task.tunnel_key.as_ref().map(address_of)?,
-        false => task.host,
+    let host = |encrypted| match encrypted {
+        true => task.tunnel_key.as_ref().map(address_of),
+        false => Some(task.host),
     };
+    let encrypted = network.spec.is_encrypted();
     let remote = Remote {
         addresses: task.addresses.clone(),
-        host,
+        host: host(encrypted)?,
+        spare_host: network
+            .spec
+            .stage()
+            .is_switching()
+            .then(|| host(!encrypted))
+            .flatten(),
     };
     let mac = Mac::of_endpoint(&task.addresses)?;
     (task.node != *here).then_some((mac, remote))

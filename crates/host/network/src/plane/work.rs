@@ -10,6 +10,7 @@ use super::plan::{self, HostPlan};
 use super::planner::Planner;
 use super::ports::{PublishedPort, host_rules, opened_udp};
 use super::problems::{Failed, Problems, Topic};
+use super::reach::Targets;
 use super::record::{self, Record};
 use super::relays::Relays;
 use super::reserved::Reserved;
@@ -60,6 +61,9 @@ pub(super) struct Shared {
     /// This host's local networks.
     pub(super) local: OnceLock<LocalNetworks>,
     pub(super) problems: Problems,
+    /// Whom this host probes, and what it has found; nothing before the first facts.
+    pub(super) targets: watch::Sender<Option<Targets>>,
+    pub(super) reach: watch::Sender<Option<model::encryption::Reach>>,
     /// The address by which other nodes know this one, if it is a local address that differs from the settings.
     known_as: watch::Sender<Option<IpAddr>>,
 }
@@ -135,7 +139,14 @@ impl State {
         let networks = self.plan.iter().flat_map(|plan| &plan.networks);
         let overlays = networks.map(|(id, segment)| {
             let (names, services) = (Arc::clone(&segment.names), segment.services.clone());
-            (id.to_string(), Overlay { names, services })
+            (
+                id.to_string(),
+                Overlay {
+                    names,
+                    services,
+                    stage: segment.stage,
+                },
+            )
         });
         overlays.collect()
     }
@@ -149,6 +160,10 @@ impl State {
             device: plan::host_endpoint(network),
             source: Some(source.addr()),
         })
+    }
+
+    pub(super) fn targets(&self) -> Option<Targets> {
+        Targets::of(self.planner.as_ref()?, self.access.ingress()?)
     }
 
     /// Whether facts have arrived from the leader.
@@ -235,6 +250,8 @@ impl Shared {
             repairs: watch::Sender::new(0),
             local: OnceLock::new(),
             problems: Problems::default(),
+            targets: watch::Sender::default(),
+            reach: watch::Sender::default(),
             known_as: watch::Sender::new(None),
         })
     }
@@ -314,7 +331,7 @@ impl Shared {
             false => Ok(()),
         };
         let mut result = sealed.and(self.follow_networks(state).await);
-        if let Some(outside) = &state.outside {
+        if let Some(outside) = &mut state.outside {
             result = result.and(self.follow_outside(outside).await);
         }
         let all = self.links.known().await?;
@@ -381,10 +398,10 @@ impl Shared {
         let mut secure = Some(self.secure_tunnels(state, plan).await);
         let tunnels = |encrypted| match encrypted {
             false => self.tunnels(),
+            true if let Some(Ok(Some(tunnels))) = secure => Ok(tunnels),
             true => match secure.take() {
                 Some(Err(error)) => Err(PlaneError::Insecure(Box::new(error))),
-                Some(Ok(Some(tunnels))) => Ok(tunnels),
-                Some(Ok(None)) | None => Err(PlaneError::NoEncryption),
+                _ => Err(PlaneError::NoEncryption),
             },
         };
         host::follow(
@@ -451,7 +468,7 @@ impl Shared {
         })
     }
 
-    async fn follow_outside(&self, outside: &Outside) -> Result<(), PlaneError> {
+    async fn follow_outside(&self, outside: &mut Outside) -> Result<(), PlaneError> {
         let all = self.links.known().await?;
         // Without a route to the managers, there is no underlay to limit the MTU.
         let mtu = match self.tunnels() {
@@ -630,7 +647,7 @@ impl Shared {
             }
         };
         if state.outside.is_none() || bridge.is_empty() {
-            self.follow_outside(&outside).await?;
+            self.follow_outside(&mut outside).await?;
         }
         let containers = state.containers.values();
         let used: BTreeSet<_> = containers

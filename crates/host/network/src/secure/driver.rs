@@ -31,6 +31,9 @@ const HANDSHAKES: u64 = 200;
 struct Peer {
     key: [u8; 32],
     inside: IpAddr,
+    /// Where the leader says that it is.
+    named: SocketAddr,
+    /// Where its last authentic packet came from, which differs behind NAT.
     outside: SocketAddr,
     tunnel: Tunn,
 }
@@ -173,7 +176,9 @@ impl Tunnels {
                 .get(&key)
                 .and_then(|number| self.peers.get_mut(number))
             {
-                peer.outside = outside;
+                if peer.named != outside {
+                    (peer.named, peer.outside) = (outside, outside);
+                }
                 continue;
             }
             self.last_number += 1;
@@ -183,6 +188,7 @@ impl Tunnels {
             let peer = Peer {
                 key,
                 inside,
+                named: outside,
                 outside,
                 tunnel: Tunn::new(secret, theirs, None, None, number, Some(limiter)),
             };
@@ -251,9 +257,10 @@ impl Tunnels {
         };
         match peer.tunnel.decapsulate(Some(from.ip()), message, made) {
             TunnResult::WriteToNetwork(answer) => {
-                let _ = socket.try_send_to(answer, peer.outside);
+                let _ = socket.try_send_to(answer, from);
             }
             TunnResult::WriteToTunnelV6(packet, source) if peer.inside == source => {
+                peer.outside = from;
                 let _ = device.write(packet);
             }
             _ => {}

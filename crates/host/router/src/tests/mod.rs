@@ -1,7 +1,10 @@
 //! A router on loopback. The tests play both clients and tasks, mostly byte by byte.
 
+mod balancers;
 mod balancing;
+mod forward_auth;
 mod http2;
+mod limits;
 mod logins;
 mod options;
 mod panics;
@@ -9,4 +12,5 @@ mod requests;
 mod slow;
 mod support;
 mod targets;
+mod tls_tasks;
 mod updates;

@@ -344,3 +344,55 @@ async fn after_wrong_passwords_an_address_is_refused_even_with_a_remembered_one(
     let other = login("192.0.2.2", "ann:right");
     assert_eq!(router.ask(&other).await.status(), 200);
 }
+
+#[tokio::test]
+async fn a_prefix_is_rewritten_and_only_an_exact_path_is_redirected() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    router.serve(
+        &[
+            "http://a.test,rewrite=/app,redirect-exact=/:/start",
+            "http://a.test/api,rewrite=/v2",
+        ],
+        &[&task],
+    );
+    let moved = router.ask(&get("/?a", "")).await;
+    assert_eq!(
+        (moved.status(), &*moved.field("location")),
+        (307, "/start?a")
+    );
+    for (path, line) in [
+        ("/x?y", "GET /app/x?y "),
+        ("/api", "GET /v2 "),
+        ("/api/", "GET /v2/ "),
+    ] {
+        let seen = router.ask(&get(path, "")).await.echoed();
+        assert!(seen.head.starts_with(line), "{seen:?}");
+    }
+    assert_eq!(router.ask(&get("/%2e%2e/x", "")).await.status(), 400);
+}
+
+#[tokio::test]
+async fn hashes_of_openssl_passwd_apr1_are_checked() {
+    let (router, [task]) = (Router::new(), tasks());
+    task.echo();
+    router.secret(
+        "users",
+        "a:$apr1$r31abcde$SZEN.U5sWGGNcv9YsUrqI.\nb:$apr1$x$S2Cq4m4ezfr3iB/r5lBEY0",
+    );
+    router.serve(&["http://a.test,auth=users"], &[&task]);
+    for (login, status) in [
+        ("a:secret", 200),
+        ("a:secreT", 401),
+        ("a:", 401),
+        ("b:longer than one block of md5", 200),
+        ("c:longer than one block of md5", 401),
+    ] {
+        let field = format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(login));
+        assert_eq!(
+            router.ask(&get("/", &field)).await.status(),
+            status,
+            "{login}"
+        );
+    }
+}

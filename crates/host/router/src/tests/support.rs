@@ -198,6 +198,7 @@ pub(super) fn web(routes: &[&str], tasks: &[&Task], canaries: &[&Task]) -> Route
         .routing
         .put
         .push(RoutingItem::Service(Arc::new(RoutedService {
+            stack: String::new(),
             id: "web".into(),
             name: "web".into(),
             routes,

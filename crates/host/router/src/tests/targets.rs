@@ -36,7 +36,11 @@ async fn each_task_gets_requests_on_the_port_and_with_the_protocol_of_its_own_sp
     };
     let own = |task: &Task, port, h2c| TaskTargets {
         tasks: vec![task.id.as_str().into()],
-        targets: vec![Target { port, h2c }],
+        targets: vec![Target {
+            tls: false,
+            port,
+            h2c,
+        }],
     };
     Arc::make_mut(service).targets =
         vec![own(&old, old.address.port(), true), own(&without, 0, false)];

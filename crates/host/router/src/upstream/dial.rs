@@ -1,6 +1,7 @@
 //! Connects to tasks.
 
-use super::task::{Lease, Socket, Task};
+use super::socket::Socket;
+use super::task::{Lease, Task};
 use crate::page::Failure;
 use crate::service::Served;
 use crate::worker::Worker;
@@ -50,6 +51,25 @@ pub(crate) fn socket(egress: &Egress, to: SocketAddr) -> io::Result<TcpSocket> {
 pub(super) async fn dial(worker: &Worker, to: SocketAddr) -> io::Result<TcpStream> {
     let socket = socket(&worker.state.borrow().egress, to)?;
     timeout(worker.shared.limits.connect, socket.connect(to)).await?
+}
+
+async fn open(
+    worker: &Worker,
+    address: std::net::IpAddr,
+    target: model::route::Target,
+) -> io::Result<Socket> {
+    let mut socket = Socket::new(
+        dial(worker, SocketAddr::new(address, target.port)).await?,
+        target.port,
+    );
+    if target.tls {
+        timeout(
+            worker.shared.limits.handshake,
+            Box::pin(socket.encrypt(address)),
+        )
+        .await??;
+    }
+    Ok(socket)
 }
 
 /// Whether nothing answered. A refusal is an answer, and a local error says nothing about the task.
@@ -104,10 +124,7 @@ impl Search<'_> {
             if let Some(lease) = next {
                 self.tried.push(Rc::clone(&lease));
                 pending.push((
-                    Box::pin(dial(
-                        worker,
-                        SocketAddr::new(lease.address, served.target(&lease).port),
-                    )),
+                    Box::pin(open(worker, lease.address, served.target(&lease))),
                     lease,
                 ));
             }
@@ -126,7 +143,7 @@ impl Search<'_> {
             if let Some((index, result)) = ended.await {
                 let (_, lease) = pending.remove(index);
                 match result {
-                    Ok(stream) => {
+                    Ok(socket) => {
                         // Its node has seen no request on this connection, and would not wait for one before the stop.
                         if lease.is_retired()
                             && let Some(other) = self.next(Instant::now())
@@ -138,7 +155,7 @@ impl Search<'_> {
                             .iter()
                             .for_each(|(_, slower)| slower.avoid(limits.avoid));
                         self.tried.retain(|it| !Rc::ptr_eq(it, &lease));
-                        let socket = lease.adopt(stream, served.target(&lease).port);
+                        lease.adopt(&socket);
                         lease.watch(limits.silence);
                         return Ok((lease, socket));
                     }

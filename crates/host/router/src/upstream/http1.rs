@@ -2,7 +2,8 @@
 
 use super::login::Owner;
 use super::response::{self, Framing, ResponseHead};
-use super::task::{Lease, Socket};
+use super::socket::Socket;
+use super::task::Lease;
 use super::{Failed, Tunnel};
 use crate::body::{Content, Polled, Upload};
 use crate::exchange::Exchange;

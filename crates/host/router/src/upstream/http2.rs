@@ -3,7 +3,8 @@
 use super::Failed;
 use super::login::Owner;
 use super::replay::{Attempt, Replay};
-use super::task::{Lease, Socket};
+use super::socket::Socket;
+use super::task::Lease;
 use crate::body::{Content, Upload};
 use crate::limits::{BUFFER_BYTES, MAX_STREAMS, STREAM_WINDOW_BYTES};
 use crate::outbound::Head;

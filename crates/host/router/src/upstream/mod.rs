@@ -10,7 +10,9 @@ mod login;
 mod replay;
 mod response;
 mod silence;
+mod socket;
 mod task;
+pub(crate) mod tls;
 mod tunnel;
 
 pub(crate) use dial::socket;
@@ -27,8 +29,9 @@ use crate::page::Failure;
 use dial::Search;
 use http::Response;
 use login::Owner;
+use socket::Socket;
 use std::rc::Rc;
-use task::{Lease, Socket};
+use task::Lease;
 use tokio::time::Instant;
 
 /// How often one request is given to a connection.
@@ -58,6 +61,7 @@ pub(crate) async fn forward(
         message,
         first,
         h2c,
+        is_question,
     } = outbound;
     let client = exchange.client.clone();
     let limits = client.limits();
@@ -129,7 +133,9 @@ pub(crate) async fn forward(
         };
         match outcome {
             Ok(mut response) => {
-                exchange.answered_by(&task, search.sticky, response.headers_mut());
+                if !*is_question {
+                    exchange.answered_by(&task, search.sticky, response.headers_mut());
+                }
                 return Ok(response);
             }
             Err(Failed::Finally(failure)) => {

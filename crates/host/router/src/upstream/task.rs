@@ -7,14 +7,9 @@ use crate::worker::{self, Worker};
 use model::TaskId;
 use routes::balance::Load;
 use std::cell::{Cell, OnceCell, RefCell};
-use std::io;
 use std::net::{IpAddr, Shutdown, SocketAddr};
-use std::pin::Pin;
 use std::rc::{Rc, Weak};
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
 /// How long an unused connection is kept.
@@ -128,13 +123,12 @@ impl Task {
         });
     }
 
-    pub(super) fn adopt(&self, stream: TcpStream, port: u16) -> Socket {
-        let (open, mut sockets) = (Rc::new(Watched::new(stream)), self.sockets.borrow_mut());
+    pub(super) fn adopt(&self, socket: &super::Socket) {
+        let mut sockets = self.sockets.borrow_mut();
         if sockets.len() == sockets.capacity() {
             sockets.retain(|(_, it)| it.strong_count() > 0);
         }
-        sockets.push((port, Rc::downgrade(&open)));
-        Socket { open, port }
+        sockets.push((socket.port, socket.watched()));
     }
 
     pub(super) fn take_http1(
@@ -259,53 +253,5 @@ impl std::ops::Deref for Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         self.in_flight.set(self.in_flight.get() - 1);
-    }
-}
-
-/// A connection that its [`Task`] can end.
-pub(super) struct Socket {
-    open: Rc<Watched>,
-    pub(super) port: u16,
-}
-
-impl Socket {
-    /// Whether the task has neither closed it nor sent anything. This needs no system call unless epoll has reported it.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.open
-            .stream
-            .borrow()
-            .try_read(&mut [0])
-            .is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock)
-    }
-}
-
-impl AsyncRead for Socket {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.open.has_timed_out.get() {
-            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-        }
-        Pin::new(&mut *self.open.stream.borrow_mut()).poll_read(cx, buffer)
-    }
-}
-
-impl AsyncWrite for Socket {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *self.open.stream.borrow_mut()).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *self.open.stream.borrow_mut()).poll_shutdown(cx)
     }
 }

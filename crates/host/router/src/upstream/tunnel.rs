@@ -1,6 +1,7 @@
 //! Relays the bytes of a websocket or another protocol, after the task has answered 101.
 
-use super::task::{Lease, Socket};
+use super::socket::Socket;
+use super::task::Lease;
 use crate::client::ClientIo;
 use bytes::Bytes;
 use std::io;

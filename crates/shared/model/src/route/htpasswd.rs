@@ -1,17 +1,22 @@
-//! The output of `htpasswd -B`. The leader and the routers both read it here, so that they agree.
+//! The output of `htpasswd`, with bcrypt or Apache's MD5. The leader and the routers both read it here, so that they agree.
 
 use super::BCRYPT_COSTS;
 
 /// The characters of a bcrypt hash after its cost: the salt and the digest.
 const BCRYPT_CHARS: usize = 53;
+/// The start of a hash of `htpasswd -m`.
+pub const APR1: &str = "$apr1$";
+/// The maximum characters of its salt, and those of its digest.
+const APR1_SALT_CHARS: usize = 8;
+const APR1_CHARS: usize = 22;
 
 /// One user of a file.
 pub struct Entry {
     /// The user's name.
     pub name: String,
-    /// The bcrypt hash of the password.
+    /// The hash of the password.
     pub hash: String,
-    /// The cost of the hash.
+    /// The cost of a bcrypt hash; 0 for [`APR1`].
     pub cost: u32,
 }
 
@@ -39,7 +44,7 @@ pub fn read(data: &[u8]) -> Result<Vec<Entry>, String> {
             let Some(found) = entry(part) else {
                 let (least, most) = BCRYPT_COSTS.into_inner();
                 return Err(format!(
-                    "line {number} is not USER:HASH with a bcrypt hash of cost {least} to {most}: {ADVICE}"
+                    "line {number} is not USER:HASH with a bcrypt hash of cost {least} to {most}, or one of $apr1$: {ADVICE}"
                 ));
             };
             entries.push(found);
@@ -54,16 +59,23 @@ pub fn read(data: &[u8]) -> Result<Vec<Entry>, String> {
 fn entry(line: &str) -> Option<Entry> {
     let (name, hash) = line.split_once(':')?;
     let parts = Vec::from_iter(hash.splitn(4, '$'));
-    let ["", "2a" | "2b" | "2y", digits, rest] = parts[..] else {
-        return None;
-    };
-    let cost: u32 = digits.parse().ok()?;
     let is_digit = |b: u8| b.is_ascii_alphanumeric() || b == b'.' || b == b'/';
+    let (cost, rest, chars) = match parts[..] {
+        ["", "apr1", salt, rest] if (1..=APR1_SALT_CHARS).contains(&salt.len()) => {
+            (0, rest, APR1_CHARS)
+        }
+        ["", "2a" | "2b" | "2y", digits, rest] => (
+            BCRYPT_COSTS
+                .into_iter()
+                .find(|it| digits == format!("{it:02}"))?,
+            rest,
+            BCRYPT_CHARS,
+        ),
+        _ => return None,
+    };
     let is_valid = !name.is_empty()
         && !name.contains(char::is_control)
-        && digits == format!("{cost:02}")
-        && BCRYPT_COSTS.contains(&cost)
-        && rest.len() == BCRYPT_CHARS
+        && rest.len() == chars
         && rest.bytes().all(is_digit);
     is_valid.then(|| Entry {
         name: name.to_owned(),

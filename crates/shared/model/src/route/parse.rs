@@ -9,7 +9,9 @@ use std::net::IpAddr;
 
 /// The maximum bytes of a label's value. It fits a long content security policy beside the other options.
 const MAX_TEXT_BYTES: usize = 8 << 10;
-const OPTIONS: &str = "port, protocol, redirect, strip, sticky, hsts, compress, log, allow, auth, cert, issuer, header, canary, ready and ready-timeout";
+const OPTIONS: &str = "port, protocol, redirect, redirect-exact, strip, rewrite, sticky, hsts, compress, log, allow, auth, \
+    forward-auth, auth-header, max-body, rate, burst, cert, issuer, header, canary, ready and ready-timeout";
+const REPEATABLE: [&str; 4] = ["allow", "header", "auth-header", "redirect-exact"];
 
 /// Whether the label with this key sets a route.
 pub fn is_route_label(key: &str) -> bool {
@@ -54,6 +56,7 @@ impl Route {
     pub fn text(&self) -> String {
         let flags = [
             ("protocol=h2c", self.h2c),
+            ("protocol=https", self.tls),
             ("strip", self.strip),
             ("sticky", self.sticky),
             ("hsts", self.hsts),
@@ -74,6 +77,21 @@ impl Route {
         all.extend(self.canary.map(|it| format!("canary={it}%")));
         all.extend(self.ready.iter().map(|it| format!("ready={it}")));
         all.extend(self.ready_seconds.map(|it| format!("ready-timeout={it}s")));
+        all.extend(self.rewrite.iter().map(|it| format!("rewrite={it}")));
+        all.extend(
+            self.exact_redirects
+                .iter()
+                .map(|(from, to)| format!("redirect-exact={from}:{to}")),
+        );
+        all.extend(self.max_body.map(|it| format!("max-body={it}")));
+        if let Some(rate) = self.rate {
+            all.push(format!("rate={rate}"));
+            all.extend(rate.burst.map(|it| format!("burst={it}")));
+        }
+        if let Some(server) = &self.forward_auth {
+            all.push(format!("forward-auth={server}"));
+            all.extend(server.headers.iter().map(|it| format!("auth-header={it}")));
+        }
         let quoted = all.into_iter().map(|it| match it.contains([',', '"']) {
             true => format!("\"{}\"", it.replace('"', "\"\"")),
             false => it,
@@ -97,7 +115,7 @@ fn read(route: &mut Route, text: &str) -> Result<(), String> {
         };
         let key = key.to_ascii_lowercase();
         read_option(route, &key, value)?;
-        if key != "allow" && key != "header" && !seen.insert(key.clone()) {
+        if !REPEATABLE.contains(&key.as_str()) && !seen.insert(key.clone()) {
             return Err(format!("the option {key} is given twice"));
         }
     }
@@ -182,8 +200,52 @@ fn read_option(route: &mut Route, key: &str, given: Option<&str>) -> Result<(), 
             let port = value.parse().ok().filter(|port| *port != 0);
             route.port = port.ok_or_else(|| expected("N, from 1 to 65535"))?;
         }
-        "protocol" if value == "http" || value == "h2c" => route.h2c = value == "h2c",
-        "protocol" => return Err(expected("http, or h2c for HTTP/2 and gRPC")),
+        "protocol" if matches!(value, "http" | "h2c" | "https") => {
+            (route.h2c, route.tls) = (value == "h2c", value == "https")
+        }
+        "protocol" => return Err(expected("http, https, or h2c for HTTP/2 and gRPC")),
+        "rewrite" => route.rewrite = Some(value.strip_suffix('/').unwrap_or(value).into()),
+        "redirect-exact" => {
+            let (from, to) = value
+                .split_once(':')
+                .ok_or_else(|| expected("/PATH:TARGET"))?;
+            if route
+                .exact_redirects
+                .insert(from.into(), to.into())
+                .is_some()
+            {
+                return Err(format!("the path {from:?} is redirected twice"));
+            }
+        }
+        "max-body" => {
+            let bytes = notation::units::parse_bytes(value)
+                .ok()
+                .filter(|it| *it > 0);
+            route.max_body = Some(
+                bytes
+                    .ok_or_else(|| expected("SIZE, such as 10m"))?
+                    .unsigned_abs(),
+            );
+        }
+        "rate" => route
+            .rate
+            .get_or_insert_default()
+            .read(value)
+            .ok_or_else(|| expected("N/s, N/m or N/h"))?,
+        "burst" => {
+            route.rate.get_or_insert_default().burst =
+                Some(value.parse().map_err(|_| expected("N"))?)
+        }
+        "forward-auth" => route
+            .forward_auth
+            .get_or_insert_default()
+            .read(value)
+            .ok_or_else(|| expected("SERVICE:PORT/PATH, or SERVICE@STACK:PORT/PATH"))?,
+        "auth-header" => route
+            .forward_auth
+            .get_or_insert_default()
+            .headers
+            .push(value.to_ascii_lowercase()),
         // The rest of the request's path follows, with its own slash.
         "redirect" => route.redirect = Some(value.trim_end_matches('/').into()),
         "strip" => route.strip = flag()?,

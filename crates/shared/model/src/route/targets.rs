@@ -15,13 +15,15 @@ pub struct Target {
     pub port: u16,
     /// As in [`Route`].
     pub h2c: bool,
+    /// As in [`Route`].
+    pub tls: bool,
 }
 
 impl Route {
     /// Where tasks of its own spec take its requests.
     pub fn target(&self) -> Target {
-        let (port, h2c) = (self.port, self.h2c);
-        Target { port, h2c }
+        let Route { port, h2c, tls, .. } = *self;
+        Target { port, h2c, tls }
     }
 
     /// Whether its requests go to tasks.
@@ -40,7 +42,7 @@ impl Route {
 
     /// Whether it lacks a kind of restriction that `other` has.
     fn is_laxer_than(&self, other: &Route) -> bool {
-        (self.auth.is_none() && other.auth.is_some())
+        (!self.has_login() && other.has_login())
             || (self.allow.is_empty() && !other.allow.is_empty())
     }
 
@@ -49,6 +51,8 @@ impl Route {
         Route {
             port: other.port,
             h2c: other.h2c,
+            tls: other.tls,
+            rewrite: other.rewrite.clone(),
             strip: other.strip,
             ready: other.ready.clone(),
             ready_seconds: other.ready_seconds,
@@ -87,7 +91,9 @@ pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
         let secure = if new.https { new } else { old };
         (route.https, route.hsts, route.internal) = (secure.https, secure.hsts, secure.internal);
         route.cert.clone_from(&secure.cert);
-        route.auth = new.auth.clone().or_else(|| old.auth.clone());
+        let login = if new.has_login() { new } else { old };
+        route.auth.clone_from(&login.auth);
+        route.forward_auth.clone_from(&login.forward_auth);
         let limited = if new.allow.is_empty() { old } else { new };
         route.allow.clone_from(&limited.allow);
         Some(route)
@@ -313,7 +319,15 @@ mod tests {
             ("http://admin.b,port=2", 2),
         ] {
             let target = Route::parse("", route).unwrap().target_among(&own);
-            assert_eq!(target, Target { port, h2c: false }, "{route}");
+            assert_eq!(
+                target,
+                Target {
+                    tls: false,
+                    port,
+                    h2c: false
+                },
+                "{route}"
+            );
         }
     }
 

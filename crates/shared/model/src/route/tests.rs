@@ -58,6 +58,7 @@ fn every_option_is_read() {
         internal: false,
         headers: labels(&[("vary", r#"a, "b""#), ("server", "")]),
         canary: Some(5),
+        ..Route::default()
     };
     assert_eq!(expected.url(), "https://shop.example.com/Api");
     assert_eq!(Route::parse("api", text), Ok(expected));
@@ -65,6 +66,51 @@ fn every_option_is_read() {
         Route::parse("", "https://*.a.b/,redirect=https://c.d/,issuer=internal").unwrap();
     assert_eq!((redirect.key(), redirect.internal), ("*.a.b".into(), true));
     assert_eq!(redirect.redirect.unwrap(), "https://c.d");
+}
+
+#[test]
+fn the_options_for_traefik_s_stacks_are_read_written_and_checked() {
+    let text = "http://a.b/x,port=1,protocol=https,rewrite=/y,redirect-exact=/x/:https://c.d/?e,max-body=2048,rate=5/m,burst=9,forward-auth=in@sso:9091/v?a=b,auth-header=remote-user";
+    let route = Route::parse("", &text.replace("2048", "2k").replace("remote", "Remote")).unwrap();
+    assert_eq!(route.text(), text);
+    assert_eq!(
+        route.forward_auth.unwrap().server("own"),
+        ("sso".into(), "sso_in".into())
+    );
+    for (options, reason) in [
+        ("rewrite=/", "strip removes"),
+        ("rewrite=/y,strip", "one of them"),
+        ("rewrite=/y/../z", "empty segment"),
+        ("redirect-exact=/xy:/z", "within /x"),
+        ("redirect-exact=/x:/x", "another path"),
+        ("redirect-exact=/x:z", "another path"),
+        ("max-body=0", "such as 10m"),
+        ("rate=5", "N/s"),
+        ("burst=5", "rate=10/s"),
+        ("auth-header=a", "forward-auth needs"),
+        ("forward-auth=http://in:1/", "SERVICE:PORT"),
+        ("forward-auth=in:1/a b", "URL-encoded"),
+        ("forward-auth=in:1,auth=users", "remove one"),
+        (
+            "forward-auth=in:1,auth-header=Content-Length",
+            "cannot pass",
+        ),
+    ] {
+        refused(
+            Route::parse("", &format!("http://a.b/x,port=1,{options}")),
+            reason,
+        );
+    }
+}
+
+#[test]
+fn old_tasks_keep_forward_authentication_until_they_are_replaced() {
+    let [open, guarded] = ["", ",forward-auth=in:1"]
+        .map(|it| vec![Route::parse("", &format!("http://a.b,port=1{it}")).unwrap()]);
+    for (new, old) in [(&open, &guarded), (&guarded, &open)] {
+        assert_eq!(while_waiting(new, old), guarded);
+        assert_eq!(old[0].under(&new[0]), guarded[0]);
+    }
 }
 
 #[test]

@@ -14,6 +14,19 @@ const MAX_ALLOWED: usize = 128;
 const MAX_HEADERS: usize = 32;
 /// The maximum bytes of a route's headers, which leaves room for the task's own in what clients accept.
 const MAX_HEADER_BYTES: usize = 8 << 10;
+/// The maximum `redirect-exact` options of a route.
+const MAX_EXACT_REDIRECTS: usize = 32;
+/// The maximum `rate` and `burst`, which is more than a router serves in a second.
+const MAX_RATE: u32 = 1_000_000;
+/// The router writes these into each request, so a server for forward authentication cannot.
+const ROUTER_HEADERS: [&str; 6] = [
+    "host",
+    "x-forwarded-for",
+    "x-forwarded-host",
+    "x-forwarded-port",
+    "x-forwarded-proto",
+    "x-real-ip",
+];
 /// These frame a message or belong to one connection, so a fixed value would corrupt responses.
 const RESERVED_HEADERS: [&str; 12] = [
     "connection",
@@ -99,6 +112,8 @@ pub(crate) fn route(route: &Route) -> Result<(), Invalid> {
         target(route)?;
         options(route)?;
         readiness(route)?;
+        other_paths(route)?;
+        forward_auth(route)?;
         headers(route)
     };
     check().map_err(|why: String| invalid_route(route, &why))
@@ -185,6 +200,10 @@ fn target(route: &Route) -> Result<(), String> {
         route.port == 0 && !route.h2c && !route.strip && !route.sticky && route.canary.is_none(),
         "a redirect reaches no task: remove port, protocol, strip, sticky and canary",
     )?;
+    ensure(
+        !route.tls && route.rewrite.is_none(),
+        "a redirect reaches no task: remove protocol and rewrite",
+    )?;
     let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
     let is_plain = |b: u8| b.is_ascii_graphic() && !br#"?#\"<>*"#.contains(&b);
     let is_url = |rest: &str| {
@@ -203,16 +222,92 @@ fn target(route: &Route) -> Result<(), String> {
     )
 }
 
+fn is_path_and_query(text: &str) -> bool {
+    let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%?".contains(&b);
+    text.starts_with('/') && text.len() <= MAX_URL_BYTES && text.bytes().all(is_plain)
+}
+
+fn other_paths(route: &Route) -> Result<(), String> {
+    if let Some(prefix) = &route.rewrite {
+        ensure(
+            prefix.len() > 1 && !route.strip,
+            "rewrite needs a path such as /app, and strip removes the prefix: use one of them",
+        )?;
+        path(prefix)?;
+    }
+    ensure(
+        route.exact_redirects.len() <= MAX_EXACT_REDIRECTS,
+        format!("it may have at most {MAX_EXACT_REDIRECTS} redirect-exact options"),
+    )?;
+    for (from, to) in &route.exact_redirects {
+        path(
+            from.strip_suffix('/')
+                .filter(|it| !it.is_empty())
+                .unwrap_or(from),
+        )?;
+        let rest = from.strip_prefix(route.path.trim_end_matches('/'));
+        ensure(
+            rest.is_some_and(|it| it.is_empty() || it.starts_with('/')),
+            format!(
+                "redirect-exact needs a path within {}, which {from} is not",
+                route.path
+            ),
+        )?;
+        let after_scheme = to.strip_prefix("https:/").or(to.strip_prefix("http:/"));
+        ensure(
+            is_path_and_query(after_scheme.unwrap_or(to)) && to.split('?').next() != Some(from),
+            format!(
+                "redirect-exact needs another path or a URL after {from}:, URL-encoded and of at most {MAX_URL_BYTES} bytes"
+            ),
+        )?;
+    }
+    Ok(())
+}
+
+fn forward_auth(route: &Route) -> Result<(), String> {
+    let Some(server) = &route.forward_auth else {
+        return Ok(());
+    };
+    ensure(
+        route.auth.is_none(),
+        "auth and forward-auth both say who may log in: remove one",
+    )?;
+    let is_name = |it: &str| name::service_name(it).is_ok();
+    ensure(
+        is_name(&server.service)
+            && is_name(&server.server("").1)
+            && server.port != 0
+            && is_path_and_query(&server.path),
+        "forward-auth needs a service, its port and a URL-encoded path, as in forward-auth=login:4180/check",
+    )?;
+    ensure(
+        server.headers.len() <= MAX_HEADERS && first_duplicate(server.headers.iter()).is_none(),
+        format!("it may have at most {MAX_HEADERS} auth-header options, each once"),
+    )?;
+    server.headers.iter().try_for_each(|name| {
+        let is_ours = RESERVED_HEADERS
+            .iter()
+            .chain(&ROUTER_HEADERS)
+            .any(|it| it == name);
+        ensure(
+            is_header_name(name) && !is_ours,
+            format!("auth-header cannot pass {name:?}: name a header such as Remote-User"),
+        )
+    })
+}
+
+fn is_header_name(name: &str) -> bool {
+    let is_token = |b| matches!(b, b'a'..=b'z' | b'0'..=b'9') || b"!#$%&'*+-.^_`|~".contains(&b);
+    !name.is_empty() && name.bytes().all(is_token)
+}
+
 fn readiness(route: &Route) -> Result<(), String> {
     ensure(
         route.forwards() || (route.ready.is_none() && route.ready_seconds.is_none()),
         "a redirect reaches no task: remove ready and ready-timeout",
     )?;
-    let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%?".contains(&b);
     ensure(
-        route.ready.as_ref().is_none_or(|path| {
-            path.starts_with('/') && path.len() <= MAX_URL_BYTES && path.bytes().all(is_plain)
-        }),
+        route.ready.as_deref().is_none_or(is_path_and_query),
         format!(
             "ready needs a path as the task gets it, such as /health, URL-encoded and of at most {MAX_URL_BYTES} bytes"
         ),
@@ -240,6 +335,13 @@ fn options(route: &Route) -> Result<(), String> {
         route.allow.len() <= MAX_ALLOWED,
         format!("it may have at most {MAX_ALLOWED} allow options: use larger subnets"),
     )?;
+    let is_count = |it: u32| (1..=MAX_RATE).contains(&it);
+    ensure(
+        route
+            .rate
+            .is_none_or(|it| is_count(it.requests) && it.burst.is_none_or(is_count)),
+        format!("rate and burst must be from 1 to {MAX_RATE}, as in rate=10/s,burst=50"),
+    )?;
     let mut secrets = route.secrets();
     ensure(
         secrets.all(|it| name::secret_or_config_name(&it.name).is_ok()),
@@ -253,10 +355,9 @@ fn headers(route: &Route) -> Result<(), String> {
         route.headers.len() <= MAX_HEADERS && sizes.sum::<usize>() <= MAX_HEADER_BYTES,
         format!("it may set at most {MAX_HEADERS} headers, with {MAX_HEADER_BYTES} bytes in all"),
     )?;
-    let is_token = |b| matches!(b, b'a'..=b'z' | b'0'..=b'9') || b"!#$%&'*+-.^_`|~".contains(&b);
     for (name, value) in &route.headers {
         ensure(
-            !name.is_empty() && name.bytes().all(is_token),
+            is_header_name(name),
             format!("{name:?} is not the name of a header: use header=Name:value"),
         )?;
         ensure(

@@ -17,6 +17,8 @@ const MAX_BINDING_KEY_BYTES: usize = 512;
 const MAX_PROXIES: usize = 256;
 /// The maximum constraints of routers or of an address. They are evaluated whenever a node changes.
 const MAX_CONSTRAINTS: usize = 16;
+/// The maximum zones of a provider, and records. A failover changes all records, within the provider's rate limit.
+const MAX_PROVIDER_NAMES: usize = 64;
 /// The maximum bytes of a device's name in Linux.
 const MAX_DEVICE_BYTES: usize = 15;
 
@@ -75,6 +77,37 @@ fn constraints(of: &str, texts: &[String]) -> Result<(), Invalid> {
         .map_err(|e| Invalid(format!("invalid constraint of {of}: {e}"), None))
 }
 
+impl crate::provider::ProviderSpec {
+    /// Validates its names.
+    ///
+    /// # Errors
+    /// Fails with a message for the user.
+    pub fn validate(&self) -> Result<(), Invalid> {
+        if name::service_name(&self.name).is_err() {
+            return invalid("a provider's name has up to 63 letters, digits, '-' and '_'");
+        }
+        if self.zones.len().max(self.records.len()) > MAX_PROVIDER_NAMES {
+            return invalid(format!(
+                "a provider can have at most {MAX_PROVIDER_NAMES} zones and as many records: point other names to one of them with a CNAME"
+            ));
+        }
+        for name in self.zones.iter().chain(&self.records) {
+            super::route::host(name).or_else(invalid)?;
+        }
+        if let Some(zone) = self.zones.iter().find(|it| it.starts_with('*')) {
+            return invalid(format!(
+                "a zone includes the names below it: write {zone} without *."
+            ));
+        }
+        match self.records.iter().find(|it| self.zone_of(it).is_none()) {
+            Some(name) => invalid(format!(
+                "the record {name} is outside of the provider's zones: add --zone"
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
 impl AddressSpec {
     /// Validates it.
     ///
@@ -97,6 +130,9 @@ impl AddressSpec {
         }
         if !self.on_move.is_empty() && name::service_name(&self.on_move).is_err() {
             return invalid("the job that runs on a move must be given by its name");
+        }
+        if !self.on_move.is_empty() && !self.provider.is_empty() {
+            return invalid("a job and a provider would both assign the address: name one");
         }
         constraints("a floating address", &self.constraints)
     }

@@ -136,3 +136,28 @@ fn addresses_are_for_admins_and_certificates_for_managers() {
     let remove = RoutingWrite::Certificate(CertificateChange::Remove { expected, host });
     assert!(is_admitted(&Actor::root(), &remove) && !is_admitted(&admin, &remove));
 }
+
+#[test]
+fn a_deployer_names_only_a_server_for_forward_auth_that_its_stack_may_reach() {
+    let mut world = World::new();
+    for (name, network) in [("hidden", "id-bank_own"), ("login", "id-proxy")] {
+        world.apply(Change::CreateService {
+            id: name.into(),
+            spec: service("bank", name, |it| join(it, network, &[])),
+        });
+    }
+    for (server, is_allowed) in [
+        ("later", true),
+        ("later@shop", true),
+        ("login@bank", true),
+        ("hidden@bank", false),
+        ("later@bank", false),
+    ] {
+        let spec = routed(&[&format!("https://a.shop.test,forward-auth={server}:80")]);
+        assert_eq!(
+            may(&world, Write::CreateService(spec)),
+            is_allowed,
+            "{server}"
+        );
+    }
+}

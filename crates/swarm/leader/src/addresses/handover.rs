@@ -1,8 +1,8 @@
 //! A planned move: the former holder keeps the address until its requests have finished.
 //!
 //! The log has the new holder from the start, and only what the nodes are told lags behind. So a new leader simply
-//! completes the move. An address with a job is on both nodes until the job has run, because a provider decides which of
-//! them gets the traffic.
+//! completes the move. An address with a job or a provider is on both nodes until that has assigned it, because the provider
+//! decides which of them gets the traffic.
 
 use super::{Addresses, all};
 use crate::{Leader, Step};
@@ -45,7 +45,7 @@ impl Addresses {
 
     /// Whether the holder still waits for the address.
     pub(super) fn is_handed_over(&self, address: &FloatingAddress) -> bool {
-        address.spec.on_move.is_empty() && self.handover(address).is_some()
+        address.spec.is_on_link() && self.handover(address).is_some()
     }
 
     /// What a node is to know of addresses.
@@ -83,7 +83,7 @@ impl Leader {
             let (None, Some((generation, Some(from)))) = (&memory.handover, seen) else {
                 continue;
             };
-            let limit = match address.spec.on_move.is_empty() {
+            let limit = match address.spec.is_on_link() {
                 true => FINISH_LIMIT + PAUSE_LIMIT + SLACK,
                 false => JOB_LIMIT,
             };
@@ -127,9 +127,12 @@ impl Leader {
             .is_none_or(|it| it.failing || it.refused.contains(&ip) || it.finished.contains(&ip));
         // A host that shuts down has let its requests finish before it said so.
         let is_gone = !self.hears(from) || self.liveness.is_leaving(from);
-        let is_awaited = match address.spec.on_move.is_empty() {
+        let is_awaited = match address.spec.is_on_link() {
             true => step.view.has_routes(),
-            false => job_is_pending(step.view, address),
+            false => {
+                job_is_pending(step.view, address)
+                    || crate::providers::is_pending(step.view, address)
+            }
         };
         let has_moved = address.holder.as_ref().is_some_and(|it| it != from);
         has_moved && is_awaited && !is_done && !is_gone && step.now < handover.until

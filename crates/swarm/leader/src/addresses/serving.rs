@@ -97,7 +97,7 @@ impl Addresses {
             memory.serving = Serving {
                 generation: address.generation,
                 // Without a job, the checks keep their target, so a new holder that gives no answer is at fault.
-                has_answered: memory.serving.has_answered && address.spec.on_move.is_empty(),
+                has_answered: memory.serving.has_answered && address.spec.is_on_link(),
                 ..Serving::default()
             };
         }
@@ -218,7 +218,7 @@ impl Leader {
         if is_own || is_moving || !crate::routing::runs_router(view, holder) {
             return None;
         }
-        let ip = match address.spec.on_move.is_empty() {
+        let ip = match address.spec.is_on_link() {
             true => address.spec.address.addr(),
             // In a cloud, nodes may not reach the address, and it follows a move only when the job has run.
             false => Liveness::kernel_of(holder)?.ip(),

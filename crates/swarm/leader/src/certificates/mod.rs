@@ -318,6 +318,10 @@ impl Issuance {
                     account: account.clone(),
                     roots_pem: cluster.spec.routing.acme_ca.clone(),
                     is_requested: site.renew,
+                    uses_dns: match is_placed {
+                        true => !order.txt.is_empty(),
+                        false => cluster.routing.dns_provider(&site.host).is_some(),
+                    },
                     replaces: renewed.map(|it| it.chain_pem.clone()),
                 });
                 match is_placed {
@@ -352,7 +356,7 @@ fn needs_stand_in(
                 && (issued.not_before > pass.now || pass.is_due(limits::regular_renewal(issued)))
         }
         // Routers serve the certificate of a wildcard meanwhile, which clients may trust.
-        None => (site.host.split_once('.'))
+        None => (site.host.split_once('.').filter(|it| it.0 != "*"))
             .is_none_or(|(_, parent)| !sources.contains_key(format!("*.{parent}").as_str())),
     }
 }
@@ -416,7 +420,8 @@ pub fn matters(event: &Event) -> bool {
                 let cluster = cluster.as_ref()?;
                 let recovers = (cluster.backups.recovery.iter()).any(|it| !it.awaited.is_empty());
                 let state = &cluster.routing;
-                let state = (&state.account, &state.ca, state.suspended);
+                let zones = Vec::from_iter(state.providers.iter().map(|it| &it.spec.zones));
+                let state = (&state.account, &state.ca, state.suspended, zones);
                 Some((&cluster.spec.routing, state, recovers))
             });
             old != new

@@ -1,7 +1,7 @@
 //! Where the certificate of each host name comes from.
 
+use model::Cluster;
 use model::route::{RouteSecret, is_public};
-use model::routing::RoutingSettings;
 use std::collections::BTreeMap;
 use store::Store;
 
@@ -21,7 +21,7 @@ pub enum Source<'a> {
 pub enum WhyInternal {
     /// A route has `issuer=internal`, or the name is not public.
     Intended,
-    /// The name is a public wildcard, which HTTP-01 cannot validate.
+    /// The name is a public wildcard, which HTTP-01 cannot validate, in no provider's zone.
     Wildcard,
     /// The name is public, and ACME is off.
     AcmeOff,
@@ -37,7 +37,7 @@ pub fn sources(view: &Store) -> BTreeMap<&str, Source<'_>> {
     let routes = (view.routed_services()).flat_map(|service| service.certified_routes());
     for route in routes.filter(|route| route.https) {
         let host = route.host.as_str();
-        let source = (sources.entry(host)).or_insert_with(|| by_name(&cluster.spec.routing, host));
+        let source = (sources.entry(host)).or_insert_with(|| by_name(cluster, host));
         match (&route.cert, &*source) {
             (_, Source::Secret(_)) => {}
             (Some(secret), _) => *source = Source::Secret(secret),
@@ -54,15 +54,17 @@ pub(super) fn directory(view: &Store) -> &str {
     directory.unwrap_or_default()
 }
 
-fn by_name<'a>(settings: &'a RoutingSettings, host: &str) -> Source<'a> {
+fn by_name<'a>(cluster: &'a Cluster, host: &str) -> Source<'a> {
+    let settings = &cluster.spec.routing;
     let parent = host.strip_prefix("*.");
     let public = is_public(parent.unwrap_or(host));
     // A private CA may certify names that are not public.
     let is_custom = !settings.acme_directory.is_empty();
+    let can_validate = parent.is_none() || cluster.routing.dns_provider(host).is_some();
     match settings.acme() {
-        Some(directory) if parent.is_none() && (public || is_custom) => Source::Acme(directory),
+        Some(directory) if can_validate && (public || is_custom) => Source::Acme(directory),
         _ if !public => Source::Internal(WhyInternal::Intended),
-        _ if parent.is_some() => Source::Internal(WhyInternal::Wildcard),
+        _ if !can_validate => Source::Internal(WhyInternal::Wildcard),
         _ => Source::Internal(WhyInternal::AcmeOff),
     }
 }

@@ -157,6 +157,7 @@ pub fn begun(
         directory,
         url: String::new(),
         token: String::new(),
+        txt: String::new(),
         key,
         begun_at: now,
     });
@@ -176,6 +177,8 @@ pub struct Attempt {
     pub roots_pem: String,
     /// Whether an operator had asked for a renewal when the step began.
     pub is_requested: bool,
+    /// Whether its challenge is DNS-01.
+    pub uses_dns: bool,
     /// The chain in PEM of this server's certificate that the order renews.
     pub replaces: Option<String>,
 }
@@ -204,12 +207,14 @@ impl Attempt {
         routes.chain(account).chain(site).max().unwrap_or_default()
     }
 
-    /// Records the order's URL, and the token of its challenge.
+    /// Records the order's URL, and the token of its challenge, or with DNS-01 its TXT record.
     pub fn placed(&self, view: &Store, url: String, token: String) -> Option<CertificateChange> {
         let mut site = self.site(view)?;
         let order = site.order.as_mut()?;
         order.url = url;
-        if view.has(Feature::OrderDetails) {
+        if self.uses_dns {
+            order.txt = token;
+        } else if view.has(Feature::OrderDetails) {
             order.token = token;
         }
         Some(put(site))

@@ -36,6 +36,10 @@ pub(super) fn update(
         true => claims::adopt(context.view)?,
         false => Vec::new(),
     };
+    let ingress = match spec.encrypt != cluster.spec.encrypt {
+        true => super::networks::before_switch(context, spec.encrypt)?,
+        false => Vec::new(),
+    };
     let mut secret = |wanted: bool| wanted.then(|| new_secret(context.ids));
     let change = Change::UpdateCluster {
         if_version: version,
@@ -43,5 +47,5 @@ pub(super) fn update(
         worker_token: secret(rotate_worker),
         manager_token: secret(rotate_manager),
     };
-    Ok(([vec![change], adopted].concat(), Written::Done))
+    Ok(([vec![change], adopted, ingress].concat(), Written::Done))
 }

@@ -203,7 +203,7 @@ impl Leader {
         };
         // A cloud's network answers for any address.
         let spec = match &**write {
-            RoutingWrite::AddAddress(spec) if spec.on_move.is_empty() => spec,
+            RoutingWrite::AddAddress(spec) if spec.is_on_link() => spec,
             _ => return None,
         };
         let mut context = RequestContext {

@@ -48,7 +48,7 @@ pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<NetworkSpec>) -
 /// known, so they take precedence.
 fn unused_ingress(context: &RequestContext<'_>) -> Option<NetworkId> {
     let ingress = context.view.networks().find(|it| it.spec.ingress)?;
-    let is_unused = ingress.hosts.is_empty()
+    let is_unused = (ingress.hosts.is_empty() || context.view.encryption() != model::encryption::Encryption::Off)
         && *ingress.spec == NetworkSpec::default_ingress()
         // A service may publish a port that the allocator has not seen yet.
         && remove(context, ingress.id.clone()).is_ok();
@@ -93,6 +93,11 @@ pub(super) fn remove(context: &RequestContext<'_>, id: NetworkId) -> Planned {
     let Some(network) = context.view.network(&id) else {
         return not_found("network", id.as_str());
     };
+    if network.spec.ingress && context.view.encryption().is_switching() {
+        return precondition(
+            "hosts probe their new tunnels on the ingress network: wait until the change of --encrypt is complete",
+        );
+    }
     let uses = |service: &&Arc<Service>| {
         let specs = service.specs_in_use();
         let mut joined = specs.flat_map(|spec| spec.task.joined_networks());
@@ -142,7 +147,7 @@ fn publishes(spec: &ServiceSpec) -> bool {
 }
 
 /// Resolves the network names in a spec to IDs. Also returns the changes that must precede it: a published port or a
-/// route creates the ingress network if there is none, or replaces an unused one that contains a node.
+/// route needs the ingress network.
 pub(super) fn connect(
     context: &mut RequestContext<'_>,
     service: Option<&ServiceId>,
@@ -154,16 +159,10 @@ pub(super) fn connect(
         ensure_all_nodes_have(context, feature)?;
     }
     ports_are_free(context, service, &spec)?;
-    let mut before = Vec::new();
-    if spec.joins_ingress() {
-        let ingress = context.view.networks().find(|network| network.spec.ingress);
-        let replaced = unused_ingress(context)
-            .filter(|_| ingress.is_some_and(|it| allocator::contains_host(context.view, it)));
-        if ingress.is_none() || replaced.is_some() {
-            let default = Arc::new(NetworkSpec::default_ingress());
-            before = make(context, replaced.as_ref(), default)?.0;
-        }
-    }
+    let before = match spec.joins_ingress() {
+        true => usable_ingress(context)?,
+        false => Vec::new(),
+    };
     let mut networks = spec.task.networks.clone();
     for network in &mut networks {
         if model::task::predefined_network(&network.target).is_some() {
@@ -193,6 +192,38 @@ pub(super) fn connect(
         ..spec.as_ref().clone()
     };
     Ok((before, Arc::new(spec)))
+}
+
+/// Checks a change of the swarm's encryption. Returns the creation of a missing ingress network, on which hosts probe.
+pub(super) fn before_switch(
+    context: &mut RequestContext<'_>,
+    encrypt: bool,
+) -> Result<Vec<Change>, Rejected> {
+    super::ensure_managers_have(context.view, Feature::Encryption)?;
+    // An older node that has joined meanwhile must not prevent taking a change back.
+    if !context.view.encryption().is_switching() {
+        ensure_all_nodes_have(context, Feature::Encryption)?;
+    }
+    if encrypt {
+        all_can_encrypt(context)?;
+    }
+    usable_ingress(context)
+}
+
+/// The changes that create the ingress network if there is none, or replace an unused one that contains a node.
+fn usable_ingress(context: &mut RequestContext<'_>) -> Result<Vec<Change>, Rejected> {
+    let ingress = context.view.networks().find(|network| network.spec.ingress);
+    let replaced = unused_ingress(context)
+        .filter(|_| ingress.is_some_and(|it| allocator::contains_host(context.view, it)));
+    if ingress.is_some() && replaced.is_none() {
+        return Ok(Vec::new());
+    }
+    Ok(make(
+        context,
+        replaced.as_ref(),
+        Arc::new(NetworkSpec::default_ingress()),
+    )?
+    .0)
 }
 
 /// Checks that all nodes can encrypt. Tasks on a node that cannot would be unable to reach any peer.

@@ -46,10 +46,18 @@ pub(super) fn check(
     let view = context.view;
     // An earlier version stored the label for unhealthy tasks like any other.
     let had = old.map(|old| old.spec.features()).unwrap_or_default();
-    for feature in [Feature::Routes, Feature::Unready, Feature::Readiness] {
+    for feature in [
+        Feature::Routes,
+        Feature::Unready,
+        Feature::Readiness,
+        Feature::RouteOptions,
+    ] {
         if spec.features().has(feature) && !had.has(feature) {
             ensure_managers_have(view, feature)?;
         }
+    }
+    if spec.features().has(Feature::RouteOptions) && !had.has(Feature::RouteOptions) {
+        networks::ensure_all_nodes_have(context, Feature::RouteOptions)?;
     }
     let name = |other: &Service| match context.may_name(other) {
         true => format!("service {}", other.spec.name),
@@ -69,7 +77,7 @@ pub(super) fn check(
         ));
     }
     super::route_secrets::fit(context, old, spec)?;
-    secrets_are_usable(context, spec, |it| &it.auth, &users)?;
+    secrets_are_usable(context, spec, |it| &it.auth, &|data| users(context, data))?;
     let usable = |data: &[u8]| certificate(data).and_then(|()| (context.check_key)(data));
     secrets_are_usable(context, spec, |it| &it.cert, &usable)
 }
@@ -115,6 +123,13 @@ fn certificate(data: &[u8]) -> Result<(), String> {
     })
 }
 
-fn users(data: &[u8]) -> Result<(), String> {
-    htpasswd::read(data).map(drop)
+fn users(context: &RequestContext<'_>, data: &[u8]) -> Result<(), String> {
+    let has_apr1 = htpasswd::read(data)?
+        .iter()
+        .any(|it| it.hash.starts_with(htpasswd::APR1));
+    let mut nodes = context.view.nodes();
+    match nodes.find(|it| has_apr1 && it.has(Feature::Routes) && !it.has(Feature::RouteOptions)) {
+        Some(old) => Err(model::feature::Outdated::Node(old.hostname()).refusal("$apr1$ hashes")),
+        None => Ok(()),
+    }
 }

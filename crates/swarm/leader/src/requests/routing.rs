@@ -6,6 +6,7 @@ use model::address::{AddressSpec, FloatingAddress, MAX_ADDRESSES};
 use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
 use model::feature::Outdated;
+use model::provider::ProviderChange;
 use model::routing::{RoutingChange, RoutingState, RoutingWrite};
 use model::site_certificate::{CertificateChange, SiteCertificate};
 use model::{Availability, Change, Feature, Node, NodeId, NodeState, route};
@@ -34,6 +35,7 @@ pub(super) fn write(context: &RequestContext<'_>, write: RoutingWrite) -> Planne
         RoutingWrite::Renew(host) => renew(context, &route::normal_host(&host))?,
         RoutingWrite::Resume => only(RoutingChange::Resume),
         RoutingWrite::Certificate(change) => only(RoutingChange::Certificate(change)),
+        RoutingWrite::Provider(change) => provider(state, change)?,
     };
     Ok((changes, Written::Done))
 }
@@ -63,6 +65,16 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
         return invalid(format!(
             "{ip} is the address of node {}: choose one that no host has",
             node.hostname()
+        ));
+    }
+    if !spec.provider.is_empty()
+        && !state
+            .provider(&spec.provider)
+            .is_some_and(|it| it.spec.moves_addresses)
+    {
+        return invalid(format!(
+            "no provider named {:?} can move addresses: see 'starling provider set --help'",
+            model::audit::object_name(&spec.provider)
         ));
     }
     if !spec.on_move.is_empty() {
@@ -97,6 +109,37 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
     // Without a holder, the loop of addresses replaces the reason.
     let first = choose(view, &address, None);
     Ok(moved(view, &address, first, "it was added", context.now))
+}
+
+fn provider(state: &RoutingState, change: ProviderChange) -> Changes {
+    let no_longer_moves = match &change {
+        ProviderChange::Set(spec) => {
+            spec.validate()?;
+            let mut others = state.providers.iter().map(|it| &it.spec);
+            if let Some(other) = others.find(|it| {
+                it.name != spec.name && it.zones.iter().any(|it| spec.zones.contains(it))
+            }) {
+                return invalid(format!(
+                    "provider {} has one of these zones: remove it there first",
+                    other.name
+                ));
+            }
+            Some(&spec.name).filter(|_| !spec.moves_addresses)
+        }
+        ProviderChange::Remove(name) => Some(name),
+        ProviderChange::Record { .. } => None,
+    };
+    match state
+        .addresses
+        .iter()
+        .find(|it| Some(&it.spec.provider) == no_longer_moves)
+    {
+        Some(used) => precondition(format!(
+            "the provider moves the floating address {}: remove that first",
+            used.spec.address.addr()
+        )),
+        None => Ok(only(RoutingChange::Provider(change))),
+    }
 }
 
 fn relocate(

@@ -35,6 +35,9 @@ pub(super) struct Routing {
 #[derive(Default)]
 pub(super) struct Sent {
     has_table: bool,
+    is_drained: bool,
+    /// Whether the node lacks [`Feature::RouteOptions`].
+    is_older: bool,
     addresses: Vec<HeldAddress>,
 }
 
@@ -79,6 +82,7 @@ impl Routing {
     /// The update that brings a session up to date, given the `shared` changes of the table.
     fn update(
         &self,
+        view: &Store,
         node: &NodeId,
         addresses: Vec<HeldAddress>,
         sent: &mut Sent,
@@ -94,6 +98,21 @@ impl Routing {
                 sent.addresses.clear();
             }
             (false, false) => {}
+        }
+        if sent.is_older {
+            update.put.iter_mut().for_each(close_newer_routes);
+        }
+        let is_drained = is_router
+            && view
+                .node(node)
+                .is_some_and(|it| it.spec.availability == model::Availability::Drain);
+        match (
+            std::mem::replace(&mut sent.is_drained, is_drained),
+            is_drained,
+        ) {
+            (false, true) => update.put.push(RoutingItem::Drained),
+            (true, false) if is_router => update.removed.push(RoutingKey::Drained),
+            _ => {}
         }
         let before = std::mem::replace(&mut sent.addresses, addresses);
         let is_held = |ip| sent.addresses.iter().any(|it| it.address.addr() == ip);
@@ -117,12 +136,17 @@ impl Leader {
         if session.routing.is_some() || !session.description.features.has(Feature::Routes) {
             return;
         }
-        let sent = session.routing.insert(Sent::default());
+        let sent = session.routing.insert(Sent {
+            is_older: !session.description.features.has(Feature::RouteOptions),
+            ..Sent::default()
+        });
         let nothing = RoutingUpdate::default();
         let addresses = self.addresses.told_to(step.view, node);
         let update = RoutingUpdate {
             complete: true,
-            ..self.routing.update(node, addresses, sent, &nothing)
+            ..self
+                .routing
+                .update(step.view, node, addresses, sent, &nothing)
         };
         self.routing.routers.restart(node, update.index);
         step.out.push(Output::Route {
@@ -155,7 +179,8 @@ impl Leader {
                     let addresses = old.routing.addresses.iter().chain(&new.routing.addresses);
                     concerned.extend(addresses.filter_map(|it| it.holder.clone()));
                 }
-                Event::Node(Changed { id, .. }) if had_routes && routing.review(view, id) => {
+                Event::Node(Changed { id, .. }) if had_routes => {
+                    routing.review(view, id);
                     concerned.insert(id.clone());
                 }
                 _ => {}
@@ -196,7 +221,9 @@ impl Leader {
                 continue;
             };
             let addresses = self.addresses.told_to(step.view, &node);
-            let update = self.routing.update(&node, addresses, sent, shared);
+            let update = self
+                .routing
+                .update(step.view, &node, addresses, sent, shared);
             if !is_empty(&update) {
                 step.out.push(Output::Route {
                     node,
@@ -224,6 +251,7 @@ impl Leader {
         let given = given.map(|it| it.address.addr());
         status.refused = given.filter(|it| status.refused.contains(it)).collect();
         let probed = std::mem::take(&mut status.probed);
+
         self.routing.routers.reported(node, &status);
         let is_known = |old: &RouterStatus| {
             let index = status.index;
@@ -247,6 +275,21 @@ impl Leader {
         if index > routing.announced {
             routing.announced = index;
             step.out.push(Output::RoutersFollow(index));
+        }
+    }
+}
+
+/// An older node may join later. Its router would ignore options such as `forward-auth`, so it must admit nobody.
+fn close_newer_routes(item: &mut RoutingItem) {
+    if let RoutingItem::Service(service) = item
+        && service.routes.iter().any(|it| it.has_newer_options())
+    {
+        for route in Arc::make_mut(service)
+            .routes
+            .iter_mut()
+            .filter(|it| it.has_newer_options())
+        {
+            route.allow = vec![std::net::IpAddr::from([0; 4]).into()];
         }
     }
 }

@@ -170,6 +170,9 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
             RoutingItem::Service(Arc::new(RoutedService {
                 id: id.clone(),
                 name: service.spec.name.clone(),
+                stack: model::stack::of(&service.spec.labels)
+                    .unwrap_or_default()
+                    .into(),
                 targets: targets::of_service(view, service, &routes),
                 routes: routes.into_owned(),
                 canaries: canaries.map(|task| task.id.clone()).collect(),
@@ -184,6 +187,6 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
             }))
         }
         RoutingKey::Secret(id) => RoutingItem::Secret(Arc::clone(view.secret_or_config(id)?)),
-        RoutingKey::Address(_) => return None,
+        RoutingKey::Drained | RoutingKey::Address(_) => return None,
     })
 }

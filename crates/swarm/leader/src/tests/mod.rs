@@ -9,6 +9,7 @@ mod claims;
 mod copies;
 mod deployers;
 mod disks;
+mod encryption;
 mod facts;
 mod images;
 mod ingress;
@@ -20,6 +21,7 @@ mod notify;
 mod pacing;
 mod plan;
 mod ports;
+mod providers;
 mod rebalance;
 mod recovery;
 mod refusals;
@@ -293,6 +295,7 @@ fn cluster() -> Cluster {
         volume_backups: Default::default(),
         receivers: Vec::new(),
         reboots: Default::default(),
+        encryption: Default::default(),
         routing: Default::default(),
         worker_token: JoinSecret("w".into()),
         manager_token: JoinSecret("m".into()),
@@ -549,6 +552,7 @@ impl Harness {
         let mut description = description(id.as_str());
         if self.upgraded.contains(id) {
             description.features = model::feature::Release::CURRENT.features();
+            description.tunnel_key = Some([1; 32]);
         }
         self.step(Input::SessionOpened {
             node: id.clone(),

@@ -26,6 +26,13 @@ pub(super) fn current(nodes: &[&str]) -> Harness {
     h
 }
 
+/// The same with the newest log format.
+pub(super) fn newest(nodes: &[&str]) -> Harness {
+    let (mut h, format) = (current(nodes), model::feature::Release::CURRENT.format());
+    h.write(vec![Change::RaiseFormat { format }]);
+    h
+}
+
 pub(super) fn routed(name: &str, replicas: u64, route: &str) -> ServiceSpec {
     let mut spec = replicated(name, replicas);
     spec.labels.insert(ROUTE_LABEL.into(), route.into());
@@ -190,13 +197,14 @@ fn only_routers_get_keys_and_only_those_in_use() {
         RoutingKey::Certificate("shop.test".into()),
         RoutingKey::Secret(users),
     ];
-    assert_eq!(keys(&h, "a"), all);
+    let drained = [&all[..], &[RoutingKey::Drained]].concat();
+    assert_eq!(keys(&h, "a"), drained);
     assert_eq!(h.agents["b"].updates.len(), 1);
 
     limit_routers(&mut h, "node.labels.edge!=true");
     assert_eq!((keys(&h, "a"), keys(&h, "b")), (vec![], all.to_vec()));
     edit_node(&mut h, "a", |spec| spec.labels.clear());
-    assert_eq!(keys(&h, "a"), all);
+    assert_eq!(keys(&h, "a"), drained);
 
     let api = h.create(routed("api", 1, "https://shop.test/api,port=9000"));
     h.execute(Write::RemoveService(web)).unwrap();
@@ -204,6 +212,7 @@ fn only_routers_get_keys_and_only_those_in_use() {
         all[0].clone(),
         RoutingKey::Service(api.clone()),
         all[2].clone(),
+        RoutingKey::Drained,
     ];
     assert_eq!(keys(&h, "a"), shared);
     h.execute(Write::RemoveService(api)).unwrap();

@@ -286,7 +286,7 @@ impl Loss<'_> {
                 .as_ref()
                 .filter(|id| **id != self.node.id)
                 .and_then(|id| self.after.node(id));
-            let job = if address.spec.on_move.is_empty() {
+            let job = if address.spec.is_on_link() {
                 Duration::ZERO
             } else {
                 START

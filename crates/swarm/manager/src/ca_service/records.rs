@@ -212,6 +212,7 @@ mod tests {
                 volume_backups: Default::default(),
                 receivers: Vec::new(),
                 reboots: Default::default(),
+                encryption: Default::default(),
                 routing: Default::default(),
                 worker_token: JoinSecret("worker".into()),
                 manager_token: JoinSecret("manager".into()),

@@ -99,7 +99,7 @@ impl Server {
         })
     }
 
-    /// Creates an order, and returns its URL and the token of its challenge, which is empty if it needs none.
+    /// Creates an order, and returns its URL and the token or TXT record of its challenge, which is empty if it needs none.
     pub(super) async fn place(self, attempt: &Attempt) -> Result<(String, String), Failure> {
         let names = [Identifier::Dns(attempt.host.clone())];
         let account = self.open(&attempt.account).await?;
@@ -113,8 +113,12 @@ impl Server {
         let first = first.map_err(|error| self.failure(error))?;
         let mut challenges = first.iter().flat_map(|it| &it.challenges);
         let token = challenges
-            .find(|it| it.r#type == ChallengeType::Http01 && it.token.len() <= MAX_TOKEN_BYTES);
-        Ok((url, token.map(|it| it.token.clone()).unwrap_or_default()))
+            .find(|it| it.r#type == challenge_type(attempt) && it.token.len() <= MAX_TOKEN_BYTES);
+        let answer = token.map(|it| match attempt.uses_dns {
+            true => super::dns::txt(&it.token, &attempt.account.thumbprint),
+            false => it.token.clone(),
+        });
+        Ok((url, answer.unwrap_or_default()))
     }
 
     /// Names the certificate that the order replaces, which exempts it from the limits of Let's Encrypt. Servers refuse
@@ -150,7 +154,7 @@ impl Server {
         // An order is ready from the start if the server reuses an authorization.
         if order.state().status == OrderStatus::Pending {
             routers_ready.await?;
-            self.begin_validation(&mut order).await?;
+            self.begin_validation(&mut order, attempt).await?;
             self.wait_while(&mut order, OrderStatus::Pending).await?;
         }
         if order.state().status == OrderStatus::Ready {
@@ -161,7 +165,7 @@ impl Server {
         self.wait_while(&mut order, OrderStatus::Processing).await?;
         if order.state().status == OrderStatus::Invalid {
             // Only a new read has the authorizations as they ended.
-            return Err(why_invalid(self.read(&account, attempt).await?).await);
+            return Err(why_invalid(self.read(&account, attempt).await?, attempt).await);
         }
         let chain = order.certificate().await.map_err(|error| {
             let mut failure = failed(error);
@@ -192,14 +196,14 @@ impl Server {
         })
     }
 
-    async fn begin_validation(&self, order: &mut Order) -> Result<(), Failure> {
+    async fn begin_validation(&self, order: &mut Order, attempt: &Attempt) -> Result<(), Failure> {
         let mut authorizations = order.authorizations();
         while let Some(authorization) = authorizations.next().await {
             let mut authorization = authorization.map_err(|error| self.failure(error))?;
             if authorization.status != AuthorizationStatus::Pending {
                 continue;
             }
-            let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
+            let Some(mut challenge) = authorization.challenge(challenge_type(attempt)) else {
                 let reason = "the ACME server does not offer validation over HTTP: use cert=SECRET or issuer=internal";
                 return Err(Failure::new(FailureKind::Refused, reason));
             };
@@ -282,7 +286,7 @@ fn describe(problem: &Problem) -> String {
     format!("{detail} ({})", problem_type(problem))
 }
 
-async fn why_invalid(mut order: Order) -> Failure {
+async fn why_invalid(mut order: Order, attempt: &Attempt) -> Failure {
     let mut reason = match &order.state().error {
         Some(problem) => format!("the ACME server ended the order: {}", describe(problem)),
         None => "the order has expired at the ACME server".into(),
@@ -290,12 +294,24 @@ async fn why_invalid(mut order: Order) -> Failure {
     if let Some(Ok(authorization)) = order.authorizations().next().await
         && let Some(problem) = (authorization.challenges.iter()).find_map(|it| it.error.as_ref())
     {
+        let need = match attempt.uses_dns {
+            true => "TXT record all name servers must have within the provider's --dns-wait",
+            false => "challenge a router must get, directly or through a CDN",
+        };
         reason = format!(
-            "the ACME server could not validate the name, whose challenge a router must get, directly or through a CDN: {}",
+            "the ACME server could not validate the name, whose {need}: {}",
             describe(problem)
         );
     }
     Failure::new(FailureKind::Refused, reason)
+}
+
+fn challenge_type(attempt: &Attempt) -> ChallengeType {
+    if attempt.uses_dns {
+        ChallengeType::Dns01
+    } else {
+        ChallengeType::Http01
+    }
 }
 
 fn bounded(url: &str) -> Result<String, Failure> {

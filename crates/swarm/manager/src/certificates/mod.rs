@@ -2,6 +2,7 @@
 
 mod acme;
 mod advice;
+mod dns;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -111,6 +112,11 @@ async fn perform(here: &LocalControl, step: Step) -> Result<Option<News>, StepEr
             }
         }
         Step::Finish(attempt) => {
+            if attempt.uses_dns
+                && let Err(failure) = dns::published(here, &attempt).await
+            {
+                return fail(here, &attempt, &failure).await;
+            }
             let ready = routers_ready(here, &attempt);
             let finish = |server: Server| server.finish(&attempt, ready);
             match with_server(&attempt.order.directory, &attempt.roots_pem, finish).await {
@@ -172,7 +178,7 @@ async fn routers_ready(here: &LocalControl, attempt: &Attempt) -> Result<(), Fai
     let index = attempt.answered_from(&here.machine.view());
     let mut followed = here.driver.routers_follow();
     let reached = followed.wait_for(|at| *at >= index).map(|it| it.is_ok());
-    let reason = if timeout(ROUTERS_WAIT, reached).await != Ok(true) {
+    let reason = if !attempt.uses_dns && timeout(ROUTERS_WAIT, reached).await != Ok(true) {
         "not all routers have confirmed the route, so its validation could fail: run `starling swarm doctor`"
     } else if !attempt.is_wanted(&here.machine.view()) {
         "the route or the ACME settings changed during the order"

@@ -174,7 +174,7 @@ fn untrusted(why: WhyInternal) -> &'static str {
     match why {
         WhyInternal::Intended => "",
         WhyInternal::Wildcard => {
-            "browsers do not trust the swarm's own CA, and a wildcard cannot be validated over HTTP: give the route a certificate with cert=SECRET"
+            "browsers do not trust the swarm's own CA, and a wildcard cannot be validated over HTTP: give the route a certificate with cert=SECRET, or its zone to `starling provider set`"
         }
         WhyInternal::AcmeOff => {
             "browsers do not trust the swarm's own CA, and ACME is off: run `starling swarm update --acme-email ADDRESS`"

@@ -65,6 +65,7 @@ impl LocalControl {
             routes,
             hosts: self.doctor.reports(),
             failing_routes: self.doctor.failing_routes(),
+            silent: self.doctor.silent(),
             skews: self.doctor.skews(),
             root_expiry: self.root_expiry(),
         };

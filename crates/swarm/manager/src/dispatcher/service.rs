@@ -310,6 +310,7 @@ impl DispatcherService {
         self.doctor.hear(session, &node, Vec::new());
         self.doctor.hear_skew(session, &node, None);
         self.doctor.hear_routes(session, &node, Vec::new());
+        self.doctor.hear_silent(session, &node, Default::default());
     }
 
     async fn read(
@@ -371,6 +372,11 @@ impl DispatcherService {
                 Some(Message::RouterStatus(mut status)) => {
                     let failing = std::mem::take(&mut status.failing_routes);
                     self.doctor.hear_routes(session, &node, failing);
+                    self.doctor.hear_silent(
+                        session,
+                        &node,
+                        [&mut status.silent, &mut status.blocked].map(std::mem::take),
+                    );
                     match status.try_into() {
                         Ok(status) => Input::RouterStatus {
                             node,

@@ -29,14 +29,21 @@ pub(super) fn diagnose(plan: &ProbePlan, answers: &[Option<Answer>]) -> Diagnosi
     };
     evaluation.absent(&plan.absent);
     let lacks_networks = evaluation.problems();
-    let mut troubled = evaluation.tunnels(plan.data_port);
+    let mut troubled = match plan.is_all_encrypted {
+        true => BTreeSet::new(),
+        false => evaluation.tunnels(plan.data_port),
+    };
     if lacks_networks {
         // Any host's published port may forward to a task on the affected host.
         troubled.extend(0..plan.hosts.len());
     }
     if plan.encrypted {
+        let before = evaluation.found.findings.len();
         evaluation.encrypted(plan.data_port.saturating_add(1));
         evaluation.decrypted(plan.data_port.saturating_add(2));
+        if plan.is_all_encrypted && evaluation.found.findings.len() > before {
+            troubled.extend(0..plan.hosts.len());
+        }
     }
     evaluation.ports(plan);
     evaluation.published(plan, &troubled);

@@ -56,6 +56,7 @@ struct Inner {
     clocks: BTreeMap<SessionId, (NodeId, i64)>,
     /// The keys of the routes that the routers of these sessions' nodes keep answering with errors.
     failing_routes: BTreeMap<SessionId, (NodeId, Vec<String>)>,
+    silent: BTreeMap<SessionId, (NodeId, [Vec<NodeId>; 2])>,
 }
 
 impl Doctor {
@@ -161,6 +162,27 @@ impl Doctor {
             true => all.remove(&session),
             false => all.insert(session, (node.clone(), keys)),
         };
+    }
+
+    /// Replaces the silent nodes that a node has named in this session.
+    pub(crate) fn hear_silent(&self, session: SessionId, node: &NodeId, silent: [Vec<String>; 2]) {
+        let known = silent.map(|all| {
+            let ids = all
+                .into_iter()
+                .take(model::routing::MAX_SILENT)
+                .map(NodeId::from);
+            Vec::from_iter(ids.filter(|it| self.machine.view().node(it).is_some()))
+        });
+        let all = &mut self.lock().silent;
+        match known.iter().all(Vec::is_empty) {
+            true => all.remove(&session),
+            false => all.insert(session, (node.clone(), known)),
+        };
+    }
+
+    /// See [`problems::Facts::silent`].
+    pub(crate) fn silent(&self) -> BTreeMap<NodeId, [Vec<NodeId>; 2]> {
+        self.lock().silent.values().cloned().collect()
     }
 
     /// See [`problems::Facts::failing_routes`].

@@ -2,6 +2,7 @@
 
 use crate::dispatcher::Capabilities;
 use model::doctor::Examination;
+use model::encryption::Encryption;
 use model::network::{Protocol, PublishMode};
 use model::{Node, NodeId, NodeState, Service, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +69,8 @@ pub(super) struct ProbePlan {
     pub(super) hosts: Vec<Host>,
     pub(super) data_port: u16,
     pub(super) encrypted: bool,
+    /// Whether no network uses the plain tunnels, so that their port may be closed.
+    pub(super) is_all_encrypted: bool,
     /// The connections that each host tries, by host index.
     pub(super) paths: Vec<Vec<Connection>>,
     /// The unreachable nodes.
@@ -103,7 +106,9 @@ pub(super) fn probe_plan(
     let networks = view.cluster().map(|cluster| cluster.spec.networks.clone());
     let mut plan = ProbePlan {
         data_port: networks.unwrap_or_default().data_port(),
-        encrypted: view.networks().any(|network| network.spec.is_encrypted()),
+        is_all_encrypted: view.encryption() == Encryption::On,
+        encrypted: view.encryption() != Encryption::Off
+            || view.networks().any(|network| network.spec.is_encrypted()),
         ..ProbePlan::default()
     };
     let names = names(view);

@@ -2,7 +2,7 @@
 //! so none waits for another.
 
 mod listing;
-mod send;
+pub(crate) mod send;
 
 use crate::clock::{Clock, wall};
 use crate::control::LocalControl;

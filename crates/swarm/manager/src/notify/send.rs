@@ -76,7 +76,7 @@ impl Sender {
     }
 }
 
-async fn connect(url: Url) -> Result<Client, Undelivered> {
+pub(crate) async fn connect(url: Url) -> Result<Client, Undelivered> {
     let built = isolation::plain::spawn_blocking(move || {
         // An error means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -102,7 +102,7 @@ async fn connect(url: Url) -> Result<Client, Undelivered> {
         .ok_or_else(|| failed(reason.into()))
 }
 
-fn failed(reason: String) -> Undelivered {
+pub(crate) fn failed(reason: String) -> Undelivered {
     let retry_after = None;
     Undelivered {
         reason,
@@ -112,7 +112,7 @@ fn failed(reason: String) -> Undelivered {
 }
 
 /// Keeps only the start of the innermost cause. The details may have the host's name, or a time that always differs.
-fn broken(mut error: &dyn Error) -> Undelivered {
+pub(crate) fn broken(mut error: &dyn Error) -> Undelivered {
     while let Some(cause) = error.source() {
         error = cause;
     }

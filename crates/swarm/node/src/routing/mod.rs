@@ -13,6 +13,7 @@ mod status;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tunnels;
 
 use engine::Engine;
 use isolation::lock;
@@ -37,6 +38,8 @@ const COUNTERS_LIMIT: Duration = Duration::from_secs(2);
 /// How long a node that leaves or shuts down waits for its addresses to be released, and then for its routers to exit.
 const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 const EXIT_LIMIT: Duration = Duration::from_secs(6);
+/// How long the health path fails before a shutdown: three checks at an interval of 3 s, which providers allow.
+const BALANCER_NOTICE: Duration = Duration::from_secs(10);
 /// The directory in the exec root, and the one in the data root.
 const DIR: &str = "router";
 
@@ -61,6 +64,7 @@ struct Shared {
 struct Known {
     /// Whether the leader's messages count. An agent that hands over its tasks still gets some.
     is_member: bool,
+    is_shutting_down: bool,
     table: RouterTable,
 }
 
@@ -111,14 +115,23 @@ impl Routing {
         !self.0.addresses(|it| !it.only_probes).is_empty()
     }
 
-    /// Lets the requests at this node's addresses finish, before a shutdown. New connections wait for the next holder.
+    /// Before a shutdown, warns a load balancer, and lets the requests at this node's addresses finish. New connections
+    /// wait for the next holder.
     pub(crate) async fn finish_requests(&self) {
+        lock(&self.0.known).is_shutting_down = true;
+        self.0.set_unfit(true);
+        if self.0.progress.borrow().health.is_checked {
+            tokio::time::sleep(BALANCER_NOTICE).await;
+        }
         let addresses = self.0.addresses(|it| !it.only_probes);
         handover::pause(&self.0, &ips(&addresses)).await;
     }
 
     /// Releases the addresses and closes the ports. The routers finish their requests in the background.
     pub(crate) async fn release(&self) {
+        self.0
+            .progress
+            .send_modify(|it| (it.reach, it.encryption) = Default::default());
         let round = {
             let mut known = lock(&self.0.known);
             *known = Known::default();
@@ -231,6 +244,14 @@ fn ips(addresses: &[HeldAddress]) -> Vec<IpAddr> {
 }
 
 impl Shared {
+    /// Decides whether the health path fails, apart from a drain.
+    fn set_unfit(&self, is_unfit: bool) {
+        let known = &mut *lock(&self.known);
+        if known.is_member && known.table.set_unfit(is_unfit || known.is_shutting_down) {
+            self.ask(|_| {});
+        }
+    }
+
     /// The addresses that the leader has named, as far as `wanted` selects them.
     fn addresses(&self, wanted: fn(&HeldAddress) -> bool) -> Vec<HeldAddress> {
         let all = lock(&self.known).table.addresses().unwrap_or_default();

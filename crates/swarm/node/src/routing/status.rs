@@ -2,6 +2,7 @@
 
 use super::Shared;
 use model::address::ProbedAddress;
+use model::encryption::{Encryption, Reach};
 use model::routing::RouterStatus;
 use router_process::Health;
 use std::collections::BTreeMap;
@@ -44,6 +45,9 @@ pub(super) struct Progress {
     pub(super) unplugged: Vec<IpAddr>,
     pub(super) finished: Vec<IpAddr>,
     pub(super) probed: Vec<ProbedAddress>,
+    /// What the probes of the tunnels have found, and the last stage that all networks have reached.
+    pub(super) reach: Option<Reach>,
+    pub(super) encryption: Encryption,
 }
 
 /// Decides when a status is sent.
@@ -69,6 +73,22 @@ impl Reporter {
             unplugged: progress.unplugged.clone(),
             finished: progress.finished.clone(),
             probed: progress.probed.clone(),
+            encryption: progress.encryption,
+            blocked: progress
+                .reach
+                .iter()
+                .flat_map(|it| &it.blocked)
+                .take(model::routing::MAX_SILENT)
+                .cloned()
+                .collect(),
+            spare_works: progress.reach.iter().any(|it| it.spare_works),
+            silent: progress
+                .reach
+                .iter()
+                .flat_map(|it| &it.silent)
+                .take(model::routing::MAX_SILENT)
+                .map(|it| it.0.clone())
+                .collect(),
         };
         let mut is_news = false;
         // An ACME server may be sent to this host as soon as the leader has the index.

@@ -26,7 +26,10 @@ pub(super) struct RouterTable {
     has_sent_all: bool,
     changed_items: BTreeSet<RoutingKey>,
     changed_services: BTreeSet<ServiceId>,
-    has_egress_changed: bool,
+    /// Whether this host has a reason of its own to get no clients.
+    is_unfit: bool,
+    /// Whether that or the egress has changed.
+    has_host_changed: bool,
 }
 
 impl RouterTable {
@@ -74,8 +77,15 @@ impl RouterTable {
             }
         }
         if let Some(egress) = egress.filter(|egress| *egress != self.egress) {
-            (self.egress, self.has_egress_changed) = (egress, true);
+            (self.egress, self.has_host_changed) = (egress, true);
         }
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn set_unfit(&mut self, is_unfit: bool) -> bool {
+        let is_new = std::mem::replace(&mut self.is_unfit, is_unfit) != is_unfit;
+        self.has_host_changed |= is_new;
+        is_new
     }
 
     fn of_ingress(&self, mut facts: Facts) -> Facts {
@@ -153,7 +163,7 @@ impl RouterTable {
     /// Whether [`RouterTable::changes`] may have something.
     pub(super) fn has_changes(&self) -> bool {
         let has_items = !self.changed_items.is_empty();
-        has_items || !self.changed_services.is_empty() || self.has_egress_changed
+        has_items || !self.changed_services.is_empty() || self.has_host_changed
     }
 
     /// Takes the changes. A router that is to stop keeps its routes, and only learns of tasks.
@@ -161,7 +171,7 @@ impl RouterTable {
         if !self.has_facts || !self.has_changes() {
             return None;
         }
-        self.has_egress_changed = false;
+        self.has_host_changed = false;
         let (keys, services) = (
             take(&mut self.changed_items),
             take(&mut self.changed_services),
@@ -214,6 +224,11 @@ impl RouterTable {
             },
             backends: backends.collect(),
             egress: self.egress.clone(),
+            is_out_of_service: self.is_unfit
+                || self
+                    .items
+                    .iter()
+                    .any(|it| it.contains_key(&RoutingKey::Drained)),
         }
     }
 }

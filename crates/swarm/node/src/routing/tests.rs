@@ -54,6 +54,7 @@ fn facts(complete: bool, put: Vec<Fact>) -> Vec<Facts> {
 fn items(services: &[&str]) -> RoutingUpdate {
     let service = |name: &&str| {
         RoutingItem::Service(Arc::new(RoutedService {
+            stack: String::new(),
             id: (*name).into(),
             name: (*name).into(),
             routes: Vec::new(),

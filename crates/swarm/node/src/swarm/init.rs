@@ -196,6 +196,7 @@ impl InitialCredentials {
     fn cluster(self, spec: ClusterSpec) -> Cluster {
         let secret = || JoinSecret(id::encode(OsIds.next_id()));
         Cluster {
+            encryption: model::encryption::Encryption::of(spec.encrypt),
             trust: Default::default(),
             id: self.identity.cluster().clone(),
             meta: Meta::default(),

@@ -64,8 +64,14 @@ impl Swarm {
     }
 
     async fn join_cluster(&self, request: Join) -> Result<(), SwarmError> {
-        let mut listen = request.listen;
         let connection = ca_client::find(&request.remote_addrs, &request.token).await?;
+        let own = request
+            .advertise
+            .map(|it| it.ip())
+            .or_else(|| route::towards(&connection.remote));
+        let mut listen = own.map_or(request.listen, |it| {
+            crate::address::in_family_of(it, request.listen)
+        });
         // Bind before registering with the cluster, so that a port in use changes nothing.
         let listener = match connection.role().await? {
             Role::Worker => None,

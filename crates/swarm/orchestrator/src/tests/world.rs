@@ -112,6 +112,7 @@ impl World {
             volume_backups: Default::default(),
             receivers: Vec::new(),
             reboots: Default::default(),
+            encryption: Default::default(),
             routing: Default::default(),
             worker_token: cluster::JoinSecret(String::new()),
             manager_token: cluster::JoinSecret(String::new()),

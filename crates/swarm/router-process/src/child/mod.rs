@@ -52,6 +52,7 @@ fn run(dir: &Path, name: &str) -> io::Result<()> {
         let (mut router, mut daemon) = timeout(SETUP_TIMEOUT, set_up(&control, dir)).await??;
         router.hello.program = program;
         while router.obey(daemon).await {
+            router.server.set_has_daemon(false);
             let Ok(next) = timeout(router.absence_limit, control.accept()).await else {
                 tracing::warn!("no daemon has returned, and the addresses of tasks may be reused");
                 router.drain(SHORT_DRAIN).await?;
@@ -59,6 +60,7 @@ fn run(dir: &Path, name: &str) -> io::Result<()> {
                 return std::future::pending().await;
             };
             daemon = next?.0;
+            router.server.set_has_daemon(true);
         }
         Ok(())
     });
@@ -170,6 +172,7 @@ impl Router {
                 // Each thread of the server takes part, so that the daemon gets no answer if one hangs.
                 let requests = isolation::plain::spawn_blocking(move || server.requests());
                 self.hello.requests = requests.await?;
+                self.hello.is_checked = self.server.is_checked();
                 Ok(encode(&self.hello))
             }
             protocol::UPDATE => {

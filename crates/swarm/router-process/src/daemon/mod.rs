@@ -56,6 +56,8 @@ pub struct Health {
     pub listens: bool,
     /// Whether any is left, even if it drains.
     pub has_processes: bool,
+    /// Whether a load balancer checks the health of one.
+    pub is_checked: bool,
     /// What the operator has to know.
     pub problems: Vec<Problem>,
 }
@@ -70,6 +72,7 @@ pub struct Routers {
     access_log: PathBuf,
     has_adopted: bool,
     is_wanted: bool,
+    is_checked: bool,
     /// Oldest first.
     processes: Vec<Process>,
     listeners: Option<Listeners>,
@@ -90,6 +93,7 @@ impl Routers {
             access_log,
             has_adopted: false,
             is_wanted: false,
+            is_checked: false,
             processes: Vec::new(),
             listeners: None,
             may_ignore: true,
@@ -143,7 +147,8 @@ impl Routers {
             if self.ping_at <= Instant::now() {
                 let limit = source.absence_limit();
                 let pings = self.processes.iter_mut().map(|it| it.hello(limit));
-                join_all(Vec::from_iter(pings)).await;
+                let answers = join_all(Vec::from_iter(pings)).await;
+                self.is_checked = answers.iter().flatten().any(|it| it.is_checked);
                 if self.rules.needs_renewal && !self.processes.is_empty() {
                     self.rules.renew().await;
                 }
@@ -226,6 +231,7 @@ impl Routers {
         }));
         Health {
             is_wanted: self.is_wanted,
+            is_checked: self.is_checked,
             listens: serving.is_some(),
             has_processes: !self.processes.is_empty(),
             problems,

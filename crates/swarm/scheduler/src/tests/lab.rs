@@ -217,6 +217,7 @@ impl Fixture {
             volume_backups: Default::default(),
             receivers: Vec::new(),
             reboots: Default::default(),
+            encryption: Default::default(),
             routing: Default::default(),
             worker_token: JoinSecret(String::new()),
             manager_token: JoinSecret(String::new()),

@@ -1,8 +1,15 @@
 //! Changes of the cluster object.
 
 use super::Run;
-use crate::guard::{exists, tokens_are_valid, version};
+use crate::guard::{ensure, exists, tokens_are_valid, version};
 use model::{Change, Cluster, Feature, Refusal};
+
+impl crate::Store {
+    /// The swarm's stage of encryption.
+    pub fn encryption(&self) -> model::encryption::Encryption {
+        self.cluster().map(|it| it.encryption).unwrap_or_default()
+    }
+}
 
 impl Run<'_> {
     pub(super) fn change_cluster(&mut self, change: &Change) -> Result<(), Refusal> {
@@ -36,6 +43,15 @@ impl Run<'_> {
                 if !spec.volume_claims {
                     self.remove_all_claims()?;
                 }
+            }
+            Change::SetEncryption(stage) => {
+                let mut new = Cluster::clone(&*self.tables.known_cluster()?);
+                ensure(
+                    new.encryption.next(new.spec.encrypt) == Some(*stage),
+                    "the encryption has changed meanwhile",
+                )?;
+                new.encryption = *stage;
+                self.put(new);
             }
             Change::SetUsers { if_version, users } => {
                 let old = self.tables.known_cluster()?;

@@ -1,14 +1,57 @@
-//! Changes to floating addresses and certificates. None changes the cluster's version, so they never make a client's
+//! Changes to floating addresses, providers and certificates. None changes the cluster's version, so they never make a client's
 //! `swarm update` fail. An address keeps a removed node as its holder until the leader moves it and runs its job.
 
 use super::Run;
 use crate::guard::{ensure, exists, not_found, version};
 use model::address::{FloatingAddress, MAX_ADDRESSES};
+use model::provider::{MAX_PROVIDERS, Provider, ProviderChange};
 use model::routing::{RoutingChange, RoutingState};
 use model::site_certificate::{CertificateChange, SiteCertificate};
 use model::{Cluster, Refusal};
+use std::sync::Arc;
 
 const ADDRESS: &str = "floating address";
+
+fn change_provider(state: &mut RoutingState, change: &ProviderChange) -> Result<(), Refusal> {
+    let all = &mut state.providers;
+    let find = |name: &str| {
+        all.iter()
+            .position(|it| it.spec.name == name)
+            .ok_or_else(|| not_found("provider", name))
+    };
+    match change {
+        ProviderChange::Set(spec) => match find(&spec.name) {
+            Ok(at) => {
+                let provider = Arc::make_mut(&mut all[at]);
+                provider.spec = spec.clone();
+                // No call has been tried with these settings.
+                provider
+                    .calls
+                    .iter_mut()
+                    .for_each(|it| (it.confirmed_at, it.failure) = (None, None));
+            }
+            Err(_) => {
+                ensure(
+                    all.len() < MAX_PROVIDERS,
+                    "there are too many providers: remove one first",
+                )?;
+                all.push(Arc::new(Provider {
+                    spec: spec.clone(),
+                    calls: Vec::new(),
+                }));
+            }
+        },
+        ProviderChange::Remove(name) => {
+            let at = find(name)?;
+            all.remove(at);
+        }
+        ProviderChange::Record { name, calls } => {
+            let at = find(name)?;
+            Arc::make_mut(&mut all[at]).calls.clone_from(calls);
+        }
+    }
+    Ok(())
+}
 
 impl Run<'_> {
     pub(super) fn change_routing(&mut self, change: &RoutingChange) -> Result<(), Refusal> {
@@ -25,6 +68,9 @@ impl Run<'_> {
                 Ok(())
             }),
             RoutingChange::Certificate(change) => self.change_certificate(change),
+            RoutingChange::Provider(change) => {
+                self.write_routing(|state| change_provider(state, change))
+            }
         }
     }
 

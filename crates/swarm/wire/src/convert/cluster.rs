@@ -15,7 +15,7 @@ messages! {
         spec: Required("the spec of the cluster"),
         ca: Required("the CA of the cluster"),
         users: OmitDefault, trust: OmitDefault, backups: OmitDefault, routing: OmitDefault,
-        volume_backups: OmitDefault, worker_token, manager_token, tokens, receivers, reboots: OmitDefault,
+        volume_backups: OmitDefault, worker_token, manager_token, tokens, receivers, reboots: OmitDefault, encryption,
     }
     LabelledToken = pb::LabelledToken { name, role, labels, secret }
     RootCa = pb::RootCa { cert_pem, key_pem }
@@ -46,6 +46,7 @@ impl Wire<pb::ClusterSpec> for ClusterSpec {
             subnet_size: self.networks.subnet_size.into(),
             data_port: self.networks.data_port.into(),
             volume_claims: self.volume_claims,
+            encrypt: self.encrypt,
             routing: OmitDefault.write(&self.routing),
         }
     }
@@ -61,6 +62,7 @@ impl Wire<pb::ClusterSpec> for ClusterSpec {
         Ok(ClusterSpec {
             networks,
             volume_claims: spec.volume_claims,
+            encrypt: spec.encrypt,
             routing: OmitDefault.read(spec.routing)?,
             name: spec.name,
             labels: spec.labels,

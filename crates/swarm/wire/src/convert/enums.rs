@@ -23,6 +23,12 @@ macro_rules! enumerations {
 }
 
 enumerations! {
+    "the stage of encryption": model::encryption::Encryption, pb::Encryption {
+        Off = Off, Accepting = Accepting, Sending = Sending, On = On,
+    }
+    "the purpose of a call": model::provider::Purpose, pb::CallPurpose {
+        Address = Address, Record = Record, Challenge = Challenge, Cleanup = Cleanup,
+    }
     "the state of a claim": model::ClaimState, pb::ClaimState {
         New = New, Adopted = Adopted, Marked = Marked,
     }

@@ -91,6 +91,7 @@ oneof! {
         VolumeBackups.0 = VolumeBackups: Boxed,
         Receivers.0 = Receivers: Boxed,
         SetReboots.0 = SetReboots: Boxed,
+        SetEncryption.0 = SetEncryption,
         Standbys.0 = Standbys: Boxed,
         Routing.0 = Routing: Boxed,
     }

@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 24] = [
+const CARRIERS: [(&str, &str); 25] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -23,6 +23,7 @@ const CARRIERS: [(&str, &str); 24] = [
     ("objects", "BackupTarget.wrapping_key"),
     ("objects", "BackupSchedule.state_key"),
     ("objects", "BackupSetup.state_key"),
+    ("objects", "ProviderToken.token"),
     ("objects", "ReceiverAccess.key"),
     ("objects", "AccountBinding.key"),
     ("objects", "RootCa.key_pem"),
@@ -117,6 +118,7 @@ fn objects_and_their_containers_hide_secrets() {
         ..Default::default()
     });
     keeps(&auth());
+    keeps(&objects::ProviderToken { token: text() });
     keeps(&objects::ReceiverAccess {
         url: text(),
         key: text().into(),

@@ -81,6 +81,7 @@ fn a_challenge_waits_only_for_its_route_its_order_and_the_account() {
         order: Default::default(),
         account: AcmeAccount::default(),
         roots_pem: String::new(),
+        uses_dns: false,
         is_requested: false,
         replaces: None,
     };

@@ -62,6 +62,7 @@ fn routers_know_the_token_of_an_open_order_once_the_log_has_it() {
             order: w.site(SHOP).order.unwrap(),
             account: AcmeAccount::default(),
             roots_pem: String::new(),
+            uses_dns: false,
             is_requested: false,
             replaces: None,
         };

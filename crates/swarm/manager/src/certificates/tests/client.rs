@@ -34,6 +34,7 @@ fn loopback_identity() -> (String, Issued) {
 
 pub(super) fn attempt(host: &str, account: &AcmeAccount, roots: &str) -> Attempt {
     Attempt {
+        uses_dns: false,
         host: host.into(),
         order: Order {
             directory: account.directory.clone(),

@@ -198,6 +198,7 @@ fn rewrite_cluster(
         mut volume_backups,
         mut receivers,
         mut reboots,
+        encryption,
         mut routing,
         // A token may have been rotated since the backup because it had leaked.
         worker_token: _,
@@ -211,6 +212,8 @@ fn rewrite_cluster(
         routing.suspended = true;
         // Its pings would hide the loss of the original.
         receivers.clear();
+        // Their tokens move the original's addresses and names.
+        routing.providers.clear();
         for address in &mut routing.addresses {
             (address.holder, address.moved_at) = (None, target.now);
             address.reason = "this swarm is a clone".into();
@@ -252,6 +255,7 @@ fn rewrite_cluster(
         volume_backups,
         receivers,
         reboots,
+        encryption,
         routing,
         worker_token: secret(),
         manager_token: secret(),
@@ -392,6 +396,7 @@ pub(super) mod tests {
             trust: Default::default(),
             receivers: vec![Arc::default()],
             reboots: Default::default(),
+            encryption: Default::default(),
             backups: Backups {
                 schedule: Some(Schedule::default()),
                 ..Backups::default()

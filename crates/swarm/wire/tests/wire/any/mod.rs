@@ -563,6 +563,7 @@ pub fn cluster_spec() -> BoxedStrategy<ClusterSpec> {
         .prop_map(
             |(name, labels, history, numbers, log_driver, heartbeat_period, node_cert_expiry)| {
                 ClusterSpec {
+                    encrypt: history % 5 == 0,
                     unlock_key: (history % 3 == 0).then(|| model::cluster::UnlockKey(name.clone())),
                     name,
                     labels,
@@ -621,6 +622,7 @@ pub fn cluster() -> BoxedStrategy<Cluster> {
                 volume_backups: Default::default(),
                 receivers: Vec::new(),
                 reboots: Default::default(),
+                encryption: Default::default(),
                 worker_token: JoinSecret(worker),
                 manager_token: JoinSecret(manager),
                 tokens,

@@ -3,6 +3,7 @@
 use super::networks::address;
 use super::{id, labels, meta, root_ca, secret_or_config, subnet, text, texts, time};
 use model::address::{AddressSpec, FloatingAddress, HeldAddress, ProbedAddress};
+use model::provider::{Call, Goal, Provider, ProviderSpec, Purpose, Token};
 use model::route::{Route, RouteSecret, Target};
 use model::routing::*;
 use model::site_certificate::*;
@@ -41,6 +42,24 @@ pub fn route() -> BoxedStrategy<Route> {
             let (allow, auth, cert, headers, canary, ready, ready_seconds) = options;
             let [https, h2c, strip, sticky, hsts, compress, log, internal] = flags;
             Route {
+                tls: strip != log,
+                rewrite: ready.clone(),
+                exact_redirects: headers.clone(),
+                max_body: canary.map(u64::from),
+                rate: canary.map(|requests| model::route::Rate {
+                    requests,
+                    seconds: port.into(),
+                    burst: ready_seconds,
+                }),
+                forward_auth: redirect.clone().map(|service| {
+                    Box::new(model::route::ForwardAuth {
+                        service,
+                        stack: name.clone(),
+                        port,
+                        path: path.clone(),
+                        headers: vec![host.clone()],
+                    })
+                }),
                 name,
                 https,
                 host,
@@ -99,6 +118,7 @@ fn account() -> BoxedStrategy<AcmeAccount> {
 
 fn address_spec() -> BoxedStrategy<AddressSpec> {
     fields!(AddressSpec {
+        provider: text(),
         address: subnet(),
         interface: text(),
         constraints: texts(),
@@ -117,8 +137,43 @@ fn floating() -> BoxedStrategy<FloatingAddress> {
     })
 }
 
+fn provider() -> BoxedStrategy<Provider> {
+    let token = text().prop_map(|text| Token { text });
+    let spec = fields!(ProviderSpec {
+        name: text(),
+        template: text(),
+        url: text(),
+        token: token,
+        moves_addresses: any::<bool>(),
+        zones: texts(),
+        records: texts(),
+        dns_wait: any::<u64>().prop_map(std::time::Duration::from_nanos)
+    });
+    let purposes = vec![
+        Purpose::Address,
+        Purpose::Record,
+        Purpose::Challenge,
+        Purpose::Cleanup,
+    ];
+    let goal = fields!(Goal {
+        purpose: proptest::sample::select(purposes),
+        subject: text(),
+        value: text()
+    });
+    let call = fields!(Call {
+        goal: goal,
+        confirmed_at: of(time()),
+        failure: of(Just(Default::default()))
+    });
+    fields!(Provider {
+        spec: spec,
+        calls: vec(call, 0..2)
+    })
+}
+
 pub fn state() -> BoxedStrategy<RoutingState> {
     fields!(RoutingState {
+        providers: vec(provider().prop_map(Arc::new), 0..2),
         account: of(account()),
         ca: of(root_ca()),
         addresses: vec(floating(), 0..3),
@@ -135,6 +190,7 @@ pub fn certificate() -> BoxedStrategy<SiteCertificate> {
         directory: text()
     });
     let order = fields!(Order {
+        txt: text(),
         directory: text(),
         url: text(),
         key: key(),
@@ -235,6 +291,7 @@ fn item() -> BoxedStrategy<RoutingItem> {
         lists_tokens: any::<bool>()
     });
     let target = fields!(Target {
+        tls: any::<bool>(),
         port: any::<u16>(),
         h2c: any::<bool>()
     });
@@ -243,6 +300,7 @@ fn item() -> BoxedStrategy<RoutingItem> {
         targets: vec(target, 0..3)
     });
     let service = fields!(RoutedService {
+        stack: text(),
         targets: vec(targets, 0..2),
         id: id(),
         name: text(),
@@ -289,6 +347,7 @@ pub fn router_update() -> BoxedStrategy<RouterUpdate> {
         source: of(address())
     });
     fields!(RouterUpdate {
+        is_out_of_service: any::<bool>(),
         routing: routing,
         backends: vec(backends, 0..3),
         egress: egress
@@ -301,6 +360,10 @@ pub fn router_status() -> BoxedStrategy<RouterStatus> {
         owner: text()
     });
     fields!(RouterStatus {
+        encryption: any::<bool>().prop_map(model::encryption::Encryption::of),
+        spare_works: any::<bool>(),
+        silent: vec(id(), 0..2),
+        blocked: vec(id(), 0..2),
         index: any::<u64>(),
         failing_routes: vec(text(), 0..3),
         failing: any::<bool>(),

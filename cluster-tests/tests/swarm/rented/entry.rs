@@ -1,0 +1,216 @@
+//! The guides about providers and load balancers, with PowerDNS, Pebble and HAProxy.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::manual::{Page, Reader};
+use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::service::settled;
+use cluster_tests::hosts::traffic::Traffic;
+use cluster_tests::hosts::web::{Browser, echo, holder, route_ca};
+use cluster_tests::hosts::{Background, Host, eventually};
+use serde_json::json;
+use test_support::{DEADLINE, not_checked};
+
+use super::{PATIENT, cloud, hosts, join, lists};
+use crate::backup::has;
+use crate::manual::build_shop;
+use crate::pebble::Pebble;
+
+const SCHEMA: &str = "/usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql";
+const HAPROXY: &str = "/usr/sbin/haproxy";
+
+/// Serves example.com to Pebble, with its API on port 8081.
+fn power_dns(host: &Host) -> Result<Background> {
+    sh(host, &format!("sqlite3 zones <{SCHEMA}
+            printf '%s\\n' launch=gsqlite3 gsqlite3-database=$PWD/zones socket-dir=/run local-address=127.0.0.1:8053 security-poll-suffix= \
+                api=yes api-key=key-of-the-zone webserver-address=0.0.0.0 webserver-allow-from=203.0.113.0/24 >pdns.conf
+            pdnsutil --config-dir=. create-zone example.com ns.example.com"))?;
+    host.run(
+        "dns",
+        &[
+            "/usr/sbin/pdns_server",
+            &format!("--config-dir={}", host.dir().display()),
+        ],
+    )
+}
+
+#[test]
+fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<()> {
+    if !Pebble::is_installed() || !Path::new(SCHEMA).exists() {
+        not_checked(
+            "powerdns",
+            "it needs Debian's pebble, pdns-server, pdns-backend-sqlite3 and sqlite3",
+        );
+        return Ok(());
+    }
+    let cluster = hosts(3, 1)?;
+    let [first, second, outside] = ["m1", "m2", "w1"].map(|it| cluster.host(it));
+    let pebble = Pebble::beside(&cluster, outside, power_dns(outside)?, false)?;
+    first.cli_words(&format!("swarm init {}", pebble.flags()), &[])?;
+    for host in ["m2", "m3"] {
+        join(&cluster, host, "manager")?;
+    }
+    let (mut reader, page) = (
+        Reader::new(&cluster)?,
+        Page::read("docs/guides/providers.md")?,
+    );
+    reader.host = "m2".into();
+    build_shop(&reader, "shop", "Welcome")?;
+    reader.sh(&format!(
+        "echo {} >token.txt; printf '\\357\\273\\277key-of-the-zone\\r\\n' >dns-token.txt",
+        cloud::TOKEN
+    ))?;
+    reader.stand_in(
+        "--template hetzner",
+        format!("--template hetzner --url {}", cloud::start(&cluster)?),
+    );
+    reader.stand_in("cloudflare", "powerdns");
+    reader.stand_in(
+        "--zone",
+        format!(
+            "--url http://{}:8081/api/v1 --dns-wait 0s --zone",
+            outside.address()
+        ),
+    );
+    reader.follows_until(&page, "What can go wrong")?;
+
+    let browser = Browser {
+        cluster: &cluster,
+        address: cloud::ADDRESS.into(),
+        roots: pebble.root.clone(),
+    };
+    let is_served = || {
+        eventually("the provider and DNS lead to live hosts", DEADLINE, || {
+            let expected = holder(&cluster, cloud::ADDRESS)?.address().octets()[3];
+            ensure!(
+                cluster.in_outside_network(cloud::assigned)? == Some(expected),
+                "the route is wrong"
+            );
+            let zone = sh(outside, "pdnsutil --config-dir=. list-zone example.com")?;
+            let mut live = cluster.managers().filter(|it| it.is_up());
+            ensure!(
+                live.any(|it| zone.contains(&it.address().to_string())) && !zone.contains("TXT"),
+                "{zone}"
+            );
+            Ok(())
+        })?;
+        browser.soon("https://eu.example.com/", &[], 200).map(drop)
+    };
+    eventually("m1 takes the address", DEADLINE, || {
+        second.cli_words("address move 198.51.100.7 m1", &[])
+    })?;
+    is_served()?;
+    has(
+        &second.cli_refuses("provider rm cloud", &[])?,
+        "remove that first",
+    )?;
+    first.crash()?;
+    is_served()?;
+    // The lost leader's request takes effect late.
+    cluster.in_outside_network(|| cloud::assign(&json!(first.address().octets()[3])))?;
+    is_served()?;
+
+    let mut shown = reader.sh("starling audit; starling provider ls --format json")?
+        + &second.api().get("/swarm")?.to_string();
+    reader.completes(page)?;
+    lists(second, "provider-call", "401")?;
+    shown.extend(
+        cluster
+            .managers()
+            .map(|it| std::fs::read_to_string(it.log_file()).unwrap_or_default()),
+    );
+    ensure!(
+        shown.contains("provider.set") && !shown.contains("-of-the-"),
+        "{shown}"
+    );
+    ensure!(pebble.issued() == 2, "{}", pebble.log());
+    drop(pebble);
+    cluster.take_down()
+}
+
+#[test]
+fn behind_haproxy_tasks_see_their_clients_and_a_shutdown_fails_no_request() -> Result<()> {
+    if !Path::new(HAPROXY).exists() {
+        not_checked("haproxy", "Debian's package haproxy is missing");
+        return Ok(());
+    }
+    let cluster = hosts(1, 2)?;
+    let [manager, worker, front] = ["m1", "w1", "w2"].map(|it| cluster.host(it));
+    manager.cli_words(&format!("swarm init {PATIENT}"), &[])?;
+    let client = cluster.outside_address().to_string();
+    echo(
+        "shop",
+        json!({"starling.route": format!("https://shop.test,port=8000,allow={client}")}),
+    )?
+    .create(&manager.api())?;
+    settled(&manager.api(), "shop", 1, DEADLINE)?;
+    join(&cluster, "w1", "worker")?;
+    let (mut reader, page) = (
+        Reader::new(&cluster)?,
+        Page::read("docs/guides/load-balancer.md")?,
+    );
+    for (shown, host) in [
+        ("192.0.2.100", front),
+        ("192.0.2.1", manager),
+        ("192.0.2.2", worker),
+    ] {
+        reader.stand_in(shown, host.address());
+    }
+    reader.follows(&page, "Set it up")?;
+    let browser = Browser {
+        cluster: &cluster,
+        address: front.address().into(),
+        roots: route_ca(&cluster, manager)?,
+    };
+    for host in [manager, worker] {
+        browser
+            .at(host.address())
+            .soon("https://shop.test/", &[], 200)?;
+    }
+    let haproxy = front.run(
+        "haproxy",
+        &[
+            HAPROXY,
+            "-db",
+            "-n",
+            "200",
+            "-f",
+            &reader.dir().join("haproxy.cfg").display().to_string(),
+        ],
+    )?;
+    let seen = browser
+        .soon(
+            "https://shop.test/",
+            &["-H", "X-Forwarded-For: 192.0.2.9"],
+            200,
+        )?
+        .echoed()?;
+    ensure!(seen["headers"]["x-forwarded-for"] == client, "{seen}");
+
+    let posts = Traffic::new(&browser, "shop.test")?.with_new_connections();
+    reader.completes(page)?;
+    posts.flows()?;
+    manager.cli_words("node update --availability drain w1", &[])?;
+    eventually("HAProxy leaves w1 out", DEADLINE, || {
+        has(
+            haproxy.output().lines().last().unwrap_or_default(),
+            "w1 is DOWN",
+        )
+    })?;
+    manager.cli_words("node update --availability active w1", &[])?;
+    eventually("HAProxy takes it back", DEADLINE, || {
+        has(
+            haproxy.output().lines().last().unwrap_or_default(),
+            "w1 is UP",
+        )
+    })?;
+    worker.shut_down()?;
+    has(
+        haproxy.output().lines().last().unwrap_or_default(),
+        "w1 is DOWN, reason: Layer7 wrong status, code: 503",
+    )?;
+    posts.flows()?;
+    drop((posts, haproxy));
+    cluster.take_down()
+}

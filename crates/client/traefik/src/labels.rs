@@ -1,0 +1,112 @@
+//! Groups labels into Traefik's routers, services and middlewares.
+
+use crate::{Service, Translation};
+use std::collections::BTreeMap;
+
+/// Values by the rest of their keys, in lower case.
+pub(crate) type Settings<'a> = BTreeMap<String, &'a str>;
+/// Settings by the name of what they define, and the index of the service that has the labels.
+pub(crate) type Named<'a> = BTreeMap<(String, usize), Settings<'a>>;
+
+/// What the labels of all services define.
+#[derive(Default)]
+pub(crate) struct Definitions<'a> {
+    pub(crate) services: &'a [Service<'a>],
+    pub(crate) routers: Named<'a>,
+    /// Traefik calls them services.
+    pub(crate) balancers: Named<'a>,
+    pub(crate) middlewares: Named<'a>,
+}
+
+/// The labels that Traefik reads.
+pub(crate) fn of<'a>(service: &Service<'a>) -> Settings<'a> {
+    let labels = Settings::from_iter(service.labels.iter().filter_map(|(key, value)| {
+        let key = key.to_ascii_lowercase();
+        Some((key.strip_prefix("traefik.")?.into(), value.trim()))
+    }));
+    match labels.get("enable").is_none_or(|it| is_true(it)) {
+        true => labels,
+        false => Settings::new(),
+    }
+}
+
+impl<'a> Definitions<'a> {
+    /// Adds the labels that define nothing for HTTP to the translation of their service.
+    pub(crate) fn read(services: &'a [Service<'a>], translations: &mut [Translation]) -> Self {
+        let mut all = Definitions {
+            services,
+            ..Definitions::default()
+        };
+        for (owner, found) in translations.iter_mut().enumerate() {
+            for (key, value) in of(&services[owner]) {
+                found.missing.extend(all.add(owner, &key, value).err());
+            }
+        }
+        all
+    }
+
+    fn add(&mut self, owner: usize, key: &str, value: &'a str) -> Result<(), String> {
+        let parts = Vec::from_iter(key.splitn(4, '.'));
+        let (named, name, rest) = match parts[..] {
+            ["http", "routers", name, rest] => (&mut self.routers, name, rest),
+            ["http", "services", name, rest] => (&mut self.balancers, name, rest),
+            ["http", "middlewares", name, rest] => (&mut self.middlewares, name, rest),
+            // These only tell Traefik how to find the tasks.
+            ["enable" | "constraint-label" | "tags"] | ["docker" | "swarm", _] => return Ok(()),
+            [kind @ ("tcp" | "udp"), ..] => {
+                return Err(format!(
+                    "traefik.{kind}.*: routes carry only HTTP, so publish the port"
+                ));
+            }
+            _ => {
+                return Err(format!(
+                    "traefik.{key}: it is unknown, or a label of Traefik 1"
+                ));
+            }
+        };
+        named
+            .entry((name.into(), owner))
+            .or_default()
+            .insert(rest.into(), value);
+        Ok(())
+    }
+}
+
+/// Looks up a name such as `auth@swarm`, and returns the services that define it too.
+pub(crate) fn find<'a>(
+    named: &'a Named<'a>,
+    reference: &str,
+) -> Result<(Vec<usize>, &'a Settings<'a>), String> {
+    let reference = reference.to_ascii_lowercase();
+    let name = match reference.split_once('@') {
+        None => &reference,
+        Some((name, "docker" | "swarm")) => name,
+        Some(_) => return Err("it is defined in Traefik, not in labels".into()),
+    };
+    let found = named.range((name.to_owned(), 0)..=(name.to_owned(), usize::MAX));
+    let (_, first) = found
+        .clone()
+        .next()
+        .ok_or("no service's labels define it")?;
+    ensure(
+        found.clone().all(|it| it.1 == first),
+        "several services define it differently",
+    )?;
+    Ok((found.map(|((_, owner), _)| *owner).collect(), first))
+}
+
+pub(crate) fn is_true(value: &str) -> bool {
+    matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE")
+}
+
+pub(crate) fn list(value: &str) -> impl Iterator<Item = &str> {
+    value.split(',').map(str::trim).filter(|it| !it.is_empty())
+}
+
+pub(crate) fn get<'a>(settings: &Settings<'a>, key: &str) -> &'a str {
+    settings.get(key).copied().unwrap_or_default()
+}
+
+pub(crate) fn ensure(holds: bool, why: &str) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(why.into()) }
+}

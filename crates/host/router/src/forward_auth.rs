@@ -1,0 +1,113 @@
+//! Asks another service whether to admit a request, in the way of Traefik and Caddy. Only a status of 2xx admits it, and
+//! the client gets any other answer, such as a redirect to a login page.
+
+use crate::body::Content;
+use crate::decide::{Step, admitted};
+use crate::exchange::Exchange;
+use crate::outbound::{Origin, Outbound};
+use crate::page::Failure;
+use crate::service::Served;
+use crate::upstream;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
+use hyper::body::Incoming;
+use routes::fields::is_alike;
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// The time for the server's answer, as in Traefik.
+const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+/// The time for the body of an answer that admits. Only a connection that was read to its end is used again.
+const BODY_LIMIT: Duration = Duration::from_millis(50);
+/// Servers that also work with nginx take the request's URL and method from these.
+const OF_NGINX: [&str; 3] = ["x-original-url", "x-original-uri", "x-original-method"];
+
+/// A request that waits for the server.
+pub(crate) struct Question {
+    pub(crate) served: Rc<Served>,
+    pub(crate) host: String,
+    pub(crate) origin: Origin,
+    pub(crate) request: Request<Incoming>,
+}
+
+impl Question {
+    pub(crate) async fn ask(self: Box<Self>, exchange: &mut Exchange) -> Result<Step, Failure> {
+        let Question {
+            served,
+            host,
+            origin,
+            mut request,
+        } = *self;
+        let server = served
+            .route()
+            .forward_auth
+            .as_ref()
+            .ok_or(Failure::NoAuthServer)?;
+        let name = server.server(&served.service.stack);
+        let route = exchange
+            .client
+            .worker
+            .state
+            .borrow()
+            .route_to(&name, server.port)
+            .cloned();
+
+        let mut headers = request.headers().clone();
+        remove(&mut headers, &OF_NGINX);
+        let field = |name, value| {
+            Ok((
+                HeaderName::from_static(name),
+                HeaderValue::try_from(value).map_err(|_| Failure::Ambiguous)?,
+            ))
+        };
+        let target = request.uri().path_and_query().map_or("/", |it| it.as_str());
+        let added = [
+            field("x-forwarded-method", request.method().as_str())?,
+            field("x-forwarded-uri", target)?,
+        ];
+        let question = Outbound::question(
+            &exchange.client,
+            route.ok_or(Failure::NoAuthServer)?,
+            (&host, &server.path),
+            &headers,
+            origin,
+            &added,
+        );
+        let mut question = question.ok_or(Failure::Forbidden)?;
+        let answer = timeout(ANSWER_LIMIT, upstream::forward(exchange, &mut question)).await;
+        let mut answer = answer
+            .ok()
+            .and_then(Result::ok)
+            .ok_or(Failure::NoAuthServer)?;
+        if !answer.status().is_success() {
+            if request.method() == Method::HEAD {
+                *answer.body_mut() = Content::Fixed(Default::default());
+            }
+            return Ok(Step::Answer(Box::new(answer)));
+        }
+        let rest =
+            async { while let Some(Ok(_)) = poll_fn(|cx| answer.body_mut().poll(cx)).await {} };
+        let _ = timeout(BODY_LIMIT, rest).await;
+
+        remove(request.headers_mut(), &server.headers);
+        let passed = answer
+            .headers()
+            .iter()
+            .filter(|(name, _)| server.headers.iter().any(|it| it == name.as_str()));
+        let identity = Vec::from_iter(passed.map(|(name, value)| (name.clone(), value.clone())));
+        admitted(exchange, served, request, origin, &identity)
+    }
+}
+
+/// Removes the fields that could be taken for one of `names`.
+fn remove(headers: &mut HeaderMap, names: &[impl AsRef<str>]) {
+    let is_named = |it: &&HeaderName| {
+        names
+            .iter()
+            .any(|name| is_alike(it.as_str(), name.as_ref()))
+    };
+    for name in Vec::from_iter(headers.keys().filter(is_named).cloned()) {
+        headers.remove(name);
+    }
+}

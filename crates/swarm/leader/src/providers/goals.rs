@@ -1,0 +1,167 @@
+//! What the replicated state requires of a provider.
+
+use crate::certificates::{Source, pause, sources};
+use model::address::FloatingAddress;
+use model::node::Away;
+use model::provider::{Call, Goal, PUBLIC_ADDRESS_LABEL, Provider, Purpose, SERVER_LABEL};
+use model::{Availability, Node, NodeState};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use store::{Event, Store};
+
+/// Whether an event can change the result of [`goals`].
+pub fn matters(event: &Event) -> bool {
+    matches!(event, Event::Cluster(_) | Event::Node(_)) || crate::certificates::matters(event)
+}
+
+/// One goal for each address and name. A clone has none, nor a restored swarm that waits for its nodes.
+pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
+    let (state, spec) = (
+        &view.cluster().filter(|_| pause(view).is_none())?.routing,
+        &provider.spec,
+    );
+    let addresses = state
+        .addresses
+        .iter()
+        .filter(|it| it.spec.provider == spec.name);
+    let mut all = Vec::from_iter(addresses.filter_map(|it| of_address(view, it)));
+    all.extend(
+        spec.records
+            .iter()
+            .filter_map(|name| of_record(view, provider, name)),
+    );
+
+    let published = provider.calls.iter().map(|it| &it.goal).filter(|it| {
+        matches!(it.purpose, Purpose::Challenge | Purpose::Cleanup)
+            && spec.zone_of(&it.subject).is_some()
+    });
+    let mut challenges = BTreeMap::from_iter(published.map(|it| {
+        (
+            it.subject.clone(),
+            Goal {
+                purpose: Purpose::Cleanup,
+                ..it.clone()
+            },
+        )
+    }));
+    let sources = std::cell::LazyCell::new(|| sources(view));
+    let orders = view.site_certificates().filter_map(|site| {
+        let order = site.order.as_ref().filter(|it| !it.txt.is_empty())?;
+        let is_wanted = state.dns_provider(&site.host)?.spec.name == spec.name
+            && sources.get(site.host.as_str()) == Some(&Source::Acme(&order.directory));
+        is_wanted.then(|| {
+            (
+                site.failure.as_ref().map(|it| it.retry_at),
+                challenge(&site.host, &order.txt),
+            )
+        })
+    });
+    // A wildcard and its parent use the same name, and take turns. One that waits after a failure lets the other go first.
+    let mut orders = Vec::from_iter(orders);
+    orders.sort_by_cached_key(|(retry_at, goal)| {
+        (
+            goal.subject.clone(),
+            *retry_at,
+            provider.calls.iter().all(|it| it.goal != *goal),
+        )
+    });
+    orders.dedup_by(|a, b| a.1.subject == b.1.subject);
+    for (_, goal) in orders {
+        // A record that cannot be removed must not prevent the next certificate.
+        let is_free = |it: &Call| {
+            it.goal.value == goal.value
+                || (it.goal.purpose == Purpose::Cleanup && it.failure.is_some())
+        };
+        if provider.call(&goal.subject).is_none_or(is_free) {
+            challenges.insert(goal.subject.clone(), goal);
+        }
+    }
+    all.extend(challenges.into_values());
+    Some(all)
+}
+
+/// The goal that answers the DNS-01 challenge for a host name.
+pub fn challenge(host: &str, txt: &str) -> Goal {
+    Goal {
+        purpose: Purpose::Challenge,
+        subject: format!("_acme-challenge.{}", host.trim_start_matches("*.")),
+        value: txt.into(),
+    }
+}
+
+fn of_address(view: &Store, address: &FloatingAddress) -> Option<Goal> {
+    let holder = view.node(address.holder.as_ref()?)?;
+    let server = holder
+        .spec
+        .labels
+        .get(SERVER_LABEL)
+        .map_or(holder.hostname(), String::as_str);
+    Some(Goal {
+        purpose: Purpose::Address,
+        subject: address.spec.address.addr().to_string(),
+        value: server.into(),
+    })
+}
+
+/// Whether the address has a provider, which has yet to show it at its holder.
+pub(crate) fn is_pending(view: &Store, address: &FloatingAddress) -> bool {
+    let provider = view
+        .cluster()
+        .and_then(|it| it.routing.provider(&address.spec.provider));
+    provider
+        .zip(of_address(view, address))
+        .is_some_and(|(provider, goal)| {
+            !provider
+                .calls
+                .iter()
+                .any(|it| it.goal == goal && it.confirmed_at.is_some())
+        })
+}
+
+/// Clients follow a record only after its TTL, so it stays while its node may serve, and while no other does.
+fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
+    let (settings, old) = (
+        &view.cluster()?.spec.routing,
+        provider.call(name).map(|it| &it.goal),
+    );
+    let present: Option<IpAddr> = old.and_then(|it| it.value.parse().ok());
+    // A node that lacks the label of the others has no address for clients.
+    let are_labelled = view
+        .nodes()
+        .any(|it| it.spec.labels.contains_key(PUBLIC_ADDRESS_LABEL));
+    let rank = |node: &Node| {
+        let address: IpAddr = match are_labelled {
+            true => node.spec.labels.get(PUBLIC_ADDRESS_LABEL)?,
+            false => &node.status.addr,
+        }
+        .parse()
+        .ok()?;
+        let (is_present, status) = (present == Some(address), &node.status);
+        let serves =
+            status.state == NodeState::Ready || (is_present && status.state != NodeState::Down);
+        // A record of the other family would stand beside the old one.
+        let fits =
+            !address.is_loopback() && present.is_none_or(|it| it.is_ipv4() == address.is_ipv4());
+        let is_drained = node.spec.availability == Availability::Drain;
+        // Unlike a worker, a manager is known to accept connections.
+        let rank = (
+            node.manager.is_none() && !are_labelled,
+            is_drained,
+            !is_present,
+            address,
+        );
+        (serves
+            && fits
+            && status.away != Away::Host
+            && settings.admits(node)
+            && node.has(model::Feature::Routes))
+        .then_some(rank)
+    };
+    let best = view.nodes().filter_map(|it| rank(it)).min();
+    best.map(|(.., address)| Goal {
+        purpose: Purpose::Record,
+        subject: name.into(),
+        value: address.to_string(),
+    })
+    .or_else(|| old.cloned())
+}

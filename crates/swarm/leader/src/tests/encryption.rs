@@ -1,0 +1,114 @@
+//! The stages of encryption, and what else needs all nodes to be new.
+
+use super::routing::{SITE, cut_power, elect, newest, routed};
+use super::*;
+use model::encryption::Encryption::{self, Accepting, Off, On, Sending};
+
+fn set(h: &mut Harness, encrypt: bool) -> Result<Written, ControlError> {
+    let cluster = h.store.cluster().unwrap();
+    let (version, spec) = (
+        cluster.meta.version,
+        ClusterSpec {
+            encrypt,
+            ..cluster.spec.clone()
+        },
+    );
+    let written = h.execute(Write::UpdateCluster {
+        version,
+        spec,
+        rotate_worker_token: false,
+        rotate_manager_token: false,
+    });
+    h.settle();
+    written
+}
+
+/// Returns the swarm's stage after a node's report.
+fn report(h: &mut Harness, node: &str, encryption: Encryption, spare_works: bool) -> Encryption {
+    let status = RouterStatus {
+        encryption,
+        spare_works,
+        ..RouterStatus::default()
+    };
+    h.step(Input::RouterStatus {
+        node: node.into(),
+        session: h.session(node),
+        status,
+    });
+    h.settle();
+    h.store.encryption()
+}
+
+#[test]
+fn each_stage_waits_for_all_live_hosts_and_traffic_moves_only_to_tunnels_that_work() {
+    let mut h = newest(&["a", "b"]);
+    set(&mut h, true).unwrap();
+    let ingress = h.store.networks().next().unwrap().id.clone();
+    assert!(h.execute(Write::RemoveNetwork(ingress)).is_err());
+    assert_eq!(report(&mut h, "a", Accepting, true), Accepting);
+    assert_eq!(report(&mut h, "b", Off, true), Accepting);
+    assert_eq!(report(&mut h, "b", Accepting, false), Accepting);
+    assert_eq!(report(&mut h, "b", Accepting, true), Sending);
+    elect(&mut h);
+    h.connect(&"a".into());
+    assert_eq!(report(&mut h, "a", Sending, false), Sending);
+    cut_power(&mut h, "b");
+    h.advance(Duration::from_secs(120));
+    assert_eq!(h.store.encryption(), On);
+    let facts = h.agents["a"].facts.values();
+    let encrypted = facts.filter(|fact| match fact {
+        Fact::Network(it) => it.spec.is_encrypted(),
+        Fact::Member(it) => it.tunnel_key.is_some(),
+        Fact::Service(_) => false,
+    });
+    assert_eq!(encrypted.count(), 3);
+
+    set(&mut h, false).unwrap();
+    assert_eq!(report(&mut h, "a", Sending, false), Sending);
+    assert_eq!(report(&mut h, "a", Sending, true), Accepting);
+    assert_eq!(report(&mut h, "a", Accepting, false), Off);
+}
+
+#[test]
+fn an_older_node_prevents_what_it_would_ignore_and_its_router_admits_nobody_unchecked() {
+    let mut h = newest(&["a", "b"]);
+    let id = h.create(routed("web", 1, &format!("{SITE},forward-auth=login:80")));
+    h.settle();
+    let session = SessionId(99);
+    h.agents.get_mut("b").unwrap().session = Some(session);
+    let description = NodeDescription {
+        features: model::feature::Release::V0_4.features(),
+        ..description("b")
+    };
+    h.step(Input::SessionOpened {
+        node: "b".into(),
+        session,
+        description,
+        addr: h.addr.into(),
+        absence_limit: None,
+        presence_port: None,
+        held: None,
+    });
+    h.settle();
+    let allowed =
+        ["a", "b"].map(
+            |node| match &h.agents[node].items[&RoutingKey::Service(id.clone())] {
+                RoutingItem::Service(it) => format!("{:?}", it.routes[0].allow),
+                other => panic!("{other:?}"),
+            },
+        );
+    assert_eq!(allowed, ["[]", "[0.0.0.0/32]"]);
+    let limited = Write::CreateService(Arc::new(routed(
+        "api",
+        1,
+        "http://api.test,port=1,rate=1/s",
+    )));
+    for refused in [h.execute(limited), set(&mut h, true)] {
+        assert!(
+            refused
+                .unwrap_err()
+                .to_string()
+                .contains("node host-b runs")
+        );
+    }
+}

@@ -1,0 +1,67 @@
+//! Turns a JSON template into the HTTP requests to a hosting provider's API. The caller sends them.
+//!
+//! `docs/reference/provider-templates.md` describes the format.
+
+#![forbid(unsafe_code)]
+
+mod run;
+mod template;
+#[cfg(test)]
+mod tests;
+mod variables;
+
+pub use run::{Request, Run};
+pub use template::Template;
+
+/// The name and the text of each template that is built in.
+pub const SHIPPED: [(&str, &str); 4] = [
+    ("hetzner", include_str!("../templates/hetzner.json")),
+    (
+        "digitalocean",
+        include_str!("../templates/digitalocean.json"),
+    ),
+    ("cloudflare", include_str!("../templates/cloudflare.json")),
+    ("powerdns", include_str!("../templates/powerdns.json")),
+];
+
+/// What a provider can be asked to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Routes an address to a server.
+    MoveAddress,
+    /// Gives a DNS record a value, and creates the record if needed.
+    SetRecord,
+    /// Adds a DNS record beside any others of its name.
+    AddRecord,
+    /// Removes a DNS record if it has a certain value.
+    RemoveRecord,
+}
+
+impl Action {
+    const ALL: [Action; 4] = [
+        Self::MoveAddress,
+        Self::AddRecord,
+        Self::SetRecord,
+        Self::RemoveRecord,
+    ];
+
+    /// The action's field in a template.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::MoveAddress => "move_address",
+            Self::SetRecord => "set_record",
+            Self::AddRecord => "add_record",
+            Self::RemoveRecord => "remove_record",
+        }
+    }
+
+    /// What the caller gives besides `token`. Only these values may appear in errors.
+    fn variables(self) -> &'static [&'static str] {
+        match self {
+            Self::MoveAddress => &["address", "server"],
+            Self::SetRecord | Self::AddRecord | Self::RemoveRecord => {
+                &["zone", "name", "relative", "type", "value", "data"]
+            }
+        }
+    }
+}
