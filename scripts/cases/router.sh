@@ -17,7 +17,6 @@ rounds=${STARLING_ROUNDS:-3} seconds=${STARLING_SECONDS:-3} idle=10000 handshake
 prepare
 start_backend taskset -c 1
 
-ticks() { awk '{ print $14 + $15 }' "/proc/$proxy/stat"; }
 mebibytes() { awk '/^Pss:/ { printf "%.0f", $2 / 1024 }' "/proc/$proxy/smaps_rollup"; }
 note() { echo "$2" >>"$name.$1"; }
 # load COMMAND...  Runs a client, with its output in the file `said`, and sets $spent to the proxy's ticks.
@@ -73,14 +72,6 @@ for name; do
     stop_proxy
 done
 
-# row LABEL FIGURE PROXY...
-row() {
-    printf '| %s |' "$1"
-    figure=$2
-    shift 2
-    for name; do printf ' %s |' "$(sort -n "$name.$figure" | awk '{ all[NR] = $0 } END { print all[int((NR + 1) / 2)] }')"; done
-    echo
-}
 echo "| Measurement |$(printf ' %s |' "$@")"
 row "HTTP/1.1 requests a second for each core" http1 "$@"
 row "Their 99th percentile, ms" p99 "$@"

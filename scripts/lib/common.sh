@@ -76,6 +76,7 @@ have() {
     # Debian does not install it on the PATH.
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
     go-gelf) [ -d /usr/share/gocode/src/github.com/Graylog2/go-gelf ] ;;
+    pdns-backend-sqlite3) [ -d /usr/share/pdns-backend-sqlite3 ] ;;
     python3-psycopg2) [ -d /usr/lib/python3/dist-packages/psycopg2 ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
     seccomp-profile) [ -f /usr/share/containers/seccomp.json ] ;;
@@ -94,6 +95,9 @@ package_of() {
     h2load) echo nghttp2-client ;;
     ip) echo iproute2 ;;
     nft) echo nftables ;;
+    pdns_server) echo pdns-server ;;
+    vde_plug) echo vdeplug ;;
+    wirefilter) echo vde-wirefilter ;;
     prlimit) echo util-linux ;;
     promtool) if apt-cache show promtool >/dev/null 2>&1; then echo promtool; else echo prometheus; fi ;;
     script) echo bsdutils ;;

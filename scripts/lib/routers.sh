@@ -1,10 +1,12 @@
-# Shared by the cases `router` and `router-conformance`. Runs the router and its peers with the same
+# Shared by the cases `router`, `router-task` and `router-conformance`. Runs the router and its peers with the same
 # job: TLS on port 443 and plain HTTP on port 80, in front of 127.0.0.1:8000 and 127.0.0.2:8000.
 #   STARLING_TOOLS   where the peers are installed (target/tools)
 #   STARLING_ROUTER  the router's example `standalone`, instead of building it
 
 tools=${STARLING_TOOLS:-$(cargo_target_dir)/tools}
 site=site0.example.com
+# The backends of nginx and HAProxy.
+first=127.0.0.1 second=127.0.0.2
 PATH=$tools/routers/bin:$tools/routers/sbin:$PATH:/usr/sbin
 
 install_proxies() {
@@ -79,7 +81,7 @@ http {
     access_log off; keepalive_requests 1000000000; server_names_hash_max_size 4096;
     client_body_temp_path /run; proxy_temp_path /run; fastcgi_temp_path /run; uwsgi_temp_path /run; scgi_temp_path /run;
     ssl_certificate cert.pem; ssl_certificate_key key.pem; http2 on;
-    upstream tasks { server 127.0.0.1:8000; server 127.0.0.2:8000; keepalive 200; keepalive_requests 1000000000; }
+    upstream tasks { server $first:8000; server $second:8000; keepalive 200; keepalive_requests 1000000000; }
     map \$http_upgrade \$connection_upgrade { default upgrade; '' ''; }
     proxy_http_version 1.1; proxy_set_header Host \$host;
     proxy_set_header Upgrade \$http_upgrade; proxy_set_header Connection \$connection_upgrade;
@@ -108,7 +110,7 @@ frontend https
     http-request set-header X-Forwarded-Proto https
     use_backend %[req.hdr(host),lower,field(1,:)]
 END
-    for host in $sites; do printf 'backend %s\n server a 127.0.0.1:8000\n server b 127.0.0.2:8000\n' "$host"; done
+    for host in $sites; do printf 'backend %s\n server a %s:8000\n server b %s:8000\n' "$host" "$first" "$second"; done
 }
 
 configure_caddy() {
@@ -129,9 +131,9 @@ configure_traefik() {
     for host in $sites; do echo "    ${host%%.*}: {loadBalancer: {servers: $servers}}"; done
 }
 
-# Serves a page of 1 KiB for any request, after PREFIX... such as taskset.
-start_backend() {
-    cat >backend.conf <<END
+# Serves a page of 1 KiB for any request.
+configure_backend() {
+    cat <<END
 user root; daemon off; master_process off; pid backend.pid;
 events { worker_connections 19000; }
 http {
@@ -140,6 +142,22 @@ http {
     server { listen 8000 backlog=4096; return 200 "$(printf '%01024d' 0)"; }
 }
 END
+}
+
+# start_backend [PREFIX...]
+start_backend() {
+    configure_backend >backend.conf
     "$@" nginx -e stderr -p /run -c /run/backend.conf &
     backend=$!
+}
+
+ticks() { awk '{ print $14 + $15 }' "/proc/$proxy/stat"; }
+
+# row LABEL FIGURE PROXY...
+row() {
+    printf '| %s |' "$1"
+    figure=$2
+    shift 2
+    for name; do printf ' %s |' "$(sort -n "$name.$figure" | awk '{ all[NR] = $0 } END { print all[int((NR + 1) / 2)] }')"; done
+    echo
 }
