@@ -48,5 +48,7 @@ unshare --mount sh -ec 'server=$1 work=$2; shift 2
     exec "$server" --socket-path="$work/socket" --rlimit-nofile="$(ulimit -Hn)" -o "source=$work/shared,cache=always,sandbox=chroot"' \
     sh "$server" "$work" /usr /etc "$PWD" "$target" &
 machine_seconds=1800
-try_machine "$work" -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -chardev "socket,id=host,path=$work/socket" \
+# Without AVX, which is slow in the emulator.
+try_machine "$work" -cpu Westmere \
+    -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -chardev "socket,id=host,path=$work/socket" \
     -device vhost-user-fs-pci,chardev=host,tag=host -object memory-backend-memfd,id=memory,size=3000M,share=on -numa node,memdev=memory

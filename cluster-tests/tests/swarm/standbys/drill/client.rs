@@ -69,6 +69,13 @@ impl<'a> Client<'a> {
 
     /// Writes while `work` runs.
     pub(super) fn writing<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<(Run, T)> {
+        // On an emulated processor, frequent requests would keep the database from starting.
+        eventually("the site answers", 4 * DEADLINE, || {
+            let asked = Instant::now();
+            self.shop
+                .ask("GET", "/", PATIENCE)
+                .inspect_err(|_| std::thread::sleep(PAUSE + 3 * asked.elapsed()))
+        })?;
         let is_over = &AtomicBool::new(false);
         let result = std::thread::scope(|scope| {
             let _stop = Stop(is_over);

@@ -45,7 +45,8 @@ impl<'a> Shop<'a> {
         set(leader, "pause")?;
         set(standby, "pause")?;
         write_files(leader)?;
-        let address = match has_own_link {
+        // Distant hosts do not hear each other's announcements. A link in front of them stands in for their provider.
+        let address = match has_own_link || crate::standbys::hosts::is_distant() {
             true => add_link(cluster)?,
             false => spare_address(cluster),
         };
