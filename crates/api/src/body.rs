@@ -41,7 +41,7 @@ impl RequestBody {
         RequestBody(self.0.take())
     }
 
-    fn take(mut self) -> Incoming {
+    pub(crate) fn take(mut self) -> Incoming {
         self.0
             .take()
             .expect("the body is present until the value is consumed")

@@ -36,6 +36,8 @@ pub(crate) struct Call {
     pub(crate) upgrade: Option<OnUpgrade>,
     /// The connection, for a client that requests no upgrade. `None` if other requests share it.
     pub(crate) connection: Option<Connection>,
+    /// Present on a connection of HTTP/2.
+    pub(crate) grpc: Option<crate::build::native::Services>,
     pub(crate) peer: Peer,
     /// The state of the connection, if the peer is a user.
     pub(crate) login: Option<Arc<Login>>,
@@ -81,6 +83,7 @@ pub(crate) async fn route(
         body,
         upgrade: parts.extensions.remove::<OnUpgrade>(),
         connection: parts.extensions.remove(),
+        grpc: parts.extensions.remove(),
         login: parts.extensions.remove(),
         sums: parts.extensions.remove().unwrap_or_default(),
         peer,

@@ -137,7 +137,12 @@ async fn serve_peers<C>(
 ) where
     C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let server = auto::Builder::new(TokioExecutor::new());
+    let mut server = auto::Builder::new(TokioExecutor::new());
+    if peer == Peer::Client {
+        server
+            .http2()
+            .max_concurrent_streams(build_server::grpc::MAX_CALLS);
+    }
     let graceful = GracefulShutdown::new();
     let sums = SharedSums::default();
     let mut connections = pin!(connections);
@@ -182,9 +187,12 @@ fn spawn_connection(
         LenientConnection::new(TokioIo::new(connection.clone())),
         Arc::clone(&served),
     );
+    let grpc = crate::build::native::Services::default();
     let service = service_fn(move |mut request: Request<Incoming>| {
         if request.version() <= http::Version::HTTP_11 {
             request.extensions_mut().insert(connection.clone());
+        } else {
+            request.extensions_mut().insert(grpc.clone());
         }
         if let Some(login) = &login {
             request.extensions_mut().insert(Arc::clone(login));

@@ -167,7 +167,9 @@ fn acceptor(files: &TlsFiles) -> anyhow::Result<TlsAcceptor> {
     let chain = pem("tlscert", "certificate", &files.certificate)?;
     let key = pem::<PrivateKeyDer>("tlskey", "key without a password", &files.key)?.remove(0);
     let config = builder.with_single_cert(chain, key);
-    Ok(Arc::new(config.context("tlscert and tlskey cannot be used together")?).into())
+    let mut config = config.context("tlscert and tlskey cannot be used together")?;
+    config.alpn_protocols = node::swarm::api_protocols();
+    Ok(Arc::new(config).into())
 }
 
 /// Reads at least one PEM object. The parser's error is omitted, because it may quote a key.

@@ -365,3 +365,35 @@ fn without_the_cache_every_file_is_sent() -> Result<()> {
         Ok(())
     })
 }
+
+/// The remote driver uses neither `/grpc` nor `/session`.
+#[test]
+fn builds_use_grpc_on_the_socket_and_on_the_port_for_users() -> Result<()> {
+    with_plugins(|host| {
+        let build =
+            "docker buildx build --provenance=false --secret id=s,src=password -f app/secret app";
+        let script = format!(
+            "docker buildx create --name direct --driver remote $DOCKER_HOST
+             {build} --builder direct -o out; cat out/link"
+        );
+        ensure_prints(host, &script, &["using remote driver", "hello"])?;
+        interrupt(
+            host,
+            "docker buildx build --provenance=false --builder direct",
+            Signal::SIGINT,
+        )?;
+
+        let script = format!(
+            "starling swarm init --advertise-addr 127.0.0.1 --api-port 2376
+             for role in admin viewer; do
+                 starling user create $role --role $role --output $role.tar; mkdir $role; tar -xf $role.tar -C $role
+             done
+             keys=$PWD/admin/tls/docker
+             docker buildx create --name tls --driver remote --driver-opt cacert=$keys/ca.pem,cert=$keys/cert.pem,key=$keys/key.pem tcp://127.0.0.1:2376
+             {build} --builder tls -o again; cat again/link
+             cd viewer/tls/docker
+             curl -s --noproxy '*' --cacert ca.pem --cert cert.pem --key key.pem -XPOST https://127.0.0.1:2376/moby.buildkit.v1.Control/Solve"
+        );
+        ensure_prints(host, &script, &["hello", "needs the role admin"])
+    })
+}

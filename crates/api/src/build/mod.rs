@@ -1,8 +1,9 @@
-//! The builder's two endpoints: `POST /build`, and gRPC behind `POST /grpc`. A client of either one offers its files,
-//! secrets and credentials through `POST /session`.
+//! The builder's two endpoints: `POST /build`, and gRPC, directly or behind `POST /grpc`. A client of either one offers
+//! its files, secrets and credentials through a session.
 
 pub(crate) mod cache;
 pub(crate) mod classic;
+pub(crate) mod native;
 mod query;
 mod text;
 pub(crate) mod upgrade;

@@ -12,7 +12,9 @@ use hyper_util::rt::TokioIo;
 
 pub(crate) fn grpc(call: Call) -> Result<Response<Body>, ApiError> {
     let (server, api) = (Builds::of(&call.api)?.server, call.api.clone());
-    upgrade(call, |io| server.serve(api, io))
+    upgrade(call, |io| {
+        build_server::grpc::serve(Box::new(io), server.handler(Box::new(api)))
+    })
 }
 
 pub(crate) fn session(call: Call) -> Result<Response<Body>, ApiError> {

@@ -46,7 +46,13 @@ const VOLUME_ACCESS: [&str; 6] = [
     "volume.restore",
 ];
 /// Requests that only accompany a recorded one.
-const ACCOMPANYING: [&str; 3] = ["container.resize", "exec.resize", "build.session"];
+const ACCOMPANYING: [&str; 5] = [
+    "container.resize",
+    "exec.resize",
+    "build.session",
+    "build.control",
+    "build.bridge",
+];
 /// The query parameters that name the object of a route without a path parameter. None of them can hold a secret.
 const NAMING: [&str; 5] = ["name", "fromImage", "t", "container", "repo"];
 

@@ -127,6 +127,10 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST "/build/prune"  "build.prune"   Write Build Client |call| build::cache::prune(call).await;
     POST "/session"      "build.session" Write Build Client |call| build::upgrade::session(call);
     POST "/grpc"         "build.grpc"    Write Build Client |call| build::upgrade::grpc(call);
+    POST "/moby.buildkit.v1.Control/Solve"           "build.solve"       Write Build Client |call| build::native::call(call);
+    POST "/moby.buildkit.v1.Control/Prune"           "build.prune_cache" Write Build Client |call| build::native::call(call);
+    POST "/moby.buildkit.v1.Control/{id}"            "build.control"     Write Build Client |call| build::native::call(call);
+    POST "/moby.buildkit.v1.frontend.LLBBridge/{id}" "build.bridge"      Write Build Client |call| build::native::call(call);
 
     GET    "/volumes"             "volume.list"          Read  Volume Client |call| volumes::list(call).await;
     POST   "/volumes/create"      "volume.create"        Write Volume Client |call| volumes::create(call).await;

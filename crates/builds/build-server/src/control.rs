@@ -6,14 +6,13 @@ use crate::report::status;
 use crate::trace::Trace;
 use crate::{BuildServer, Host, bridge, cache, policy, session};
 use api_types::StringMap;
-use buildkit::grpc::{self, Io};
+use buildkit::grpc;
 use buildkit::proto::{
     BuildkitVersion, Empty, InfoResponse, ListWorkersResponse, Platform, SolveResponse,
     StatusRequest, WorkerRecord,
 };
 use buildkit::{Status, names};
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
@@ -29,35 +28,23 @@ pub(crate) struct Connection {
 }
 
 impl BuildServer {
-    /// Serves gRPC on `io` until the client closes it.
-    pub async fn serve(self, host: impl Host + 'static, io: impl Io + 'static) {
-        self.serve_boxed(Box::new(host), Box::new(io)).await;
-    }
-
-    /// Not generic, so that the services are compiled here and not in each crate that serves them.
-    fn serve_boxed(self, host: Box<dyn Host>, io: Box<dyn Io>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let connection = Arc::new(Connection {
-                host,
-                server: self,
-                jobs: Rendezvous::new("build"),
-                closed: CancellationToken::new(),
-            });
-            let _closes = connection.closed.clone().drop_guard();
-            grpc::serve(
-                io,
-                Arc::new(move |call| {
-                    let answer = isolation::catch_async(answer(connection.clone(), call));
-                    answer
-                        .map(|it| {
-                            it.unwrap_or_else(|panicked| {
-                                Err(status(builder::Error::failed(panicked)))
-                            })
-                        })
-                        .boxed()
-                }),
-            )
-            .await;
+    /// The services for one connection. Its builds end when the handler is dropped.
+    pub fn handler(self, host: Box<dyn Host>) -> grpc::Handler {
+        let connection = Arc::new(Connection {
+            host,
+            server: self,
+            jobs: Rendezvous::new("build"),
+            closed: CancellationToken::new(),
+        });
+        let closes = connection.closed.clone().drop_guard();
+        Arc::new(move |call| {
+            let _held = &closes;
+            let answer = isolation::catch_async(answer(connection.clone(), call));
+            answer
+                .map(|it| {
+                    it.unwrap_or_else(|panicked| Err(status(builder::Error::failed(panicked))))
+                })
+                .boxed()
         })
     }
 }

@@ -17,6 +17,7 @@ mod report;
 mod session;
 mod trace;
 
+pub use buildkit::grpc;
 pub use cache::reclaimed;
 pub use client::{BODY, Client};
 pub use feed::{Feed, Timed};

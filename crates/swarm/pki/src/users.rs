@@ -61,6 +61,11 @@ pub fn fingerprint(der: &[u8]) -> Fingerprint {
     Fingerprint(bytes)
 }
 
+/// What the API's ports offer in ALPN. gRPC's clients require `h2`. It comes last, because attaching needs HTTP/1.
+pub fn protocols() -> Vec<Vec<u8>> {
+    ["http/1.1", "http/1.0", "h2"].map(Vec::from).into()
+}
+
 /// A server that requires a user's certificate, with a new key and a certificate for these host names and addresses.
 pub fn server(ca: &RootCa, names: Vec<String>) -> Result<Arc<ServerConfig>, TlsError> {
     let key = KeyPair::generate().map_err(failed)?;
@@ -75,6 +80,7 @@ pub fn server(ca: &RootCa, names: Vec<String>) -> Result<Arc<ServerConfig>, TlsE
         .with_client_cert_verifier(verifier.build().map_err(failed)?)
         .with_single_cert(chain, PrivatePkcs8KeyDer::from(key.serialize_der()).into())
         .map_err(failed)?;
+    config.alpn_protocols = protocols();
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))

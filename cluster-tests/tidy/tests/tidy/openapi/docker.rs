@@ -1,6 +1,7 @@
 //! What Docker's API has too, and so needs no description. Everything else is Starling's own.
 
 const ROUTES: &str = "
+    build.bridge build.control build.prune_cache build.solve
     build.cancel build.create build.grpc build.prune build.session config.create config.inspect config.list
     config.remove config.update container.attach container.attach_ws container.copy_in container.copy_out
     container.create container.diff container.exec container.export container.inspect container.kill container.list

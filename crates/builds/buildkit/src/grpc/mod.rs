@@ -1,4 +1,4 @@
-//! gRPC on a single connection that was upgraded from HTTP/1. A call is a pair of untyped streams, because one method
+//! gRPC on a single connection of HTTP/2. A call is a pair of untyped streams, because one method
 //! of the protocol carries different message types at different times, which generated services cannot express.
 
 mod stream;
@@ -17,8 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use stream::Outgoing;
-pub use stream::{Batch, Input, Output};
+pub use stream::{Batch, Input, Outgoing, Output};
 
 /// The bytes in flight per call: enough to fill a fast link.
 const STREAM_WINDOW: u32 = 2 << 20;
@@ -29,7 +28,7 @@ const MAX_FRAME: u32 = 256 << 10;
 /// The size limit of headers in bytes. Headers carry a whole .dockerignore, and trailers a whole Dockerfile.
 const MAX_HEADERS: u32 = 8 << 20;
 /// The limit of concurrent calls. Each build of a large project keeps three open.
-const MAX_CALLS: u32 = 2048;
+pub const MAX_CALLS: u32 = 2048;
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// A connection.
@@ -58,24 +57,29 @@ impl Call {
 /// Handles a call in its own task. The future is dropped when the caller cancels or the connection closes.
 pub type Handler = Arc<dyn Fn(Call) -> BoxFuture<'static, Result<(), Status>> + Send + Sync>;
 
+/// Starts a call. It is cancelled when the response's body is dropped.
+pub fn respond(handler: &Handler, request: Request<Incoming>) -> Response<Outgoing> {
+    let (head, body) = request.into_parts();
+    let (output, mut outgoing) = stream::outgoing();
+    let answer = handler(Call {
+        method: head.uri.path().to_owned(),
+        metadata: head.headers,
+        input: Input::of_request(body),
+        output: output.clone(),
+    });
+    let task = isolation::plain::spawn(async move { output.conclude(answer.await).await });
+    outgoing.task = Some(AbortOnDropHandle::new(task));
+    let mut response = Response::new(outgoing);
+    response.headers_mut().insert(CONTENT_TYPE, GRPC);
+    response
+}
+
 /// Serves calls until the connection closes.
 pub fn serve(io: Box<dyn Io>, handler: Handler) -> BoxFuture<'static, ()> {
-    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let (head, body) = request.into_parts();
-        let (output, mut outgoing) = stream::outgoing();
-        let answer = handler(Call {
-            method: head.uri.path().to_owned(),
-            metadata: head.headers,
-            input: Input::of_request(body),
-            output: output.clone(),
-        });
-        let task = isolation::plain::spawn(async move { output.conclude(answer.await).await });
-        outgoing.task = Some(AbortOnDropHandle::new(task));
-        std::future::ready(
-            Response::builder()
-                .header(CONTENT_TYPE, GRPC)
-                .body(outgoing),
-        )
+    let service = hyper::service::service_fn(move |request| {
+        std::future::ready(Ok::<_, std::convert::Infallible>(respond(
+            &handler, request,
+        )))
     });
     let connection = server::Builder::new(TokioExecutor::new())
         .initial_stream_window_size(STREAM_WINDOW)

@@ -57,7 +57,8 @@ impl Batch {
 #[derive(Clone)]
 pub struct Output(mpsc::Sender<Option<Frame<Bytes>>>);
 
-pub(super) struct Outgoing {
+/// The body that an [`Output`] fills.
+pub struct Outgoing {
     /// `None` marks a clean end.
     frames: mpsc::Receiver<Option<Frame<Bytes>>>,
     /// The task that handles the call. It is aborted when the call ends.

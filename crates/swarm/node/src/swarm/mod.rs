@@ -38,7 +38,7 @@ pub use join::Join;
 pub use key_source::KeySource;
 pub use locked::UnlockError;
 pub use restore::{OwnHost, Restore};
-pub use user_port::{UserPort, fingerprint};
+pub use user_port::{UserPort, api_protocols, fingerprint};
 
 use crate::announce::Hint;
 use backoff::Backoff;

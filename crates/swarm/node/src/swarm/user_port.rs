@@ -14,7 +14,7 @@ use store::Event;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 use tokio::sync::watch;
 
-pub use pki::users::fingerprint;
+pub use pki::users::{fingerprint, protocols as api_protocols};
 
 /// How often a manager reads its state without an event. Installing a snapshot produces none.
 const REREAD: Duration = Duration::from_secs(2);
