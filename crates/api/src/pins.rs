@@ -6,7 +6,7 @@ use crate::{Api, ApiError, scope};
 use api_types::starling::Difference;
 use api_types::swarm_images::{IMAGE_ID, ImageNote};
 use images::{ImageRecord, Reference};
-use model::control::{ControlError, Found, Query};
+use model::control::{ControlError, Found, Query, Selector};
 use model::image::{ImagePin, SHARE_LABEL};
 use model::reason::ImageReason;
 use model::task::Platform;
@@ -130,6 +130,42 @@ async fn sibling(
     Ok(pinned.max_by_key(|it| it.image_chosen_at()))
 }
 
+/// The pin with this ID that a service of the caller has, unless the caller may pin this host's image itself.
+async fn of_other_service(
+    api: &Api,
+    id: &str,
+    tag: &Reference,
+) -> Result<Option<ImagePin>, ApiError> {
+    if id.is_empty() {
+        return Ok(None);
+    }
+    let is_needed = match scope::is_deployer(&api.actor) {
+        // An older leader would remove the pin.
+        true => {
+            let nodes = api.swarm.query(Query::Nodes(Selector::All)).await?.nodes;
+            let mut managers = nodes
+                .iter()
+                .filter(|it| it.node.spec.role == model::Role::Manager);
+            managers.all(|it| it.node.has(model::Feature::Releases))
+        }
+        false => !api
+            .images
+            .inspect(id)
+            .is_ok_and(|it| Local::of(&it, tag).pin.is_some()),
+    };
+    if !is_needed {
+        return Ok(None);
+    }
+    let services = api
+        .swarm
+        .query(Query::Services(Selector::All))
+        .await?
+        .services;
+    let specs = services.iter().flat_map(|it| it.specs_with_history());
+    let mut pins = specs.filter_map(|it| it.task.image_pin.as_ref());
+    Ok(pins.find(|it| it.id == id).cloned())
+}
+
 /// The image of a service whose update keeps the image's name.
 struct Current<'a> {
     pin: Option<&'a ImagePin>,
@@ -193,7 +229,7 @@ fn new_pin_note(name: &str, pin: &ImagePin) -> String {
 }
 
 /// Sets the pin of `spec`, which creates a service or updates `service`. With `resolves`, the client asks what the
-/// image's name means now. `built` is the ID of the image that it has built for the service, or empty. Returns a note
+/// image's name means now. `built` is the ID of the image that it has built or chosen, or empty. Returns a note
 /// for the user.
 pub(crate) async fn settle(
     api: &Api,
@@ -214,6 +250,10 @@ pub(crate) async fn settle(
         return Ok(None);
     };
     let is_asked = api.lookups.take(&api.actor, &tag) || resolves;
+    if let Some(pin) = of_other_service(api, built, &tag).await? {
+        Arc::make_mut(&mut spec.task).image_pin = Some(pin);
+        return Ok(None);
+    }
     let service = service.filter(|it| has_tag(it, &tag));
     let is_in_stack = model::stack::of(&spec.labels).is_some();
     let current = service.map(|it| Current {

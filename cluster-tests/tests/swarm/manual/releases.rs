@@ -5,9 +5,11 @@ use std::fs;
 use anyhow::Result;
 use cluster_tests::hosts::Cluster;
 use cluster_tests::hosts::manual::Page;
+use cluster_tests::hosts::webhook::Webhook;
 use serde_json::json;
 
 use super::{build_shop, quick_reader};
+use crate::backup::has;
 
 #[test]
 fn stacks_and_bad_releases() -> Result<()> {
@@ -27,6 +29,65 @@ fn staging() -> Result<()> {
     fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
     reader.sh("echo Welcome >index.html")?;
     reader.completes(Page::read("docs/guides/staging.md")?)?;
+    cluster.take_down()
+}
+
+#[test]
+fn a_deployer_releases_what_staging_runs_after_a_backup() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let (reader, chat) = (quick_reader(&cluster)?, Webhook::start(&cluster)?);
+    let says = |script: &str, text: &str| has(&reader.sh(script)?, text);
+    let file = json!({"volumes": {"data": {}}, "services": {"web": {
+        "build": ".", "volumes": ["data:/data"], "environment": ["PASSWORD"],
+        "command": ["sh", "-c", "cp /www/index.html /data/schema; exec sleep 1d"],
+        "deploy": {"update_config": {"monitor": "200ms"}},
+    }}});
+    build_shop(&reader, "unused", "first")?;
+    fs::write(reader.dir().join("shop/compose.yaml"), file.to_string())?;
+    reader.sh(&format!(
+        "starling swarm update --api-port 2376 --name europe
+         starling user create ci --role deployer --stack staging --stack prod --output ci.tar
+         starling context import ci ci.tar
+         cd shop; git init -q; git add .; git -c user.name=a -c user.email=a@a commit -qm 'Open the shop'
+         for stack in prod bank; do starling stack deploy --build --atomic $stack; done
+         starling notify add --releases --format slack {}
+         echo second >www/index.html; starling stack deploy --build --atomic -m 'Greet again' staging
+         git checkout .",
+        chat.url()
+    ))?;
+    let deploy = "PASSWORD=sesame starling --context ci stack deploy -c shop/compose.yaml --atomic prod --backup --images-from";
+    let schema = "starling service exec prod_web cat /data/schema";
+    says(&format!("! {deploy} bank"), "no services that you can see")?;
+    says(&format!("! {deploy} staging"), "no service was changed")?;
+    says(schema, "first")?;
+
+    reader.sh("mkdir backups; echo correct horse battery >pass; starling volume backup target set $PWD/backups --passphrase-file pass")?;
+    says(&format!("{deploy} staging"), "backed up prod_data")?;
+    says(schema, "second")?;
+    says("starling volume backup cat prod_data schema", "first")?;
+    says(&format!("{deploy} staging"), "prod_web is up to date")?;
+    let commit = reader.sh("git -C shop rev-parse HEAD")?;
+    let line = format!("commit {commit:.12} (dirty): Greet again");
+    says("starling stack history prod", &line)?;
+    says(
+        "starling stack history prod",
+        &format!("commit {commit:.12}: Open the shop"),
+    )?;
+    let sent = chat.wait_for("of stack prod")?.body;
+    has(&sent, "Releases of Starling swarm europe")?;
+    has(
+        &sent,
+        &format!("a deploy by ci, has succeeded; {line}; prod_web: new image, variables"),
+    )?;
+    anyhow::ensure!(!sent.contains("sesame"), "{sent}");
+
+    reader.sh("starling service update -d --mount-add src=prod_data,dst=/other bank_web")?;
+    for volume in ["bank_data", "prod_data", "none"] {
+        says(
+            &format!("! starling --context ci volume backup create {volume}"),
+            "only an admin",
+        )?;
+    }
     cluster.take_down()
 }
 

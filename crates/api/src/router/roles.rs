@@ -45,6 +45,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.saved_states"
         | "swarm.backup_schedule" => &[Viewer],
 
+        "volume.backup" => &[Deployer],
         "stack.history" | "swarm.problems" => &[Viewer, Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
@@ -133,6 +134,7 @@ mod tests {
         -vd GET /volumes
         -vd GET /volumes/{name}
         -v- GET /volume-backups
+        --d POST /volume-backups/{name}/run
         -v- GET /volume-backups/{name}/list
         mvd GET /networks
         --d POST /networks/create

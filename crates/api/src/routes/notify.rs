@@ -31,6 +31,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         let failure = it.delivery.failure.as_ref();
         notify::Receiver {
             name: it.name.clone(),
+            releases: it.releases,
             format: it.format.name().into(),
             host: parse(&it.access.url)
                 .map(|it| domain(&it))
@@ -59,6 +60,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         .ok_or_else(|| ApiError::new(StatusCode::CONFLICT, "the receiver was removed meanwhile"))?;
     let created = ReceiverCreated {
         name: stored.name.clone(),
+        releases: stored.releases,
         format: stored.format.name().into(),
         signing_key: Hidden(match stored.format {
             Format::Json => format!("whsec_{}", BASE64_STANDARD.encode(&stored.access.key)),
@@ -123,6 +125,9 @@ fn receiver(spec: ReceiverSpec) -> Result<Receiver, ApiError> {
         Format::Slack if is_discord(&uri) && !path.ends_with("/slack") => {
             url = url.replacen(uri.path(), &format!("{path}/slack"), 1);
         }
+        Format::Ping if spec.releases => {
+            return Err(ApiError::bad_request("a ping has no text: omit --releases"));
+        }
         Format::Ntfy if path.is_empty() => {
             return Err(ApiError::bad_request(
                 "the URL lacks a topic: write https://HOST/TOPIC",
@@ -132,6 +137,7 @@ fn receiver(spec: ReceiverSpec) -> Result<Receiver, ApiError> {
     }
     Ok(Receiver {
         name: spec.name,
+        releases: spec.releases,
         format,
         access: ReceiverAccess { url, key },
         after,
@@ -184,6 +190,7 @@ mod tests {
 
     fn read(url: &str, format: &str, after: Option<i64>) -> Result<Receiver, ApiError> {
         let spec = ReceiverSpec {
+            releases: false,
             name: String::new(),
             url: url.into(),
             format: format.into(),

@@ -12,7 +12,9 @@ use api_types::stack as sent;
 use api_types::swarm_images::RESOLVE_IMAGE;
 use http::{Response, StatusCode};
 use model::control::{Query, TaskSelector, Write};
-use model::stack::{DEFAULT_TIMEOUT, DeployedService, Stack, StackAction, StackDeploy, StackWrite};
+use model::stack::{
+    DEFAULT_TIMEOUT, DeployedService, Stack, StackAction, StackDeploy, StackSource, StackWrite,
+};
 use model::{Service, ServiceSpec};
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,7 +151,13 @@ pub(crate) async fn deploy(mut call: Call, name: &str) -> Result<Response<Body>,
         results.push((result, old, Arc::clone(&spec)));
         services.push(DeployedService { version, spec });
     }
+    let source = request.source.unwrap_or_default();
     let plan = StackDeploy {
+        source: StackSource {
+            commit: source.commit,
+            is_dirty: source.dirty,
+            message: source.message,
+        },
         remove: request.remove,
         services,
         timeout,

@@ -40,6 +40,7 @@ const LAYOUT: Layout = Layout {
         ("After", "AFTER"),
         ("LastSent", "LAST SENT"),
         ("Status", "STATUS"),
+        ("Releases", "RELEASES"),
     ],
     table: r"{{.Name}}\t{{.Format}}\t{{.Host}}\t{{.After}}\t{{.LastSent}}\t{{.Status}}",
 };
@@ -87,6 +88,9 @@ pub struct AddArgs {
     /// How long a problem lasts before it is sent (default: 2m)
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     after: Option<i64>,
+    /// Also announce the deploys and rollbacks of stacks
+    #[arg(long)]
+    releases: bool,
 }
 
 /// Runs the subcommand.
@@ -156,11 +160,17 @@ async fn add(session: &mut Session, args: &AddArgs) -> Result<()> {
         url: url.trim().into(),
         format: args.format.clone().unwrap_or_default(),
         after: args.after,
+        releases: args.releases,
     };
     let created = session
         .client
         .post_json("/receivers/create", &[], Some(&spec));
     let created: ReceiverCreated = created.await?;
+    if args.releases && !created.releases {
+        session
+            .console
+            .line_err("WARNING: it gets only problems: --releases needs managers of 0.5.0");
+    }
     session.console.line(created.name)?;
     match created.signing_key.0.as_str() {
         "" => Ok(()),
@@ -197,5 +207,6 @@ fn receiver_row(it: Receiver) -> Row {
             it.last_sent.map(time).unwrap_or_default().into(),
         ),
         ("Status", status.into()),
+        ("Releases", it.releases.into()),
     ])
 }

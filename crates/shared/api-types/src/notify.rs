@@ -38,6 +38,8 @@ go_json! {
         format: String = "Format" omitempty,
         /// The nanoseconds that a problem lasts before it is sent; two minutes by default.
         after: Option<i64> = "After" omitempty,
+        /// Also announces the deploys and rollbacks of stacks.
+        releases: bool = "Releases" omitempty,
     }
 
     /// The response to adding a receiver.
@@ -46,6 +48,8 @@ go_json! {
         format: String = "Format",
         /// The Standard Webhooks secret of the format `json`. No other response has it.
         signing_key: Hidden = "SigningKey" omitempty,
+        /// Confirms `Releases`, which managers before 0.5.0 ignore.
+        releases: bool = "Releases" omitempty,
     }
 
     /// A receiver of notifications.
@@ -56,6 +60,7 @@ go_json! {
         host: String = "Host",
         /// The nanoseconds that a problem lasts before it is sent.
         after: i64 = "After",
+        releases: bool = "Releases" omitempty,
         /// When it last accepted a message. Tests and pings do not count.
         last_sent: Option<Timestamp> = "LastSent" omitempty,
         failing_since: Option<Timestamp> = "FailingSince" omitempty,

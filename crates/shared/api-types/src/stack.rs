@@ -33,8 +33,20 @@ go_json! {
         /// When the leader returns this atomic deploy, if it is still running.
         deadline: Option<Timestamp> = "Deadline" omitempty,
         failure: Option<StackFailure> = "Failure" omitempty,
+        /// A rollback or a return has that of the revision which it restores.
+        source: Option<StackSource> = "Source" omitempty,
         /// By name, with those that this revision removed.
         services: Vec<StackService> = "Services",
+    }
+
+    /// What a client says about the code that it deploys.
+    pub struct StackSource {
+        /// The Git commit.
+        commit: String = "Commit" omitempty,
+        /// Whether the files differed from that commit.
+        dirty: bool = "Dirty" omitempty,
+        /// One line of at most 150 characters.
+        message: String = "Message" omitempty,
     }
 
     /// Why a revision failed.
@@ -75,6 +87,8 @@ go_json! {
         atomic: bool = "Atomic" omitempty,
         /// With `Atomic`, in nanoseconds, from 1 second to 24 hours; 0 is 10 minutes.
         timeout: i64 = "Timeout" omitempty,
+        /// It is not recorded while a manager is older than 0.5.0.
+        source: Option<StackSource> = "Source" omitempty,
     }
 
     /// A service that a deploy creates or updates.
@@ -84,7 +98,8 @@ go_json! {
         version: u64 = "Version" omitempty,
         /// As the header `X-Registry-Auth`. If it is empty, the stored credentials stay.
         registry_auth: String = "RegistryAuth" omitempty,
-        /// The ID of the image that this deploy has built on the manager, whatever its name means by now.
+        /// The ID of the image that this deploy has built on the manager, whatever its name means by now, or of one
+        /// to which a service of the caller is pinned.
         built_image: String = "BuiltImage" omitempty,
     }
 

@@ -143,6 +143,7 @@ features! {
     RouteOptions:     "this option of routes",                V0_5, Managers | AllNodes;
     Providers:        "providers",                            V0_5, Managers;
     Encryption:       "'swarm update --encrypt'",             V0_5, Managers | AllNodes;
+    Releases:         "releases of stacks",                   V0_5, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

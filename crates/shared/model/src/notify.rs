@@ -1,6 +1,7 @@
 //! The receivers of notifications, and what each has been told.
 
 use crate::Timestamp;
+use crate::stack::StackSource;
 use std::fmt;
 use std::time::Duration;
 
@@ -66,6 +67,8 @@ pub struct Receiver {
     pub access: ReceiverAccess,
     /// How long a problem lasts before it is sent.
     pub after: Duration,
+    /// Whether it is also told of deploys and rollbacks of stacks.
+    pub releases: bool,
     /// Written by the leader.
     pub delivery: Delivery,
 }
@@ -83,6 +86,8 @@ pub struct Delivery {
     pub last_sent: Option<Timestamp>,
     /// Present if the last attempt failed.
     pub failure: Option<Failure>,
+    /// For each stack, the ID of the last revision that needs no further message.
+    pub announced: Vec<String>,
 }
 
 /// A problem, as messages show it.
@@ -122,7 +127,7 @@ pub enum Stage {
     Told,
 }
 
-/// One notification. A test has no problems.
+/// One notification. A test has no problems or releases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
     /// The same for each attempt, under any leader.
@@ -135,6 +140,23 @@ pub struct Message {
     pub ended: Vec<Notice>,
     /// How many of this and earlier messages have not ended.
     pub open: u64,
+    /// The deploys and rollbacks that have ended.
+    pub releases: Vec<ReleaseNotice>,
+}
+
+/// A deploy or a rollback, as messages show it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReleaseNotice {
+    /// The stack's name.
+    pub stack: String,
+    /// The number of its revision.
+    pub revision: u64,
+    /// The name of the outcome.
+    pub outcome: String,
+    /// The commit and the message.
+    pub source: StackSource,
+    /// All that, the user and the changes, in words.
+    pub text: String,
 }
 
 /// Why a receiver gets nothing.

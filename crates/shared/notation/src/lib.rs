@@ -9,6 +9,7 @@ pub mod path;
 pub mod pem;
 pub mod reason;
 pub mod reference;
+pub mod release;
 pub mod template;
 pub mod text;
 pub mod time;

@@ -6,7 +6,7 @@ use crate::{Verdict, references, require, service, volumes};
 use model::actor::Grant;
 use model::volume::backup::COMMAND_LABELS;
 use model::volume::labels::is_volume_label;
-use model::{Service, ServiceSpec};
+use model::{Claim, Service, ServiceSpec};
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -14,6 +14,41 @@ use store::Store;
 pub(crate) fn has_new_labels(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let mut labels = new.labels.iter();
     labels.any(|(key, value)| is_volume_label(key) && old.labels.get(key) != Some(value))
+}
+
+/// The claims of the volumes that the slots of `service` would mount with `spec`.
+fn claims<'a>(view: &'a Store, service: &Service, spec: &ServiceSpec) -> Vec<&'a Claim> {
+    let slots = view.tasks_of_service(&service.id).map(|task| task.slot);
+    let slots = BTreeSet::from_iter(slots.chain([1])).into_iter();
+    let volumes = slots.flat_map(|slot| spec.volumes_of_slot(&service.id, slot));
+    volumes
+        .filter_map(|volume| Some(&**view.claim(&volume.name)?))
+        .collect()
+}
+
+/// Checks the request for a backup. That pauses the volume's writers and may prune older backups, so the deployer must
+/// manage each service that mounts it, and own their volumes.
+pub(crate) fn request(view: &Store, grant: &Grant, volume: &str) -> Verdict {
+    let is_own = |claim: &&Claim| {
+        grant
+            .stacks
+            .iter()
+            .any(|stack| view.stack_owns(stack, claim))
+    };
+    let all = view.services().flat_map(|it| {
+        it.specs_in_use()
+            .map(move |spec| (it, claims(view, it, spec)))
+    });
+    let mut users = all
+        .filter(|(_, claims)| claims.iter().any(|it| it.volume == volume))
+        .peekable();
+    let is_allowed = users.peek().is_some()
+        && users.all(|(it, claims)| {
+            service::existing(view, grant, it).is_ok() && claims.iter().all(is_own)
+        });
+    require(is_allowed, || {
+        "only an admin may back up a volume that is not used by your stacks alone".into()
+    })
 }
 
 /// Checks new or changed labels. A rollback keeps them, even an automatic one, and may bring back an admin's template,
@@ -24,16 +59,8 @@ pub(crate) fn labels(view: &Store, stack: &str, old: &Service, spec: &ServiceSpe
     }
     let earlier = old.history.iter().map(|revision| &revision.spec);
     let specs = earlier.chain(&old.previous_spec).chain([&old.spec]);
-    let slots = BTreeSet::from_iter(
-        view.tasks_of_service(&old.id)
-            .map(|task| task.slot)
-            .chain([1]),
-    );
     for spec in specs.filter(|it| it.task.volumes_of.is_none()) {
-        let volumes = slots
-            .iter()
-            .flat_map(|slot| spec.volumes_of_slot(&old.id, *slot));
-        for claim in volumes.filter_map(|volume| view.claim(&volume.name)) {
+        for claim in claims(view, old, spec) {
             require(view.stack_owns(stack, claim), || {
                 format!(
                     "an admin gave this service the volume {}, which stack {stack} does not own: ask an admin to set the labels for backups and standbys",

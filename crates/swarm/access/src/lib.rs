@@ -28,6 +28,7 @@ use model::actor::{Grant, ROOT, STACK_LABEL, UserRole};
 use model::control::{ControlError, Found, Write};
 use model::provider::ProviderChange;
 use model::routing::RoutingWrite;
+use model::volume::backup::VolumeBackupChange;
 use model::{Actor, Labels, Service, ServiceId, Task, stack};
 use std::collections::BTreeSet;
 use store::Store;
@@ -94,6 +95,7 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
             | Write::PromoteService { .. }
             | Write::RemoveService(_)
             | Write::Stack(_)
+            | Write::VolumeBackups(VolumeBackupChange::Request(_))
             | Write::RestartTasks(_)
             | Write::Rebalance(_)
             | Write::CreateSecretOrConfig { .. }
@@ -163,6 +165,9 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
             existing(id, &|old| service::rollback_code(view, grant, old, to))?;
         }
         Write::PromoteService { id, .. } => existing(id, &manageable)?,
+        Write::VolumeBackups(VolumeBackupChange::Request(volume)) => {
+            backups::request(view, grant, volume)?
+        }
         Write::Stack(write) => stacks::write(view, grant, write)?,
         // A removal gives no access, so the spec does not matter.
         Write::RemoveService(id) => existing(id, &|old| owned(grant, "service", &old.spec.labels))?,

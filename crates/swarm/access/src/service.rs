@@ -267,6 +267,26 @@ fn credentials(old: &Service, spec: &ServiceSpec) -> Verdict {
     )
 }
 
+/// Whether one of the deployer's services has had this pin. Another would bring any image of a manager to its tasks.
+fn takes_own_pin(view: &Store, grant: &Grant, task: &TaskSpec) -> Verdict<bool> {
+    let mut verdict = Ok(false);
+    for service in view.services().filter(|it| grant.owns(&it.spec.labels)) {
+        for spec in service
+            .specs_with_history()
+            .filter(|it| it.task.image_pin == task.image_pin)
+        {
+            if grant.owns(&spec.labels) && existing(view, grant, service).is_ok() {
+                return Ok(true);
+            }
+            verdict = Err(format!(
+                "this image of service {} belongs to an admin: ask one to deploy it",
+                spec.name
+            ));
+        }
+    }
+    verdict
+}
+
 /// Checks the names that a spec starts to use, and marks its template so that nodes check the volumes. An unchanged
 /// template keeps its mark, so that scaling an admin's service does not replace its tasks. The mark also confines
 /// the labels of volumes to the stack, so setting one of those counts as a change.
@@ -298,8 +318,10 @@ fn settle(
             network.target = found.id.to_string();
         }
     }
-    // A new pin would bring any image of a manager to the deployer's tasks.
-    if old.is_none_or(|old| old.image_pin != task.image_pin) {
+    if task.image_pin.is_some()
+        && old.is_none_or(|old| old.image_pin != task.image_pin)
+        && !takes_own_pin(view, grant, &task)?
+    {
         task.image_pin = None;
     }
     task.volumes_of = old.and_then(|old| old.volumes_of.clone());

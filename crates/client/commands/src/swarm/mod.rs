@@ -191,6 +191,9 @@ pub struct SpecFlags {
     /// Encrypt all traffic of tasks between hosts (default true in a new swarm with a public address)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub encrypt: Option<bool>,
+    /// Name of the swarm in notifications (default: its ID)
+    #[arg(long, value_name = "NAME", value_parser = notation::release::swarm_name)]
+    pub name: Option<String>,
     #[command(flatten)]
     routing: routing::RoutingFlags,
 }
@@ -212,6 +215,10 @@ impl SpecFlags {
             self.cert_expiry.unwrap_or(spec.ca_config.node_cert_expiry);
         if let Some(port) = self.api_port {
             spec.starling.get_or_insert_default().api_port = Change::Set(port);
+        }
+        if let Some(name) = &self.name {
+            spec.labels
+                .insert(notation::release::SWARM_NAME_LABEL.into(), name.clone());
         }
         if let Some(on) = self.encrypt {
             spec.starling.get_or_insert_default().encrypt = Change::Set(on);

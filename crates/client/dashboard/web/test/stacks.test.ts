@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { rollBackStack } from "../src/actions/stacks.ts";
 import type { StackRevision } from "../src/api/stacks.ts";
-import { causeOf, lastFailed, versionOf } from "../src/model/stacks.ts";
+import { causeOf, lastFailed, sourceOf, versionOf } from "../src/model/stacks.ts";
 import { at } from "./objects.ts";
 
 const revision = (Number: number, more: Partial<StackRevision> = {}) => ({
@@ -57,4 +57,9 @@ test("a rollback applies only what its dry run has shown", async (context) => {
   }
   await (await rollBackStack("a/b", 1)).apply();
   assert.deepEqual(state.writes, ["/api/v1.52/stacks/a%2Fb/rollback?to=1&after=3"]);
+});
+
+test("a revision names its commit and its message", () => {
+  assert.equal(sourceOf({ Commit: "0123456789abcdef", Dirty: true, Message: "Fix" }), "Commit 0123456789ab (dirty): Fix");
+  assert.equal(sourceOf({ Message: "Fix" }), "Fix");
 });

@@ -9,6 +9,7 @@ use compose::stack::{Found, IMAGE, Stack};
 use futures_util::future::join_all;
 use notation::reference::never_a_short_id;
 
+use super::taken::Taken;
 use client::Result;
 use console::reference::Reference;
 use console::session::{Session, object};
@@ -19,6 +20,7 @@ pub(super) struct Builds {
     names: BTreeSet<String>,
     /// The IDs that this deploy has built, by name. Another build may have taken a name since.
     ids: Texts,
+    pub(super) taken: Taken,
 }
 
 /// What a deploy does with the name of an image.
@@ -36,7 +38,7 @@ pub(super) enum Source {
     Missing,
 }
 
-fn with_tag(name: &str) -> Option<String> {
+pub(super) fn with_tag(name: &str) -> Option<String> {
     Some(Reference::parse(name).ok()?.with_default_tag().to_string())
 }
 
@@ -46,16 +48,20 @@ pub(super) async fn inspect(session: &Session, name: &str) -> Result<Image> {
 }
 
 impl Builds {
-    pub(super) fn new(names: impl Iterator<Item = String>, ids: Texts) -> Builds {
+    pub(super) fn new(names: impl Iterator<Item = String>, ids: Texts, taken: Taken) -> Builds {
         let ids = ids.into_iter();
         Builds {
+            taken,
             names: names.filter_map(|it| with_tag(&it)).collect(),
             ids: (ids.filter_map(|(name, id)| Some((with_tag(&name)?, id)))).collect(),
         }
     }
 
-    /// The ID of the image that this deploy has built for a service.
+    /// The ID of the image that this deploy has built or taken for a service.
     pub(super) fn id_for(&self, spec: &ServiceSpec) -> Option<&str> {
+        if let Some(taken) = self.taken.get(&spec.name) {
+            return taken.id.as_deref();
+        }
         let name = with_tag(spec.labels.get(IMAGE)?)?;
         self.ids.get(&name).map(String::as_str)
     }

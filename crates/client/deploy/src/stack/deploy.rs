@@ -8,6 +8,7 @@ use compose::stack::{self, Stack};
 
 use super::builds::Builds;
 use super::survey::{Survey, survey};
+use super::taken::{self, Taken};
 use super::{DeployArgs, about, history, label, outcome, trial, write};
 use crate::project::{self, Disk, invalid};
 use api_types::stack::StackDeployResponse;
@@ -29,10 +30,10 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
             .line_err(format!("Using {}", project.files.join(", ")));
     }
     let mut warnings = Vec::new();
-    let stack = stack::convert(&project, &Disk, &mut warnings).map_err(invalid)?;
+    let mut stack = stack::convert(&project, &Disk, &mut warnings).map_err(invalid)?;
     let built = project.services.iter().filter(|it| it.1.build.is_some());
     let built: Vec<String> = built.map(|it| it.0.clone()).collect();
-    if args.build {
+    if args.build || args.images_from.is_some() {
         let keys = Vec::from_iter(built.iter().map(|name| format!("services.{name}.build")));
         warnings.retain(|it| !keys.contains(&it.about));
     }
@@ -40,9 +41,19 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     if let Some(label) = stack.services.iter().find_map(routing_label) {
         commands::route::require(session, &format!("the label {label}")).await?;
     }
+    let (taken, mut source) = match &args.images_from {
+        Some(from) => taken::find(session, from, &mut stack, &built).await?,
+        None => (
+            Taken::new(),
+            super::source::of_directory(&project.directory).await,
+        ),
+    };
+    if let Some(message) = &args.message {
+        source.get_or_insert_default().message.clone_from(message);
+    }
     let mut builds = 1;
     let (survey, outcomes, after) = loop {
-        match prepare(session, args, &project, &stack, &built).await {
+        match prepare(session, args, &project, &stack, &built, &taken).await {
             Ok(Some(prepared)) => break prepared,
             Ok(None) => return Ok(()),
             Err(err) => {
@@ -60,7 +71,8 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
             .console
             .line_err("The manager of the build is lost: building again.");
     };
-    let revision = write::services(session, args, &stack, &survey, &outcomes, after).await?;
+    let revision =
+        write::services(session, args, &stack, &survey, &outcomes, after, source).await?;
     ensure_none_is_held_back(session, &stack, &survey).await?;
     // A deploy that changes nothing has nothing to return.
     let atomic = revision.filter(|_| args.atomic && revision != after);
@@ -97,6 +109,7 @@ async fn prepare(
     project: &Project,
     stack: &Stack,
     built: &[String],
+    taken: &Taken,
 ) -> Result<Option<(Survey, trial::Outcomes, Option<u64>)>> {
     let mut after = last_revision(session, args).await?;
     let mut ids = compose::Texts::new();
@@ -106,10 +119,15 @@ async fn prepare(
         ids = crate::compose::build_for_stack(session, project, built.to_vec(), args.quiet).await?;
         after = last_revision(session, args).await?;
     }
-    let built = Builds::new(built.iter().map(|it| project.image_of(it)), ids);
+    let built = Builds::new(
+        built.iter().map(|it| project.image_of(it)),
+        ids,
+        taken.clone(),
+    );
     let mut survey = survey(session, args, stack, built).await?;
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
+    taken::ensure_pinned(&survey, &outcomes)?;
     // Without an earlier write, the deploy itself is refused soon enough.
     let writes_first = !survey.networks.is_empty() || !survey.secrets_and_configs.writes.is_empty();
     if let Some(after) = after.filter(|_| args.atomic && writes_first && !args.dry_run) {
@@ -151,6 +169,10 @@ async fn prepare(
             "WARNING: service {}: {}",
             task.service_name, task.reason
         ));
+    }
+    if args.backup && !outcomes.is_empty() {
+        let before = Vec::from_iter(survey.found.services.iter().map(|it| &it.spec));
+        super::backup::volumes_of(session, &before, &stack.services).await?;
     }
     create_shared(session, &mut survey).await?;
     Ok(Some((survey, outcomes, after)))

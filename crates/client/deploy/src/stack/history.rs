@@ -48,6 +48,9 @@ const LAYOUT: Layout = Layout {
         ("Error", "ERROR"),
         ("Changed", "CHANGED"),
         ("Services", "SERVICES"),
+        ("Commit", "COMMIT"),
+        ("Dirty", "DIRTY"),
+        ("Message", "MESSAGE"),
     ],
     table: r"{{.Number}}{{if .Current}} *{{end}}\t{{.Created}}\t{{.Cause}}{{if .Restores}} to {{.Restores}}{{end}}\t{{.Outcome}}\t{{.User}}\t{{.Changed}}",
 };
@@ -124,7 +127,11 @@ pub(super) async fn show(session: &mut Session, args: &HistoryArgs) -> Result<()
     }
     let mut text = String::new();
     for revision in shown {
-        let mut lines = changes(&revision.services, args.no_trunc || args.revision.is_some());
+        let source = revision.source.iter();
+        let source =
+            source.filter_map(|it| notation::release::line(&it.commit, it.dirty, &it.message));
+        let mut lines = String::from_iter(source.map(|it| format!("  {it}\n")));
+        lines += &changes(&revision.services, args.no_trunc || args.revision.is_some());
         lines.extend(failure(revision).map(|why| format!("  failed: {why}\n")));
         if !lines.is_empty() {
             text += &format!("\nRevision {}:\n{lines}", revision.number);
@@ -196,7 +203,11 @@ fn revision_row(stack: &str, history: &StackHistory, revision: &StackRevision) -
         revision.created_at,
         Timestamp::now(),
     );
+    let source = revision.source.clone().unwrap_or_default();
     cells.extend(row([
+        ("Commit", source.commit.into()),
+        ("Dirty", source.dirty.into()),
+        ("Message", source.message.into()),
         ("User", revision.user.clone().into()),
         ("Cause", revision.cause.clone().into()),
         ("Restores", revision.restores.into()),

@@ -25,6 +25,14 @@ pub(super) async fn resolve(
     let mut sources = BTreeMap::new();
     let mut asked = BTreeMap::<String, (Reference, Vec<&String>)>::new();
     for service in &stack.services {
+        if let Some(taken) = builds.taken.get(&service.name) {
+            only_here.insert(taken.image.name.clone());
+            found.built.insert(service.name.clone());
+            found
+                .images
+                .insert(service.name.clone(), taken.image.clone());
+            continue;
+        }
         let image = Reference::parse(service.labels.get(IMAGE).map_or("", String::as_str));
         let mut image = image
             .map_err(|why| Error::Failed(format!("service {}: {why}", service.name)))?

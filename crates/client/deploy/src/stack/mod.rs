@@ -1,5 +1,6 @@
 //! `stack`: runs the services of a Compose file in the swarm.
 
+mod backup;
 mod builds;
 mod deploy;
 mod history;
@@ -9,8 +10,10 @@ mod outcome;
 mod rebuilt;
 mod remove;
 mod secrets_and_configs;
+mod source;
 mod survey;
 mod switch;
+mod taken;
 mod traefik_labels;
 mod trial;
 mod versions;
@@ -114,7 +117,7 @@ pub struct FileFlags {
 /// Flags of `stack deploy`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build --atomic shop"
+    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build --atomic shop\n  starling stack deploy --images-from staging --backup --atomic shop"
 )]
 pub struct DeployArgs {
     /// Stack name
@@ -133,6 +136,15 @@ pub struct DeployArgs {
     /// Build the images on the manager first; the nodes need no registry
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
+    /// Use exactly the images that this stack's services of the same names run
+    #[arg(long, value_name = "STACK", conflicts_with_all = ["build", "resolve_image"])]
+    images_from: Option<String>,
+    /// Back up the stack's volumes first, and change no service if that fails
+    #[arg(long, conflicts_with = "dry_run")]
+    backup: bool,
+    /// Describe the release in the history (default: the subject of the Git commit)
+    #[arg(short, long, value_name = "TEXT", value_parser = source::message)]
+    message: Option<String>,
     /// Remove services that are no longer in the Compose file, once the others are ready
     #[arg(long)]
     prune: bool,

@@ -20,7 +20,7 @@ pub(super) const AWAITING: &str = "awaiting promotion";
 const SUCCEEDED: &str = "succeeded";
 
 /// The exit code of shells after SIGINT. A script must not take an unknown outcome for a success.
-const INTERRUPTED: i32 = 130;
+pub(super) const INTERRUPTED: i32 = 130;
 /// How long to wait for what is already on its way: the leader's outcome, or the last lines of a removed service.
 const PATIENCE: Duration = Duration::from_secs(2);
 

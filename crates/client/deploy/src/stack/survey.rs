@@ -80,7 +80,7 @@ async fn services(session: &Session, stack: &str, is_dry_run: bool) -> Result<Ve
 }
 
 /// Returns why a service cannot make progress unless it is updated again.
-async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
+pub(super) async fn stalled(session: &Session, service: &Service) -> Result<Option<&'static str>> {
     if list::freeze(service).is_some() {
         return Ok(Some("it is frozen since the restore"));
     }

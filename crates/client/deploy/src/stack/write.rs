@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use api_types::service::{ServiceSpec, ServiceUpdateResponse};
-use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite};
+use api_types::stack::{StackDeployRequest, StackDeployResponse, StackServiceWrite, StackSource};
 use api_types::starling::DryRunPlan;
 use api_types::swarm_images::{BUILT_IMAGE, IMAGE_ID, ImageNote, RESOLVE_IMAGE};
 use compose::stack::{self, DeployPlan, IMAGE, Stack, Step};
@@ -50,6 +50,7 @@ pub(super) async fn services(
     survey: &Survey,
     outcomes: &Outcomes,
     after: Option<u64>,
+    source: Option<StackSource>,
 ) -> Result<Option<u64>> {
     // Plan again, now that all IDs are known.
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
@@ -60,7 +61,8 @@ pub(super) async fn services(
             .iter()
             .map(|it| &it.spec)
             .filter(|it| outcomes.contains_key(&it.name));
-        let request = request(session, args, survey, &plan, changed, after)?;
+        let mut request = request(session, args, survey, &plan, changed, after)?;
+        request.source = source;
         recorded = record(session, args, &request, &[]).await?;
     }
     if let Some(why) = plan.needs_revision.as_ref().filter(|_| recorded.is_none()) {
@@ -171,6 +173,7 @@ fn request<'a>(
             Vec::new()
         },
         atomic: args.atomic,
+        source: None,
         timeout: args.timeout.unwrap_or(0),
     })
 }

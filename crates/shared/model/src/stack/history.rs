@@ -51,6 +51,19 @@ pub struct StackRevision {
     pub failure: Option<StackFailure>,
     /// By name.
     pub services: Vec<StackMember>,
+    /// What was deployed. A rollback or a return has that of the revision which it restores.
+    pub source: StackSource,
+}
+
+/// What a client says about the code that it deploys. Nothing verifies it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StackSource {
+    /// The Git commit, in hexadecimal; empty if there is none.
+    pub commit: String,
+    /// Whether the files differed from that commit.
+    pub is_dirty: bool,
+    /// One line about the release.
+    pub message: String,
 }
 
 /// A service in a revision.
@@ -144,6 +157,8 @@ pub struct StackDeploy {
     pub services: Vec<DeployedService>,
     /// Makes it atomic.
     pub timeout: Option<Duration>,
+    /// See [`StackRevision::source`].
+    pub source: StackSource,
 }
 
 /// A service that a deploy creates or updates.
@@ -177,6 +192,8 @@ pub enum StackStep {
         restores: u64,
         /// See [`StackRevision::timeout`].
         timeout: Option<Duration>,
+        /// See [`StackRevision::source`].
+        source: StackSource,
     },
     /// Sets the outcome of the last revision. Refused unless that is open.
     Judge {

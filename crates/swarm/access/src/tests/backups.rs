@@ -46,7 +46,7 @@ fn a_command_before_snapshots_reaches_no_task_that_exec_would_refuse() {
 }
 
 #[test]
-fn only_admins_change_the_target_or_request_backups_and_nobody_records_runs() {
+fn only_admins_change_the_target_or_back_up_unknown_volumes_and_nobody_records_runs() {
     let world = World::new();
     let as_root = |change| admit(&world.0, &Actor::root(), Write::VolumeBackups(change));
     for change in [

@@ -85,6 +85,26 @@ fn admins_write_everything_and_readers_nothing() {
 }
 
 #[test]
+fn a_deployer_takes_pins_only_from_its_own_stacks() {
+    let pin = |spec: &mut ServiceSpec| task(spec).image_pin = Some(Default::default());
+    for (stack, is_taken) in [("shop", true), ("bank", false)] {
+        let world = World::with([service(stack, "other", pin)]);
+        assert_eq!(
+            written(world.create(web(pin))).task.image_pin.is_some(),
+            is_taken
+        );
+    }
+    let privileged = service("shop", "other", |spec| {
+        pin(spec);
+        container(spec).privileged = true;
+    });
+    refused(
+        World::with([privileged]).create(web(pin)),
+        "belongs to an admin",
+    );
+}
+
+#[test]
 fn a_deployer_keeps_a_pin_but_cannot_choose_one() {
     let pinned = |id: &str| {
         web(|s| {

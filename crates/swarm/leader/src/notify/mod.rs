@@ -4,6 +4,7 @@
 //! and in order. What happens meanwhile goes into the next one. A problem's text is recorded only when its stage
 //! changes, so a lasting problem causes no writes.
 
+pub(crate) mod releases;
 pub mod render;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,9 @@ mod tests;
 use model::Timestamp;
 use model::notify::{Delivery, Failure, Format, Message, Notice, Receiver, Stage, Tracked};
 use model::problem::Severity;
+use model::stack::Stack;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The time between two pings, which is the shortest period of most monitors.
@@ -53,6 +56,7 @@ pub struct Listing {
 
 /// What to do next for a receiver.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "it is consumed at once")]
 pub enum Action {
     /// Commit this state.
     Record(Delivery),
@@ -98,8 +102,14 @@ impl Times {
 }
 
 impl Planner {
-    /// The next action for the committed state `receiver`.
-    pub fn next(&mut self, receiver: &Receiver, listing: &Listing, now: Timestamp) -> Action {
+    /// The next action for the committed state `receiver`. `stacks` must not be older than that.
+    pub fn next(
+        &mut self,
+        receiver: &Receiver,
+        listing: &Listing,
+        stacks: &[Arc<Stack>],
+        now: Timestamp,
+    ) -> Action {
         let mut times = Times { now, wake: None };
         let (old, is_ping) = (&receiver.delivery, receiver.format == Format::Ping);
         let mut new = old.clone();
@@ -122,6 +132,17 @@ impl Planner {
             {
                 self.news_since = None;
                 compose(&receiver.id, &mut new, &ended, now);
+            }
+            if receiver.releases && new.pending.is_none() && !has_news {
+                let (releases, announced) = releases::news(stacks, &new.announced);
+                // Releases leave half of the burst to problems.
+                if !releases.is_empty()
+                    && times.has_come(new.rate_until - RATE_PERIOD * (BURST / 2 - 1))
+                {
+                    compose(&receiver.id, &mut new, &ended, now);
+                    new.pending.get_or_insert_default().releases = releases;
+                    new.announced = announced;
+                }
             }
         }
         match new == *old {
@@ -298,7 +319,10 @@ fn summary(message: Message) -> Message {
         id: format!("{REJECTED}/{}", message.id),
         kind: REJECTED.into(),
         severity: Severity::Warning.name().into(),
-        text: format!("a message about {begun} new and {ended} ended problems was rejected"),
+        text: match message.releases.len() {
+            0 => format!("a message about {begun} new and {ended} ended problems was rejected"),
+            count => format!("a message about {count} releases was rejected"),
+        },
         remedy: "run 'starling swarm doctor'".into(),
         since: message.at,
     };
@@ -306,6 +330,7 @@ fn summary(message: Message) -> Message {
         id: format!("{}_summary", message.id),
         begun: vec![notice],
         ended: Vec::new(),
+        releases: Vec::new(),
         ..message
     }
 }

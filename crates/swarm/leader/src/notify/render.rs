@@ -1,7 +1,7 @@
-//! The headers and the body of a message in each format. No header has a user's text.
+//! The headers and the body of a message in each format. The only text of a user in a header is the swarm's name.
 
 use super::{MAX_TEXT_BYTES, shortened};
-use model::notify::{Format, Message, Notice};
+use model::notify::{Format, Message, Notice, ReleaseNotice};
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::standby::STANDBY_LABEL;
@@ -27,16 +27,43 @@ pub struct Rendered {
     pub body: String,
 }
 
-/// Renders a message of the swarm with the ID `swarm`. A ping has nothing to render.
-pub fn render(format: Format, swarm: &str, message: &Message) -> Option<Rendered> {
+/// The swarm that sends a message.
+#[derive(Clone, Debug, Default)]
+pub struct Origin {
+    id: String,
+    name: Option<String>,
+}
+
+impl Origin {
+    /// Ignores a name that a header cannot take, because other clients can write any label.
+    pub fn new(id: String, labels: &model::Labels) -> Origin {
+        let name = labels
+            .get(notation::release::SWARM_NAME_LABEL)
+            .filter(|it| !it.is_empty());
+        Origin {
+            id,
+            name: name.and_then(|it| notation::release::swarm_name(it).ok()),
+        }
+    }
+}
+
+/// Renders a message. A ping has nothing to render.
+pub fn render(format: Format, swarm: &Origin, message: &Message) -> Option<Rendered> {
     let mut headers = vec![("content-type", "application/json".to_owned())];
     let body = match format {
         Format::Ping => return None,
+        Format::Json if !message.releases.is_empty() => json!({
+            "type": "releases",
+            "timestamp": format_nanos(message.at.0),
+            "data": {"swarm": swarm.id, "name": swarm.name, "releases": releases(&message.releases)},
+        })
+        .to_string(),
         Format::Json => json!({
             "type": if is_test(message) { "test" } else { "problems" },
             "timestamp": format_nanos(message.at.0),
             "data": {
-                "swarm": swarm,
+                "swarm": swarm.id,
+                "name": swarm.name,
                 "begun": objects(&message.begun),
                 "ended": objects(&message.ended),
                 "open": message.open,
@@ -51,6 +78,7 @@ pub fn render(format: Format, swarm: &str, message: &Message) -> Option<Rendered
         }
         Format::Ntfy => {
             let (priority, tag) = match message.begun.is_empty() {
+                true if !message.releases.is_empty() => ("default", "package"),
                 true => ("default", "white_check_mark"),
                 false => ("high", "warning"),
             };
@@ -67,7 +95,7 @@ pub fn render(format: Format, swarm: &str, message: &Message) -> Option<Rendered
 }
 
 fn is_test(message: &Message) -> bool {
-    message.begun.is_empty() && message.ended.is_empty()
+    message.begun.is_empty() && message.ended.is_empty() && message.releases.is_empty()
 }
 
 fn objects(notices: &[Notice]) -> Vec<Value> {
@@ -78,13 +106,28 @@ fn objects(notices: &[Notice]) -> Vec<Value> {
     notices.iter().map(object).collect()
 }
 
-fn title(swarm: &str, message: &Message) -> String {
+fn releases(all: &[ReleaseNotice]) -> Vec<Value> {
+    let object = |it: &ReleaseNotice| {
+        json!({
+            "stack": it.stack, "revision": it.revision, "outcome": it.outcome, "text": it.text,
+            "commit": it.source.commit, "dirty": it.source.is_dirty, "message": it.source.message,
+        })
+    };
+    all.iter().map(object).collect()
+}
+
+fn title(swarm: &Origin, message: &Message) -> String {
     let (begun, ended, open) = (message.begun.len(), message.ended.len(), message.open);
+    let swarm = swarm
+        .name
+        .clone()
+        .unwrap_or_else(|| format!("{:.12}", swarm.id));
     match is_test(message) {
-        true => format!("Test from Starling swarm {swarm:.12}"),
-        false => format!(
-            "Problems of Starling swarm {swarm:.12}: {begun} new, {ended} ended, {open} open"
-        ),
+        false if !message.releases.is_empty() => format!("Releases of Starling swarm {swarm}"),
+        true => format!("Test from Starling swarm {swarm}"),
+        false => {
+            format!("Problems of Starling swarm {swarm}: {begun} new, {ended} ended, {open} open")
+        }
     }
 }
 
@@ -103,15 +146,23 @@ fn lines(message: &Message, escape: fn(&str) -> String) -> String {
     begun.sort_by_key(|(turn, _)| *turn);
     let begun = begun.into_iter().map(|(_, it)| (it.severity.as_str(), it));
     let (mut lines, mut bytes) = (Vec::<(String, &str)>::new(), 0);
-    for (word, notice) in begun.chain(message.ended.iter().map(|it| ("ended", it))) {
-        let text = shortened(escape(&inert(&notice.text, false)), 2 * MAX_TEXT_BYTES);
+    let problems = begun.chain(message.ended.iter().map(|it| ("ended", it)));
+    let problems = problems.map(|(word, it)| (word, &it.text, it.remedy.as_str()));
+    let releases = message.releases.iter().map(|it| ("release", &it.text, ""));
+    let rest = if message.releases.is_empty() {
+        "swarm doctor"
+    } else {
+        "stack history STACK"
+    };
+    for (word, text, remedy) in problems.chain(releases) {
+        let text = shortened(escape(&inert(text, false)), 2 * MAX_TEXT_BYTES);
         let line = format!("{}: {text}", word.to_uppercase());
         bytes += line.len() + 1;
         if bytes > MAX_LINES_BYTES {
-            lines.push(("There are more: run 'starling swarm doctor'.".into(), ""));
+            lines.push((format!("There are more: run 'starling {rest}'."), ""));
             break;
         }
-        lines.push((line, notice.remedy.as_str()));
+        lines.push((line, remedy));
     }
     for (line, remedy) in lines.iter_mut().filter(|it| !it.1.is_empty()) {
         let remedy = format!("\n  Remedy: {}", escape(&inert(remedy, true)));

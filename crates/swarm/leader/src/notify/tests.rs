@@ -1,10 +1,15 @@
 //! One receiver, in simulated time.
 
-use super::render::render;
+use super::render::{Origin, render};
 use super::*;
+use model::stack::{StackOutcome, StackRevision};
 
 fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
+}
+
+fn origin(name: &str) -> Origin {
+    Origin::new("c".into(), &[("starling.name".into(), name.into())].into())
 }
 
 fn notice(kind: &str, text: &str) -> Notice {
@@ -22,6 +27,7 @@ struct World {
     receiver: Receiver,
     planner: Planner,
     listing: Listing,
+    stacks: Vec<Arc<Stack>>,
     now: Timestamp,
     refusal: Option<Undelivered>,
     attempts: Vec<Message>,
@@ -45,7 +51,10 @@ impl World {
     fn run(&mut self, time: u64) {
         let end = self.now + seconds(time);
         while self.now < end {
-            let new = match self.planner.next(&self.receiver, &self.listing, self.now) {
+            let new = match self
+                .planner
+                .next(&self.receiver, &self.listing, &self.stacks, self.now)
+            {
                 Action::Record(new) => Some(new),
                 Action::Send => {
                     let message = self.receiver.delivery.pending.clone();
@@ -106,7 +115,7 @@ fn lasting_problems_are_sent_together_and_then_cause_no_writes() {
     world.run(86_400);
     let next = world
         .planner
-        .next(&world.receiver, &world.listing, world.now);
+        .next(&world.receiver, &world.listing, &[], world.now);
     assert_eq!((world.writes, next), (0, Action::Wait(None)));
     world.with(&[], 80);
     assert_eq!(world.heard(), ["-a-b"]);
@@ -213,7 +222,11 @@ fn a_thousand_problems_are_one_short_message_that_hides_no_other_kind() {
     world.run(3600);
     assert_eq!((world.attempts.len(), world.writes), (1, 4));
     assert_eq!(world.receiver.delivery.tracked.len(), MAX_OF_KIND + 2);
-    let body = |format| render(format, "c", &world.attempts[0]).unwrap().body;
+    let body = |format| {
+        render(format, &origin(""), &world.attempts[0])
+            .unwrap()
+            .body
+    };
     assert!(body(Format::Json).contains("950 more problems of the kind node"));
     for body in [body(Format::Slack), body(Format::Ntfy)] {
         assert!(body.len() <= 2000, "{body}");
@@ -246,7 +259,7 @@ fn texts_of_users_stay_text() {
         }],
         ..Message::default()
     };
-    let rendered = |format| render(format, "c", &message).unwrap();
+    let rendered = |format| render(format, &origin(""), &message).unwrap();
     let parsed = |format| rendered(format).body.parse::<serde_json::Value>().unwrap();
     assert_eq!(parsed(Format::Json)["data"]["begun"][0]["text"], text);
     let title = "Problems of Starling swarm c: 1 new, 0 ended, 0 open";
@@ -269,7 +282,7 @@ fn commands_link_nowhere_and_a_shell_reads_them_as_they_were_written() {
         }],
         ..Message::default()
     };
-    let body = |format| render(format, "c", &message).unwrap().body;
+    let body = |format| render(format, &origin(""), &message).unwrap().body;
     let slack: serde_json::Value = body(Format::Slack).parse().unwrap();
     for text in [slack["text"].as_str().unwrap(), &body(Format::Ntfy)] {
         for link in ["p.e", "e.com", "l.com", "://", "@here", "g.claims"] {
@@ -313,7 +326,7 @@ fn remedies_come_with_the_start_and_displace_no_problem() {
     world.run(200);
     world.with(&[], 200);
     let count = |format, at: usize, text: &str| {
-        render(format, "c", &world.attempts[at])
+        render(format, &origin(""), &world.attempts[at])
             .unwrap()
             .body
             .matches(text)
@@ -337,5 +350,79 @@ fn a_summary_has_none_of_the_texts_that_were_rejected() {
     assert_eq!(
         texts,
         ["a message about 1 new and 1 ended problems was rejected"]
+    );
+}
+
+#[test]
+fn a_title_has_the_name_of_the_swarm_if_that_is_plain() {
+    for (name, shown) in [
+        ("shop-production", "shop-production"),
+        ("a\nb", "c"),
+        ("@all", "c"),
+    ] {
+        let headers = render(Format::Ntfy, &origin(name), &Message::default())
+            .unwrap()
+            .headers;
+        assert_eq!(headers[1].1, format!("Test from Starling swarm {shown}"));
+    }
+}
+
+fn stack(name: usize, outcomes: &[StackOutcome]) -> Arc<Stack> {
+    let revision = |(&outcome, number)| {
+        Arc::new(StackRevision {
+            number,
+            outcome,
+            ..StackRevision::default()
+        })
+    };
+    Arc::new(Stack {
+        name: name.to_string(),
+        revisions: outcomes.iter().zip(1..).map(revision).collect(),
+        ..Stack::default()
+    })
+}
+
+#[test]
+fn each_release_is_announced_once_when_it_has_ended() {
+    use StackOutcome::{Returned, Running, Succeeded};
+    let mut world = World::new(0);
+    world.stacks = vec![stack(0, &[Succeeded, Running])];
+    world.run(10);
+    world.receiver.releases = true;
+    world.receiver.delivery.announced = releases::so_far(world.stacks.iter());
+    world.run(10);
+    assert_eq!(world.attempts, []);
+    world.stacks = vec![stack(0, &[Succeeded, Returned, Succeeded])];
+    world.run(10);
+    world.elect();
+    world.run(10);
+    let sent = world.attempts.iter().flat_map(|it| &it.releases);
+    assert_eq!(
+        Vec::from_iter(sent.map(|it| (it.revision, it.outcome.as_str()))),
+        [(2, "returned"), (3, "succeeded")]
+    );
+    let body = render(Format::Json, &origin("eu"), &world.attempts[0])
+        .unwrap()
+        .body;
+    assert!(
+        body.contains(r#""type":"releases""#) && body.contains(r#""name":"eu""#),
+        "{body}"
+    );
+}
+
+#[test]
+fn many_releases_all_arrive_and_delay_no_problem() {
+    let mut world = World::new(0);
+    world.receiver.releases = true;
+    world.stacks = (0..100)
+        .map(|name| stack(name, &[StackOutcome::Succeeded; 3]))
+        .collect();
+    world.run(60);
+    world.with(&["a"], 2);
+    assert_eq!(world.attempts.last().unwrap().begun.len(), 1);
+    world.run(7200);
+    assert_eq!(
+        world.attempts.iter().flat_map(|it| &it.releases).count(),
+        300
     );
 }

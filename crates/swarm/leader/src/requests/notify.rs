@@ -9,6 +9,10 @@ pub(super) fn write(context: &mut RequestContext<'_>, mut change: Box<ReceiverCh
     ensure_managers_have(context.view, Feature::Notifications)?;
     if let ReceiverChange::Add(new) = &mut *change {
         new.id = id::encode(context.ids.next_id());
+        if new.releases {
+            ensure_managers_have(context.view, Feature::Releases)?;
+            new.delivery.announced = crate::notify::releases::so_far(context.view.stacks());
+        }
         if new.name.is_empty() {
             let (format, mut number) = (new.format.name(), 1);
             new.name = format.into();

@@ -150,6 +150,7 @@ fn deployment(
     request(
         h,
         StackAction::Deploy(StackDeploy {
+            source: Default::default(),
             remove,
             services: services.collect(),
             timeout,
@@ -458,5 +459,33 @@ fn a_rollback_takes_the_current_credentials_only_to_their_own_registry() {
         }
         roll_back(&mut h, 1);
         assert_eq!(h.service(&id(&h, "web")).spec.registry_auth, auth(expected));
+    }
+}
+
+#[test]
+fn a_rollback_restores_the_source_which_older_managers_never_get() {
+    for (mut h, expected) in [(start_current(), ["a1", "b2", "a1"]), (start(), [""; 3])] {
+        for (commit, message, is_valid) in [
+            ("a1", "", true),
+            ("main", "", false),
+            ("b2", "a\nb", false),
+            ("b2", "b", true),
+        ] {
+            let mut write = deployment(&h, &[app("web", commit)], &[], None);
+            if let Write::Stack(StackWrite {
+                action: StackAction::Deploy(plan),
+                ..
+            }) = &mut write
+            {
+                (plan.source.commit, plan.source.message) = (commit.into(), message.into());
+            }
+            assert_eq!(h.execute(write).is_ok(), is_valid);
+            h.advance(LONG);
+        }
+        roll_back(&mut h, 1);
+        assert_eq!(
+            Vec::from_iter(shop(&h).revisions.iter().map(|it| &it.source.commit)),
+            expected
+        );
     }
 }

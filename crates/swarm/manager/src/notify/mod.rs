@@ -8,6 +8,7 @@ use crate::clock::{Clock, wall};
 use crate::control::LocalControl;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use leader::notify::render::Origin;
 use leader::notify::{Action, Listing, Planner};
 use model::control::{ControlError, Write};
 use model::notify::{Format, Message, Receiver, ReceiverChange};
@@ -65,11 +66,15 @@ async fn lead(here: &LocalControl) {
     }
 }
 
-/// The swarm's ID, and one of its receivers.
-fn find(here: &LocalControl, is_it: impl Fn(&Receiver) -> bool) -> Option<(String, Arc<Receiver>)> {
+/// The swarm, and one of its receivers.
+fn find(here: &LocalControl, is_it: impl Fn(&Receiver) -> bool) -> Option<(Origin, Arc<Receiver>)> {
     let view = here.machine.view();
     let receiver = view.receivers().iter().find(|it| is_it(it))?;
-    Some((view.cluster()?.id.to_string(), Arc::clone(receiver)))
+    let cluster = view.cluster()?;
+    Some((
+        Origin::new(cluster.id.to_string(), &cluster.spec.labels),
+        Arc::clone(receiver),
+    ))
 }
 
 /// Returns `id` once that receiver is removed.
@@ -81,7 +86,12 @@ async fn serve(here: &LocalControl, id: String, mut problems: watch::Receiver<Li
             (clock, planner) = (Clock::start(), Planner::default());
         }
         let now = clock.now();
-        let action = planner.next(&receiver, &problems.borrow_and_update(), now);
+        let action = {
+            // Each later change of a stack brings another list of problems.
+            let listing = problems.borrow_and_update();
+            let stacks = Vec::from_iter(here.machine.view().stacks().cloned());
+            planner.next(&receiver, &listing, &stacks, now)
+        };
         let delivery = match action {
             Action::Record(delivery) => Some(delivery),
             Action::Wait(wake) => {

@@ -6,7 +6,7 @@ use crate::clock::wall;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::header::RETRY_AFTER;
 use leader::notify::Undelivered;
-use leader::notify::render::render;
+use leader::notify::render::{Origin, render};
 use model::Timestamp;
 use model::notify::{Format, Message, Receiver};
 use reqwest::{Client, Url, redirect};
@@ -25,11 +25,11 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    /// Sends `message` of the swarm with the ID `swarm`, or a ping.
+    /// Sends `message`, or a ping.
     pub(super) async fn send(
         &mut self,
         receiver: &Receiver,
-        swarm: &str,
+        swarm: &Origin,
         message: &Message,
         limit: Duration,
     ) -> Result<(), Undelivered> {
@@ -147,7 +147,7 @@ mod tests {
         receiver.access.url = format!("http://a:b@{}/hunter2", server.local_addr().unwrap());
         receiver.format = Format::Ping;
         Sender::default()
-            .send(&receiver, "c", &Message::default(), limit)
+            .send(&receiver, &Origin::default(), &Message::default(), limit)
             .await
     }
 

@@ -15,6 +15,7 @@ fn record(after: u64, cause: StackCause) -> Change {
     step(
         after,
         StackStep::Record {
+            source: Default::default(),
             cause,
             restores: 0,
             timeout: None,

@@ -29,12 +29,18 @@ impl Run<'_> {
                 cause,
                 restores,
                 timeout,
+                source,
             } => {
+                let source = stack
+                    .revision(*restores)
+                    .map_or(source, |it| &it.source)
+                    .clone();
                 stack.supersede(self.at);
                 stack.revisions.push(Arc::new(StackRevision {
                     number: change.after + 1,
                     restores: *restores,
                     timeout: *timeout,
+                    source,
                     ..self.revision_of_stack(name, *cause)
                 }));
                 if stack.revisions.len() > MAX_REVISIONS {

@@ -3,16 +3,18 @@
 use super::rules::{OrDefault, Required};
 use crate::pb::objects as pb;
 use model::notify::{
-    Delivery, Failure, Message, Notice, Receiver, ReceiverAccess, ReceiverChange, Tracked,
+    Delivery, Failure, Message, Notice, Receiver, ReceiverAccess, ReceiverChange, ReleaseNotice,
+    Tracked,
 };
 
 messages! {
-    Receiver = pb::Receiver { id, name, format, access: Required("the URL of a receiver"), after, delivery: OrDefault }
+    Receiver = pb::Receiver { id, name, format, access: Required("the URL of a receiver"), after, releases, delivery: OrDefault }
     ReceiverAccess = pb::ReceiverAccess { url, key }
-    Delivery = pb::Delivery { tracked, pending, rate_until, last_sent, failure }
+    Delivery = pb::Delivery { tracked, pending, rate_until, last_sent, failure, announced }
     Notice = pb::Notice { id, kind, severity, text, remedy, since }
     Tracked = pb::TrackedNotice { notice: Required("a tracked problem"), stage }
-    Message = pb::Notification { id, at, begun, ended, open }
+    Message = pb::Notification { id, at, begun, ended, open, releases }
+    ReleaseNotice = pb::ReleaseNotice { stack, revision, outcome, source: OrDefault, text }
     Failure = pb::DeliveryFailure { since, reason, not_before }
 }
 

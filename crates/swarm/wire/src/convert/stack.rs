@@ -5,7 +5,7 @@ use crate::pb::{control, objects as pb};
 use model::handover::{Handover, LentRoute};
 use model::stack::{
     DeployedService, Stack, StackAction, StackChange, StackDeploy, StackFailure, StackMember,
-    StackRevision, StackStep, StackWrite,
+    StackRevision, StackSource, StackStep, StackWrite,
 };
 
 const SPEC: Required = Required("the spec of a service");
@@ -13,22 +13,23 @@ const SPEC: Required = Required("the spec of a service");
 messages! {
     Stack = pb::Stack { name, meta: Required("the metadata of a stack"), revisions }
     StackRevision = pb::StackRevision {
-        number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services,
+        number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
     }
+    StackSource = pb::StackSource { commit, is_dirty, message }
     StackMember = pb::StackMember { spec: SPEC, revision, is_written }
     Handover = pb::Handover { is_leaving, ceded, lent, awaited }
     LentRoute = pb::LentRoute { route: Required("a lent route"), is_serving }
     StackFailure = pb::StackFailure { service, task, message }
     StackChange = pb::StackChange { name, after, step: Required("a change of a stack (or it is unknown)") }
     StackWrite = control::StackWrite { name, after, action: Required("a write of a stack (or it is unknown)") }
-    StackDeploy = control::StackDeploy { remove, services, timeout }
+    StackDeploy = control::StackDeploy { remove, services, timeout, source: OmitDefault }
     DeployedService = control::DeployedService { version, spec: SPEC }
 }
 
 oneof! {
     StackStep = pb::stack_change::Step;
     messages {
-        Record = Record(pb::RecordStack) { cause, restores, timeout }
+        Record = Record(pb::RecordStack) { cause, restores, timeout, source: OmitDefault }
         Judge = Judge(pb::JudgeStack) { outcome, failure }
         Hand = Hand(pb::HandOver) { service, from: OmitDefault, to: OmitDefault }
     }

@@ -62,6 +62,7 @@ fn evidence(feature: Feature) -> &'static str {
         MoveFaults => "VolumeMove.fault ",
         Readiness => "Route.ready ",
         RouteOptions => "Route.forward_auth ",
+        Releases => "StackRevision.source ",
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",

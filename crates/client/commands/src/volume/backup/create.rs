@@ -1,7 +1,10 @@
 //! `volume backup create`.
 
 use super::{overview, path, short, size, unless_older};
+use crate::volume::claims::WITH_CLAIMS;
 use crate::volume::moves::bytes_of;
+use api_types::starling::VolumeClaim;
+use api_types::volume::VolumeList;
 use api_types::volume_backup::{Saved, State, VolumeStatus};
 use clap::Args;
 use client::{Error, Result};
@@ -119,12 +122,43 @@ pub(super) async fn run(session: &mut Session, args: &CreateArgs) -> Result<()> 
         };
         return session.each(&args.volumes, cancel).await;
     }
-    let before = overview(session, &[]).await?.volumes;
+    back_up(session, &args.volumes, args.detach).await
+}
+
+/// The claims that the caller may see, with their services.
+pub async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
+    let list: VolumeList = session
+        .client
+        .get("/volumes", &[WITH_CLAIMS, ("services", "1")])
+        .await?;
+    let unknown =
+        || Error::Failed("the manager cannot list the claims of volumes: try again".into());
+    Ok(list.starling.ok_or_else(unknown)?.claims)
+}
+
+async fn states(session: &Session) -> Result<Vec<VolumeStatus>> {
+    match overview(session, &[]).await {
+        // The overview names the target, which a deployer may not know.
+        Err(Error::Api { status: 403, .. }) => {}
+        answer => return Ok(answer?.volumes),
+    }
+    let status = |claim: VolumeClaim| VolumeStatus {
+        name: claim.volume,
+        host: claim.host,
+        status: claim.status,
+        backups: claim.backups.unwrap_or_default(),
+    };
+    Ok(claims(session).await?.into_iter().map(status).collect())
+}
+
+/// Requests a backup of each volume, and waits for them unless `detach`.
+pub async fn back_up(session: &mut Session, volumes: &[String], detach: bool) -> Result<()> {
+    let before = states(session).await?;
     let (mut requests, mut failures) = (BTreeMap::new(), Vec::new());
-    for volume in BTreeSet::from_iter(&args.volumes) {
+    for volume in BTreeSet::from_iter(volumes) {
         let path = path(volume, "run")?;
         match session.client.post(&path, &[], None::<&()>).await {
-            Ok(_) if args.detach => session.console.line(volume)?,
+            Ok(_) if detach => session.console.line(volume)?,
             Ok(_) => {
                 let request: &mut Request = requests.entry(volume.as_str()).or_default();
                 if let Some(known) = before.iter().find(|it| it.name == *volume) {
@@ -155,7 +189,7 @@ async fn wait(session: &mut Session, mut requests: BTreeMap<&str, Request>) -> R
     let (mut lines, mut aside) = (ProgressLines::default(), session.console.aside(false));
     let (mut ended, gone) = (BTreeMap::new(), VolumeStatus::default());
     let end = poll(session, async |session: &mut Session| {
-        let volumes = overview(session, &[]).await?.volumes;
+        let volumes = states(session).await?;
         for (name, request) in &mut requests {
             let volume = volumes.iter().find(|it| it.name == *name).unwrap_or(&gone);
             let text = match request.follow(name, &volume.backups) {

@@ -1,6 +1,6 @@
 //! `volume backup`. The commands are the same on a manager and on a host without a swarm.
 
-mod create;
+pub mod create;
 mod files;
 mod keep;
 mod list;

@@ -21,6 +21,7 @@ export interface StackRevision {
   Outcome: string;
   Atomic?: boolean;
   Deadline?: string;
+  Source?: { Commit?: string; Dirty?: boolean; Message?: string };
   Failure?: { Service: string; TaskID?: string; Message: string };
   Services: StackService[];
 }

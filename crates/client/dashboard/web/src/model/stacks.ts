@@ -30,3 +30,11 @@ export function versionOf(last: StackRevision, service: string): Status {
 export function lastFailed(revisions: StackRevision[]): StackRevision | undefined {
   return revisions.slice(revisions.at(-1)?.Cause === "return" ? -2 : -1).findLast((it) => it.Failure);
 }
+
+/** The digits of a commit that are shown, as in `stack history`. */
+const COMMIT_DIGITS = 12;
+
+export function sourceOf({ Commit, Dirty, Message }: NonNullable<StackRevision["Source"]>): string {
+  const commit = Commit && `Commit ${Commit.slice(0, COMMIT_DIGITS)}${Dirty ? " (dirty)" : ""}`;
+  return [commit, Message].filter(Boolean).join(": ");
+}

@@ -6,7 +6,7 @@ import { StackChanges } from "../components/stack-changes.tsx";
 import { Await, Empty } from "../components/states.tsx";
 import type { ShownService } from "../model/cluster.ts";
 import { href } from "../model/route.ts";
-import { causeOf, outcomeOf } from "../model/stacks.ts";
+import { causeOf, outcomeOf, sourceOf } from "../model/stacks.ts";
 import { generations } from "../state/cluster.ts";
 import { type Loaded, useGet } from "../state/hooks.ts";
 import { useRight } from "../state/session.ts";
@@ -63,6 +63,7 @@ export function History({ name, history, services }: { name: string; history: Lo
                     )}
                   </span>
                 </header>
+                {revision.Source && <p>{sourceOf(revision.Source)}</p>}
                 <Failure revision={revision} services={services} />
                 <StackChanges services={revision.Services} />
               </li>

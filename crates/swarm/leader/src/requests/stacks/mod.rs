@@ -15,7 +15,7 @@ use model::control::{ControlError, Written};
 use model::service::RevisionCause;
 use model::stack::{
     self, DeployedService, Stack, StackAction, StackCause, StackChange, StackDeploy, StackFailure,
-    StackOutcome, StackStep, StackWrite, TIMEOUTS,
+    StackOutcome, StackSource, StackStep, StackWrite, TIMEOUTS,
 };
 use model::{Change, Feature, Service, validate};
 use std::collections::BTreeSet;
@@ -73,6 +73,7 @@ fn record(cause: StackCause, restores: u64) -> StackStep {
         cause,
         restores,
         timeout: None,
+        source: StackSource::default(),
     }
 }
 
@@ -129,6 +130,10 @@ fn begin<'a, 'b>(
 }
 
 fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
+    let StackSource {
+        commit, message, ..
+    } = &plan.source;
+    notation::release::check(commit, message).or_else(invalid)?;
     if plan.timeout.is_some_and(|it| !TIMEOUTS.contains(&it)) {
         return invalid("the timeout of an atomic deploy must be between 1s and 24h");
     }
@@ -213,6 +218,10 @@ fn deploy(
         cause: StackCause::Deploy,
         restores: 0,
         timeout: plan.timeout,
+        source: match view.has(Feature::Releases) {
+            true => plan.source,
+            false => StackSource::default(),
+        },
     });
     Ok(draft.changes)
 }

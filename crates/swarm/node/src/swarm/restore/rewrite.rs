@@ -431,6 +431,7 @@ pub(super) mod tests {
                     name: "shop".into(),
                     after: 0,
                     step: StackStep::Record {
+                        source: Default::default(),
                         cause: StackCause::Deploy,
                         restores: 0,
                         timeout: Some(Duration::ZERO),

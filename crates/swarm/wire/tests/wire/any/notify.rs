@@ -25,15 +25,36 @@ fn delivery() -> BoxedStrategy<Delivery> {
     let stage = select(vec![Stage::Waiting, Stage::Due, Stage::Told]);
     let tracked = (notice(), stage).prop_map(|(notice, stage)| Tracked { notice, stage });
     let notices = || vec(notice(), 0..2);
-    let message = (text(), time(), notices(), notices(), any::<u64>()).prop_map(
-        |(id, at, begun, ended, open)| Message {
+    let release = (
+        text(),
+        any::<u64>(),
+        text(),
+        super::stacks::source(),
+        text(),
+    )
+        .prop_map(|(stack, revision, outcome, source, text)| ReleaseNotice {
+            stack,
+            revision,
+            outcome,
+            source,
+            text,
+        });
+    let message = (
+        text(),
+        time(),
+        notices(),
+        notices(),
+        any::<u64>(),
+        vec(release, 0..2),
+    )
+        .prop_map(|(id, at, begun, ended, open, releases)| Message {
+            releases,
             id,
             at,
             begun,
             ended,
             open,
-        },
-    );
+        });
     let failure = (time(), text(), of(time())).prop_map(|(since, reason, not_before)| Failure {
         since,
         reason,
@@ -45,6 +66,7 @@ fn delivery() -> BoxedStrategy<Delivery> {
         time(),
         of(time()),
         of(failure),
+        super::texts(),
     )
         .prop_map(|it| Delivery {
             tracked: it.0,
@@ -52,6 +74,7 @@ fn delivery() -> BoxedStrategy<Delivery> {
             rate_until: it.2,
             last_sent: it.3,
             failure: it.4,
+            announced: it.5,
         })
         .boxed()
 }
@@ -60,16 +83,26 @@ pub fn change() -> BoxedStrategy<Box<ReceiverChange>> {
     let access =
         (text(), vec(any::<u8>(), 0..3)).prop_map(|(url, key)| ReceiverAccess { url, key });
     let format = select(Format::ALL.to_vec());
-    let receiver = (text(), text(), format, access, nanos(), delivery()).prop_map(
-        |(id, name, format, access, after, delivery)| Receiver {
-            id,
-            name,
-            format,
-            access,
-            after,
-            delivery,
-        },
-    );
+    let receiver = (
+        text(),
+        text(),
+        format,
+        access,
+        nanos(),
+        delivery(),
+        any::<bool>(),
+    )
+        .prop_map(
+            |(id, name, format, access, after, delivery, releases)| Receiver {
+                releases,
+                id,
+                name,
+                format,
+                access,
+                after,
+                delivery,
+            },
+        );
     prop_oneof![
         receiver.prop_map(ReceiverChange::Add),
         text().prop_map(ReceiverChange::Remove),

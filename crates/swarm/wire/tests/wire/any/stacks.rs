@@ -15,6 +15,16 @@ fn cause() -> BoxedStrategy<StackCause> {
     select(vec![Deploy, Found, Rollback, Return]).boxed()
 }
 
+pub fn source() -> BoxedStrategy<StackSource> {
+    (text(), any::<bool>(), text())
+        .prop_map(|(commit, is_dirty, message)| StackSource {
+            commit,
+            is_dirty,
+            message,
+        })
+        .boxed()
+}
+
 fn verdict() -> BoxedStrategy<(StackOutcome, Option<StackFailure>)> {
     use StackOutcome::*;
     let outcomes = vec![
@@ -49,6 +59,7 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
         of(nanos()),
         verdict(),
         vec(member, 0..2),
+        source(),
     )
         .prop_map(|it| {
             Arc::new(StackRevision {
@@ -63,6 +74,7 @@ pub fn stack() -> BoxedStrategy<Arc<Stack>> {
                 outcome: it.6.0,
                 failure: it.6.1,
                 services: it.7,
+                source: it.8,
             })
         });
     (text(), meta(), vec(revision, 0..3))
@@ -90,13 +102,14 @@ fn handover() -> BoxedStrategy<Handover> {
 }
 
 pub fn change() -> BoxedStrategy<Box<StackChange>> {
-    let record = (cause(), any::<u64>(), of(nanos())).prop_map(|(cause, restores, timeout)| {
-        StackStep::Record {
+    let record = (cause(), any::<u64>(), of(nanos()), source()).prop_map(
+        |(cause, restores, timeout, source)| StackStep::Record {
             cause,
             restores,
             timeout,
-        }
-    });
+            source,
+        },
+    );
     let step = prop_oneof![
         record,
         verdict().prop_map(|(outcome, failure)| StackStep::Judge { outcome, failure }),
@@ -118,13 +131,14 @@ pub fn write() -> BoxedStrategy<StackWrite> {
         version: it.spec_version,
         spec: it.spec,
     });
-    let plan = (texts(), vec(sent, 0..2), of(nanos())).prop_map(|(remove, services, timeout)| {
-        StackDeploy {
+    let plan = (texts(), vec(sent, 0..2), of(nanos()), source()).prop_map(
+        |(remove, services, timeout, source)| StackDeploy {
             remove,
             services,
             timeout,
-        }
-    });
+            source,
+        },
+    );
     let action = prop_oneof![
         plan.prop_map(StackAction::Deploy),
         any::<u64>().prop_map(StackAction::Rollback),
