@@ -46,13 +46,13 @@ fn switch(manager: &Host, copy: &str, host: &Host, expected: &str) -> Result<Str
 }
 
 #[test]
-fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result<()> {
+fn a_service_gets_an_old_copy_and_a_backup_and_can_go_back() -> Result<()> {
     let story = Story::begin("volume use");
     let cluster = Cluster::builder().workers(1).start()?;
     let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
-    let backup = story.step("a database on w1 has a backup and a standby", || {
+    let backup = story.step("a database on w1 has a backup", || {
         m1.cli_words("node update --availability pause m1", &[])?;
-        create(m1, "db", WITH_STANDBY)?;
+        create(m1, "db", "--mount source=data,target=/data")?;
         has_started(w1, 1)?;
         m1.cli_words("node activate m1", &[])?;
         set_target(&cluster)?;
@@ -60,10 +60,9 @@ fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result
         m1.cli_words("volume backup create data", &[])?;
         listed(m1, "backup on w1")
     })?;
-    story.step("the standby gets it with the last write", || {
-        let standby = listed(m1, "standby on m1")?;
+    story.step("it moves, and no standby replaces its old copy", || {
         fs::write(rows(w1), "moved")?;
-        switch(m1, &standby, m1, "moved")?;
+        m1.cli_words("volume move data m1", &[])?;
         has_started(m1, 2)
     })?;
     story.step("the copy that the move has retired, and back", || {
@@ -112,6 +111,20 @@ fn a_service_gets_a_standby_an_old_copy_and_a_backup_and_can_go_back() -> Result
         },
     )?;
     Ok(())
+}
+
+#[test]
+fn a_service_gets_its_standby_with_the_last_write() -> Result<()> {
+    let cluster = Cluster::builder().workers(1).start()?;
+    let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
+    m1.cli_words("node update --availability pause m1", &[])?;
+    create(m1, "db", WITH_STANDBY)?;
+    has_started(w1, 1)?;
+    m1.cli_words("node activate m1", &[])?;
+    let standby = listed(m1, "standby on m1")?;
+    fs::write(rows(w1), "moved")?;
+    switch(m1, &standby, m1, "moved")?;
+    has_started(m1, 2)
 }
 
 #[test]

@@ -23,7 +23,8 @@ printf 'HTTP/1.0 %s\r\n\r\nconnected as %s\n' "$status" "$user"
 #[test]
 fn uploads_of_two_replicas() -> Result<()> {
     let cluster = two_hosts()?;
-    let reader = quick_reader(&cluster)?;
+    // With a shorter monitor, the deploy could end before both nodes have reported their volumes.
+    let reader = Reader::new(&cluster)?;
     build_shop(&reader, "shop", "Welcome")?;
     let page = Page::read("docs/guides/uploads.md")?;
     reader.follows_until(&page, "Merge a split volume")?;
