@@ -9,6 +9,7 @@ mod canary;
 mod command_lines;
 mod contexts;
 mod dashboard;
+mod deployer_builds;
 mod deployers;
 mod devices;
 mod doctor;

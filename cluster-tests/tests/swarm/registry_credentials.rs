@@ -14,10 +14,10 @@ use test_support::DEADLINE;
 /// The registry runs on `m1`.
 const REGISTRY: &str = "10.211.0.11:5000";
 const IMAGE: &str = "10.211.0.11:5000/closed:1";
-const USER: &str = "puller";
-const PASSWORD: &str = "pulls-only-with-this-7431";
+pub(crate) const USER: &str = "puller";
+pub(crate) const PASSWORD: &str = "pulls-only-with-this-7431";
 /// bcrypt of the password, the only kind that docker-registry takes: `htpasswd -B`.
-const HASH: &str = "$2y$05$abcdefghijklmnopqrstuuKsX0Lt/1qeJcDSmL5k78CZ09Frbfl5C";
+pub(crate) const HASH: &str = "$2y$05$abcdefghijklmnopqrstuuKsX0Lt/1qeJcDSmL5k78CZ09Frbfl5C";
 /// Base64 of `puller:pulls-only-with-this-7431`, as in Docker's configuration file and in a request's header.
 const BASIC: &str = "cHVsbGVyOnB1bGxzLW9ubHktd2l0aC10aGlzLTc0MzE=";
 

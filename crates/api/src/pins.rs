@@ -83,6 +83,10 @@ impl Local {
     }
 
     async fn find(api: &Api, tag: &Reference) -> Result<Option<Local>, ApiError> {
+        // This host's tags belong to admins.
+        if scope::is_deployer(&api.actor) {
+            return Ok(None);
+        }
         let Ok(image) = api.images.inspect(&tag.to_string()) else {
             return Ok(None);
         };
@@ -247,6 +251,11 @@ pub(crate) async fn settle(
     }
     let name = spec.task.container.image.clone();
     let Some(tag) = tag(&name).filter(|_| spec.shares_image()) else {
+        if api.actor.grant.builds && !built.is_empty() && !spec.shares_image() {
+            return Err(ApiError::bad_request(format!(
+                "a deployer's build has no name on any node: remove the label {SHARE_LABEL}=false"
+            )));
+        }
         return Ok(None);
     };
     let is_asked = api.lookups.take(&api.actor, &tag) || resolves;
@@ -263,11 +272,14 @@ pub(crate) async fn settle(
         is_asked,
         is_in_stack,
     });
-    let (mut pin, passed_over) = if scope::is_deployer(&api.actor) {
-        // This host's images belong to admins.
+    let (mut pin, passed_over) = if scope::is_deployer(&api.actor) && !api.actor.grant.builds {
+        if !built.is_empty() {
+            let why = "none of your services has this image, and you may not build, or a manager is older than 0.5.0: ask an admin";
+            return Err(access::denied(&api.actor, why).into());
+        }
         decide(current.as_ref(), None)
     } else if !built.is_empty() {
-        let image = api.images.inspect(built).map_err(|_| {
+        let image = scope::image(api, built).map_err(|_| {
             ApiError::bad_request(format!(
                 "the image that was built as {name} is not on this manager: deploy with --build again"
             ))
@@ -296,10 +308,15 @@ pub(crate) async fn settle(
         .clone()
         .filter(|it| current.and_then(|it| it.pin) != Some(it))
     {
-        match query(api, Query::Images(Some(new.id.clone()))).await? {
-            Some(_) => note = is_announced.then(|| new_pin_note(&name, &new)),
+        // A deployer may not ask, and builds only if all managers know pins.
+        match api.actor.grant.builds
+            || query(api, Query::Images(Some(new.id.clone())))
+                .await?
+                .is_some()
+        {
+            true => note = is_announced.then(|| new_pin_note(&name, &new)),
             // An older manager remains, so each node uses its own image of that name.
-            None => pin = None,
+            false => pin = None,
         }
     }
     Arc::make_mut(&mut spec.task).image_pin = pin;

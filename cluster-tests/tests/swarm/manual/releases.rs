@@ -33,6 +33,54 @@ fn staging() -> Result<()> {
 }
 
 #[test]
+fn a_pipeline_with_previews_staging_and_production() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let reader = quick_reader(&cluster)?;
+    let dockerfile =
+        Page::read("docs/guides/stacks.md")?.file("Describe the application", "dockerfile")?;
+    fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
+    let page = Page::read("docs/guides/pipeline.md")?;
+    let workflow = page.file("Add the workflow", "yaml")?;
+    reader.completes(page)?;
+    let client = cluster
+        .host("m1")
+        .binary()?
+        .with_file_name("starling-client");
+    reader.sh(&format!(
+r#"starling tag busybox shared.invalid/busybox; echo Welcome >index.html
+           mkdir client; echo 'exec {} "$@"' >client/starling; chmod +x client/starling; tar -czf client.tar.gz client"#, client.display()))?;
+    let scripts = Vec::from_iter(workflow.split("run: |\n").skip(1).map(|rest| {
+        Vec::from_iter(rest.lines().take_while(|line| line.starts_with("        "))).join("\n")
+    }));
+    let [preview, remove, release] = &scripts[..] else {
+        anyhow::bail!("{scripts:?}")
+    };
+    let job = |script: &str, user: &str| {
+        reader.sh(&format!(
+"unset DOCKER_HOST; CLIENT_URL=file://$PWD/client.tar.gz RUNNER_TEMP=$(mktemp -dp $PWD) STACK=pr-7 KEY=$(base64 <{user}.tar)\n{script}"))
+    };
+    let page_of = |stack: &str| {
+        reader.sh(&format!(
+            "starling service exec {stack}_web cat /www/index.html"
+        ))
+    };
+
+    job(release, "releases")?;
+    reader.sh("echo Hello >index.html")?;
+    job(preview, "previews")?;
+    has(&page_of("pr-7")?, "Hello")?;
+    let refusal = job(release, "previews").err().map(|it| it.to_string());
+    has(&refusal.unwrap_or_default(), "only for its own stacks")?;
+    has(&page_of("prod")?, "Welcome")?;
+    job(remove, "previews")?;
+    reader.sh("! starling service inspect pr-7_web")?;
+    job(release, "releases")?;
+    has(&page_of("prod")?, "Hello")?;
+    has(&reader.sh("starling stack history prod")?, "releases")?;
+    cluster.take_down()
+}
+
+#[test]
 fn a_deployer_releases_what_staging_runs_after_a_backup() -> Result<()> {
     let cluster = Cluster::builder().start()?;
     let (reader, chat) = (quick_reader(&cluster)?, Webhook::start(&cluster)?);

@@ -10,7 +10,7 @@ pub(crate) mod upgrade;
 
 use crate::events::event;
 use crate::routes::images::publish_image_event;
-use crate::{Api, ApiError};
+use crate::{Api, ApiError, scope};
 use api_types::StringMap;
 use api_types::system::VersionInfo;
 use async_impl::async_impl;
@@ -36,7 +36,21 @@ impl Builds {
         }
     }
 
+    /// The server for the caller's gRPC calls and sessions.
+    fn server_of(api: &Api) -> Result<BuildServer, ApiError> {
+        let (server, actor) = (Builds::unconfined(api)?.server, api.actor.clone());
+        Ok(match scope::is_deployer(&actor) {
+            true => server.for_deployer(&api.actor.name, move |stack| actor.grant.has_stack(stack)),
+            false => server,
+        })
+    }
+
     fn of(api: &Api) -> Result<Builds, ApiError> {
+        scope::admins_only(&api.actor, "use the classic builder or the build cache")?;
+        Builds::unconfined(api)
+    }
+
+    fn unconfined(api: &Api) -> Result<Builds, ApiError> {
         let none = || {
             ApiError::new(
                 StatusCode::NOT_IMPLEMENTED,

@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 pub(crate) struct Services(Arc<OnceLock<grpc::Handler>>);
 
 pub(crate) fn call(call: Call) -> Result<Response<Body>, ApiError> {
-    let server = Builds::of(&call.api)?.server;
+    let server = Builds::server_of(&call.api)?;
     let kind = call.headers.get(header::CONTENT_TYPE);
     let is_grpc = kind.is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"));
     let Some(Services(services)) = call.grpc.filter(|_| is_grpc) else {

@@ -11,14 +11,14 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 
 pub(crate) fn grpc(call: Call) -> Result<Response<Body>, ApiError> {
-    let (server, api) = (Builds::of(&call.api)?.server, call.api.clone());
+    let (server, api) = (Builds::server_of(&call.api)?, call.api.clone());
     upgrade(call, |io| {
         build_server::grpc::serve(Box::new(io), server.handler(Box::new(api)))
     })
 }
 
 pub(crate) fn session(call: Call) -> Result<Response<Body>, ApiError> {
-    let session = NewSession::new(Builds::of(&call.api)?.server, &call.headers)?;
+    let session = NewSession::new(Builds::server_of(&call.api)?, &call.headers)?;
     upgrade(call, |io| session.serve(io))
 }
 

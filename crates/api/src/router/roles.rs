@@ -58,6 +58,15 @@ fn here(route: &str) -> &'static [UserRole] {
     }
 }
 
+/// The routes that the right to build opens to a deployer. `build_server` confines the calls, and `scope::image` the images.
+const FOR_BUILDS: [&str; 5] = [
+    "build.grpc",
+    "build.session",
+    "build.solve",
+    "build.control",
+    "image.inspect",
+];
+
 /// The roles besides admin that may use a route of another node, through `/nodes/{id}/engine`.
 fn forwarded(route: &str) -> &'static [UserRole] {
     match route {
@@ -87,14 +96,16 @@ pub(crate) fn admit(actor: &Actor, route: &Route, method: &str, uri: &Uri) -> Re
         }
         None => here(route.name),
     };
-    if allowed.contains(&role) {
+    if allowed.contains(&role)
+        || (role == Deployer && actor.grant.builds && FOR_BUILDS.contains(&route.name))
+    {
         return Ok(());
     }
     let needed = Vec::from_iter(allowed.iter().chain([&Admin]).map(|role| role.name()));
     let path = super::segments(uri).join("/");
     let remedy = match path.as_str() {
         "grpc" | "session" | "build" => {
-            ": only admins may build, so build the image elsewhere, push it to a registry, and deploy it without --build"
+            ": a deployer builds only with 'starling stack deploy --build', after an admin has run 'user update --build'"
         }
         _ => "",
     };
@@ -113,7 +124,8 @@ mod tests {
     use crate::router::table::ROUTES;
     use model::actor::Grant;
 
-    /// The reviewed list: every request that a role below admin may make, after the roles' initials.
+    /// The reviewed list: every request that a role below admin may make, after the roles' initials. `b` is a deployer
+    /// with the right to build.
     const REVIEWED: &str = "
         mvd OPTIONS /{path..}
         mvd GET /_ping
@@ -128,9 +140,13 @@ mod tests {
         -v- GET /containers/{id..}/logs
         -v- GET /containers/{id..}/stats
         -v- GET /images/json
-        -v- GET /images/{name..}/json
+        -vb GET /images/{name..}/json
         -v- GET /images/{name..}/history
         --d GET /distribution/{name..}/json
+        --b POST /session
+        --b POST /grpc
+        --b POST /moby.buildkit.v1.Control/Solve
+        --b POST /moby.buildkit.v1.Control/{id}
         -vd GET /volumes
         -vd GET /volumes/{name}
         -v- GET /volume-backups
@@ -192,10 +208,13 @@ mod tests {
         --d POST /nodes/{id}/engine/exec/{id}/resize
         --d GET /nodes/{id}/engine/exec/{id}/json";
 
-    fn allows(role: UserRole, method: &str, path: &str) -> bool {
+    fn allows(role: UserRole, builds: bool, method: &str, path: &str) -> bool {
         let actor = Actor {
             name: "ann".into(),
-            grant: Grant::of(role),
+            grant: Grant {
+                builds,
+                ..Grant::of(role)
+            },
         };
         let uri = path.replace(['{', '}'], "").parse().unwrap();
         admit(&actor, resolve(Peer::User, method, &uri).0, method, &uri).is_ok()
@@ -209,10 +228,18 @@ mod tests {
                 for route in ROUTES {
                     let method = route.method.replace("ANY", "GET");
                     let path = format!("{node}{}", route.path);
-                    let may = |role| allows(role, &method, &format!("{version}{path}"));
-                    assert!(may(Admin), "{method} {path}");
+                    let may =
+                        |role, builds| allows(role, builds, &method, &format!("{version}{path}"));
+                    assert!(may(Admin, false), "{method} {path}");
                     let roles = [(Monitor, 'm'), (Viewer, 'v'), (Deployer, 'd')];
-                    let roles = roles.map(|(role, initial)| if may(role) { initial } else { '-' });
+                    let roles =
+                        roles.map(
+                            |(role, initial)| match (may(role, false), may(role, true)) {
+                                (true, _) => initial,
+                                (false, true) => 'b',
+                                _ => '-',
+                            },
+                        );
                     if roles != ['-'; 3] {
                         open.push(format!("{} {method} {path}", String::from_iter(roles)));
                     }
@@ -235,7 +262,7 @@ mod tests {
             "/nodes/w1/engine/nodes/w2/engine/_ping",
         ] {
             for role in [Monitor, Viewer, Deployer] {
-                assert!(!allows(role, "GET", path), "{role:?} {path}");
+                assert!(!allows(role, true, "GET", path), "{role:?} {path}");
             }
         }
     }

@@ -44,11 +44,8 @@ fn platforms(call: &Call) -> Result<Vec<WantedPlatform>, ApiError> {
 
 /// Finds an image by name, and checks that it matches the requested platform.
 fn find(call: &Call, name: &str) -> Result<Arc<ImageRecord>, ApiError> {
-    let image = call
-        .api
-        .images
-        .inspect(name)
-        .map_err(|e| image_error(e.kind(), e.to_string()))?;
+    let image =
+        crate::scope::image(&call.api, name).map_err(|e| image_error(e.kind(), e.to_string()))?;
     if let Some(platform) = platform(call)? {
         platform
             .require(name, &image)

@@ -239,6 +239,7 @@ fn grant(name: &str, spec: UserSpec) -> Result<Grant, ApiError> {
     ports.dedup();
     let stacks = spec.stacks.into_iter().collect();
     let grant = Grant {
+        builds: spec.build,
         role,
         stacks,
         ports,
@@ -266,6 +267,7 @@ fn spec(grant: &Grant) -> UserSpec {
         stacks: grant.stacks.iter().cloned().collect(),
         ports: grant.ports.iter().map(range).collect(),
         hosts: grant.hosts.iter().cloned().collect(),
+        build: grant.builds,
     }
 }
 

@@ -11,6 +11,7 @@ mod volumes;
 use crate::{Api, ApiError};
 use api_types::events::Event;
 use api_types::system::Info;
+use images::{ImageRecord, LookupError};
 use model::Actor;
 use model::actor::UserRole;
 use std::sync::Arc;
@@ -34,8 +35,26 @@ pub(crate) fn confine(api: &mut Api) {
     });
     // This host's containers and local networks belong to admins.
     api.engine = None;
-    api.builds = None;
+    api.builds.take_if(|_| !api.actor.grant.builds);
     api.volume_backups = None;
+}
+
+/// An image of this host. For a deployer, only those exist that deployers have built for its stacks.
+pub(crate) fn image(api: &Api, name: &str) -> Result<Arc<ImageRecord>, LookupError> {
+    let found = api.images.inspect(name);
+    if !is_deployer(&api.actor) {
+        return found;
+    }
+    let is_own = |image: &Arc<ImageRecord>| {
+        image
+            .built_for
+            .iter()
+            .any(|it| api.actor.grant.has_stack(it))
+    };
+    found
+        .ok()
+        .filter(is_own)
+        .ok_or_else(|| LookupError::NotFound(name.into()))
 }
 
 /// Refuses a deployer `what`, which a route that is open to it can also do.

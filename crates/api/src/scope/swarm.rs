@@ -95,12 +95,12 @@ impl Swarm for Scoped {
         }
         let grant = &self.actor.grant;
         let mut found = self.all.query(query).await?;
-        found.stack.take_if(|it| !grant.stacks.contains(&it.name));
+        found.stack.take_if(|it| !grant.has_stack(&it.name));
         found.services.retain(|it| grant.owns(&it.spec.labels));
         if let Some(list) = &mut found.problems {
             problems::confine(&mut list.problems, &grant.stacks);
         }
-        found.routes.retain(|it| grant.stacks.contains(&it.stack));
+        found.routes.retain(|it| grant.has_stack(&it.stack));
         found.tasks.retain(|it| grant.owns(&it.task.service_labels));
         if !found.tasks.is_empty() || !found.replicas.is_empty() {
             // A task keeps its labels when an admin moves its service to another stack. The tasks of a removed service

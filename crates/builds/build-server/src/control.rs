@@ -49,7 +49,12 @@ impl BuildServer {
     }
 }
 
-async fn answer(connection: Arc<Connection>, call: grpc::Call) -> Result<(), Status> {
+async fn answer(connection: Arc<Connection>, mut call: grpc::Call) -> Result<(), Status> {
+    let deployer = connection.server.deployer.as_ref();
+    let counted = deployer
+        .map(|it| it.admit(&mut call))
+        .transpose()
+        .map_err(status)?;
     let build = call.get(names::BUILD_ID).unwrap_or_default().to_owned();
     let job = async { connection.jobs.wait(&build).await.map_err(status) };
     let grpc::Call {
@@ -80,7 +85,7 @@ async fn answer(connection: Arc<Connection>, call: grpc::Call) -> Result<(), Sta
                 .await
         }
         names::SOLVE => {
-            let exporter_response = job::solve(&connection, input.only().await?).await?;
+            let exporter_response = job::solve(&connection, input.only().await?, counted).await?;
             output.send(&SolveResponse { exporter_response }).await
         }
         names::STATUS => {

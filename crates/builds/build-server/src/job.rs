@@ -12,7 +12,7 @@ use builder::{CacheSource, CacheTarget, Error, Export, Output, Request, Result, 
 use buildkit::proto::{BridgeSolveRequest, ReturnRequest, SolveRequest};
 use buildkit::{Status, names};
 use std::sync::{Arc, Mutex};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio_util::sync::CancellationToken;
 
 /// The state shared by the calls of one build.
@@ -24,6 +24,8 @@ pub(crate) struct Job {
     pub(crate) returned: watch::Sender<Option<ReturnRequest>>,
     /// The error for other calls after the job has ended. Clients show the first error that any call returns.
     pub(crate) ended: watch::Sender<Option<Status>>,
+    /// A job outlasts its call, and counts against a deployer's limit for as long.
+    _counted: Option<OwnedSemaphorePermit>,
 }
 
 /// A guard that ends a job, even if its call is cancelled.
@@ -56,6 +58,7 @@ impl Drop for JobGuard {
 pub(crate) async fn solve(
     connection: &Connection,
     solve_request: SolveRequest,
+    counted: Option<OwnedSemaphorePermit>,
 ) -> Result<StringMap, Status> {
     let job = Arc::new(Job {
         solve_request,
@@ -63,6 +66,7 @@ pub(crate) async fn solve(
         results: Mutex::default(),
         returned: watch::Sender::new(None),
         ended: watch::Sender::new(None),
+        _counted: counted,
     });
     let registration = connection
         .jobs
@@ -76,7 +80,10 @@ pub(crate) async fn solve(
     };
     let answer = match guard.job.export() {
         Err(error) => Err(status(error)),
-        Ok(export) if guard.job.solve_request.frontend.is_empty() => {
+        Ok(export)
+            if guard.job.solve_request.frontend.is_empty()
+                && connection.server.deployer.is_none() =>
+        {
             guard.job.bridged(connection, export).await
         }
         Ok(export) => guard.job.whole(connection, export).await.map_err(status),
@@ -190,7 +197,17 @@ impl Job {
             frontend_inputs: self.solve_request.frontend_inputs.clone(),
             ..BridgeSolveRequest::default()
         };
-        let request = self.request(connection, &call).await?;
+        let (deployer_stack, _turn) = match &connection.server.deployer {
+            Some(deployer) => {
+                deployer.check_stack(export.stack.as_deref())?;
+                (export.stack.clone(), Some(deployer.turn().await))
+            }
+            None => (None, None),
+        };
+        let request = Request {
+            deployer_stack,
+            ..self.request(connection, &call).await?
+        };
         let client = self.client(connection, &call.frontend_opt).await?;
         let (builder, progress) = (&connection.server.builder, self.feed.progress());
         if attributes::is_check(&call.frontend_opt)? {

@@ -7,6 +7,7 @@ mod bridge;
 mod cache;
 mod client;
 mod control;
+mod deployer;
 mod directory;
 mod feed;
 mod job;
@@ -30,8 +31,9 @@ use api_types::system::VersionInfo;
 use async_trait::async_trait;
 use builder::{Builder, Error, Export, Exported, Progress, Request, Solved};
 use futures_util::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 /// The daemon in which the server runs.
 #[async_trait]
@@ -51,6 +53,10 @@ pub trait Host: Send + Sync {
 pub struct BuildServer {
     builder: Builder,
     sessions: Rendezvous<session::Link>,
+    /// The connected deployers, by name.
+    deployers: Arc<Mutex<BTreeMap<String, Arc<deployer::UserState>>>>,
+    /// The caller, unless it is an admin.
+    deployer: Option<deployer::Deployer>,
 }
 
 impl BuildServer {
@@ -59,6 +65,8 @@ impl BuildServer {
         BuildServer {
             builder,
             sessions: Rendezvous::new("session"),
+            deployers: Arc::default(),
+            deployer: None,
         }
     }
 

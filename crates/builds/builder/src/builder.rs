@@ -12,6 +12,7 @@ use images::Images;
 use crate::cache::Cache;
 use crate::cancel::cancelable;
 use crate::context::Contexts;
+use crate::deployers::{self, Limiter};
 use crate::export::Exporter;
 use crate::files::Files;
 use crate::run::Runner;
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) files: Files,
     pub(crate) runner: Runner,
     pub(crate) slots: Slots,
+    limiter: Limiter,
     pub(crate) cache: Arc<Cache>,
 }
 
@@ -70,7 +72,7 @@ impl Builder {
                 )))?;
                 let images = engine.images().clone();
                 let contexts = Contexts::open(&directory.join("contexts"))?;
-                let runner = Runner::open(engine, &directory.join("run"))?;
+                let runner = Runner::open(engine.clone(), &directory.join("run"))?;
                 let record_stores: Vec<Box<dyn RecordStore>> =
                     vec![Box::new(contexts.clone()), Box::new(runner.clone())];
                 Ok(Shared {
@@ -82,6 +84,7 @@ impl Builder {
                     )),
                     files: Files::new(contexts.clone(), images.clone()),
                     slots: Slots::new(),
+                    limiter: Limiter::new(budget.deployers, engine, directory.clone()),
                     directory,
                     images,
                     contexts,
@@ -104,15 +107,22 @@ impl Builder {
     /// Runs a build.
     pub fn solve<'a>(
         &'a self,
-        request: Request,
+        mut request: Request,
         session: Arc<dyn Session>,
         progress: &'a Progress,
     ) -> BoxFuture<'a, Result<Solved>> {
         Box::pin(async move {
-            let solved = Build::new(&self.0, request, session, progress)
-                .solve()
-                .boxed()
-                .await;
+            let is_confined = request.deployer_stack.is_some();
+            if is_confined {
+                deployers::confine(&mut request)?;
+                self.0.limiter.limit(&mut request.run)?;
+            }
+            let build = Build::new(&self.0, request, session, progress);
+            let solving = build.solve().boxed();
+            let solved = match is_confined {
+                true => self.0.limiter.watch(solving, progress).await,
+                false => solving.await,
+            };
             solved.map_err(Error::with_advice)
         })
     }
@@ -125,6 +135,9 @@ impl Builder {
         progress: &'a Progress,
     ) -> BoxFuture<'a, Result<Checked>> {
         Box::pin(async move {
+            if request.deployer_stack.is_some() {
+                return Err(Error::invalid("only an admin may use --check"));
+            }
             Build::new(&self.0, request, session, progress)
                 .check()
                 .boxed()

@@ -46,6 +46,8 @@ const MAX_TEXT: u64 = 16 << 20;
 #[derive(Clone)]
 pub(crate) struct Contexts {
     pub(crate) scratch: Scratch,
+    /// Whether clients' files are shared between builds. The client chooses the key, so a deployer's are not.
+    pub(crate) reuses_files: bool,
     mirrors: Arc<Mirrors>,
     fetch_cache: FetchCache,
     known_hosts: PathBuf,
@@ -58,6 +60,7 @@ impl Contexts {
             fetch_cache: FetchCache::open(&directory.join("fetched"), scratch.clone())?,
             scratch,
             mirrors: Arc::default(),
+            reuses_files: true,
             known_hosts: std::path::absolute(directory.join("known_hosts"))?,
         })
     }

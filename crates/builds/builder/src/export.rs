@@ -35,6 +35,10 @@ pub(crate) struct Exporter<'a> {
 impl Exporter<'_> {
     pub(crate) async fn export(&self, export: &Export) -> Result<Exported> {
         export.check()?;
+        let export = match self.outcome.deployer_stack {
+            Some(_) => &crate::deployers::outputs(export)?,
+            None => export,
+        };
         let inline = self.outcome.inline
             || export
                 .caches
@@ -123,8 +127,12 @@ impl Exporter<'_> {
             return self.archive(number, image.clone(), &names).await;
         };
         let (images, bundle, tags) = (self.shared.images.clone(), image.clone(), names.clone());
+        let deployer_stack = self.outcome.deployer_stack.clone();
         let id = cancelable(move |_| {
-            let created = images.create(&bundle, &tags, stack.as_deref());
+            let created = match deployer_stack {
+                Some(stack) => images.create_for_deployer(&bundle, &stack),
+                None => images.create(&bundle, &tags, stack.as_deref()),
+            };
             created.map_err(Error::failed)
         })
         .await?;

@@ -19,6 +19,7 @@ mod builder;
 mod cache;
 mod cancel;
 mod context;
+mod deployers;
 mod error;
 mod export;
 mod files;
@@ -34,6 +35,7 @@ mod usage;
 pub use builder::{Builder, Checked};
 pub use cache::{Amount, Budget};
 pub use context::{ClientDirectory, Offered, Selection, Transfer};
+pub use deployers::DeployerLimits;
 pub use error::{Error, ErrorKind, Location, Result, Source};
 pub use progress::{Event, Progress, VertexId, Warning};
 pub use request::{

@@ -33,6 +33,8 @@ pub struct Request {
     pub run: RunOptions,
     /// Whether to build one stage at a time, for a client that shows a single stream of text.
     pub sequential: bool,
+    /// If a deployer builds, the stack to which the build is confined.
+    pub deployer_stack: Option<String>,
 }
 
 /// Where the files of a context are.
@@ -90,6 +92,8 @@ pub struct RunOptions {
     pub cgroup_parent: String,
     /// Memory and CPUs.
     pub resources: engine::ResourceConfig,
+    /// How much the kernel prefers to kill a step when the host lacks memory.
+    pub oom_score_adj: Option<i32>,
     /// `--allow network.host`: `RUN --network=host` may be used.
     pub allow_host_network: bool,
     /// `--allow security.insecure`: `RUN --security=insecure` may be used.

@@ -45,6 +45,7 @@ pub(crate) struct Job<'a> {
     /// The source snapshot of each mount.
     pub(crate) sources: &'a [Option<Snapshot>],
     pub(crate) options: &'a RunOptions,
+    pub(crate) deployer_stack: Option<&'a str>,
     pub(crate) session: &'a Arc<dyn Session>,
     pub(crate) vertex: &'a Vertex,
 }

@@ -80,15 +80,14 @@ impl Drop for Slot<'_> {
 }
 
 fn available_memory() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemAvailable:"))?;
-    line.split_whitespace()
-        .next()?
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(1024)
+    kilobytes_in("/proc/meminfo", "MemAvailable:")?.checked_mul(1024)
+}
+
+/// Reads the line with this start from a file of `/proc`.
+pub(crate) fn kilobytes_in(file: &str, start: &str) -> Option<u64> {
+    let text = std::fs::read_to_string(file).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(start))?;
+    line.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]

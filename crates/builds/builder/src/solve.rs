@@ -36,6 +36,7 @@ pub(crate) struct Outcome {
     pub(crate) inline: bool,
     pub(crate) origin: Origin,
     pub(crate) began: i64,
+    pub(crate) deployer_stack: Option<String>,
     unused_args: Vec<String>,
 }
 
@@ -182,8 +183,17 @@ impl<'a> Build<'a> {
             inline: self.switch("BUILDKIT_INLINE_CACHE"),
             origin: file.origin,
             began: self.began,
+            deployer_stack: self.request.deployer_stack.clone(),
             unused_args: plan.unconsumed_args,
         })))
+    }
+
+    /// A key of the cache that, for a deployer, no build for anybody else has.
+    fn own_key(&self, key: String) -> String {
+        match &self.request.deployer_stack {
+            Some(stack) => hash(&["deployer", stack, &key]),
+            None => key,
+        }
     }
 
     /// Reads a boolean build argument.

@@ -78,6 +78,19 @@ impl Engine {
         &self.0.networks.local
     }
 
+    /// Creates a bridge network with the default settings, unless this host has a network of that name.
+    pub async fn ensure_bridge(&self, name: &str) -> Result<(), NetworkError> {
+        if self.networks().named(name).is_none() {
+            let network = network::local::Network {
+                name: name.into(),
+                ipv4: true,
+                ..Default::default()
+            };
+            self.networks().create(network).await?;
+        }
+        Ok(())
+    }
+
     /// Redirects the clients of this container's predecessor to this container.
     ///
     /// # Errors

@@ -65,6 +65,25 @@ impl Images {
             inner.note_use(&id);
             return Ok(id);
         }
+        self.add_bundle(bundle, names, Origin::Build(stack))
+    }
+
+    /// Creates an image that a deployer has built for `stack`. It has no name, and stays while it is pinned. Blocks.
+    pub fn create_for_deployer(
+        &self,
+        bundle: &Bundle,
+        stack: &str,
+    ) -> Result<ImageId, ImportError> {
+        self.add_bundle(bundle, &[], Origin::Deployer(stack))
+    }
+
+    fn add_bundle(
+        &self,
+        bundle: &Bundle,
+        names: &[Reference],
+        origin: Origin<'_>,
+    ) -> Result<ImageId, ImportError> {
+        let (inner, id) = (&self.inner, bundle.id());
         ConfigDocument::parse(&bundle.config)?.check_layer_count(bundle.layers.len())?;
         let _hold = inner.holds.take([Held::Blob(id.0.clone())]);
         inner.store.write_document(&bundle.config)?;
@@ -79,7 +98,7 @@ impl Images {
             manifests: Vec::new(),
             names: names.to_vec(),
         };
-        inner.record(&[naming], Origin::Build(stack))?;
+        inner.record(&[naming], origin)?;
         Ok(id)
     }
 }

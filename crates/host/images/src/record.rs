@@ -89,6 +89,8 @@ pub struct ImageRecord {
     pub last_tagged: Option<i64>,
     /// For each tag, the stack whose deploy has set it by a build, if any. Tags from before 0.5.0 have no entry.
     pub tagged_for: BTreeMap<Reference, Option<String>>,
+    /// The stacks for which deployers have built it.
+    pub built_for: Vec<String>,
 }
 
 impl ImageRecord {

@@ -27,11 +27,14 @@ go_json! {
     pub struct UserSpec {
         /// `monitor`, `viewer`, `deployer` or `admin`.
         role: String = "Role",
+        /// The stacks of a deployer. A final `*` stands for small letters, digits and hyphens.
         stacks: Vec<String> = "Stacks" omitempty,
         /// The ports that a deployer may publish, each as `PORT` or `FIRST-LAST`.
         ports: Vec<String> = "Ports" omitempty,
         /// The host names that a deployer may route. `*.example.com` covers every name below it.
         hosts: Vec<String> = "Hosts" omitempty,
+        /// Whether a deployer may build images for its stacks.
+        build: bool = "Build" omitempty,
     }
 
     /// The body of `POST /users/create`.

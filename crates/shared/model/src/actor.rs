@@ -43,12 +43,14 @@ impl UserRole {
 pub struct Grant {
     /// The role.
     pub role: UserRole,
-    /// The stacks of a deployer. Empty for other roles.
+    /// The stacks of a deployer, as names or [patterns](crate::stack::is_among). Empty for other roles.
     pub stacks: BTreeSet<String>,
     /// The ports that a deployer may publish. Empty for other roles.
     pub ports: Vec<RangeInclusive<u16>>,
     /// The host names that a deployer may route. `*.example.com` covers every name below it. Empty for other roles.
     pub hosts: BTreeSet<String>,
+    /// Whether a deployer may build images for its stacks. False for other roles.
+    pub builds: bool,
 }
 
 impl Grant {
@@ -59,6 +61,7 @@ impl Grant {
             stacks: BTreeSet::new(),
             ports: Vec::new(),
             hosts: BTreeSet::new(),
+            builds: false,
         }
     }
 
@@ -70,10 +73,15 @@ impl Grant {
         })
     }
 
+    /// Whether [`Grant::stacks`] covers this stack.
+    pub fn has_stack(&self, stack: &str) -> bool {
+        crate::stack::is_among(&self.stacks, stack)
+    }
+
     /// Whether an object with these labels belongs to one of the stacks.
     pub fn owns(&self, labels: &Labels) -> bool {
         let stack = labels.get(STACK_LABEL);
-        stack.is_some_and(|stack| self.stacks.contains(stack))
+        stack.is_some_and(|stack| self.has_stack(stack))
     }
 }
 

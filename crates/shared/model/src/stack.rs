@@ -32,13 +32,29 @@ pub fn of(labels: &Labels) -> Option<&str> {
     labels.get(STACK_LABEL).map(String::as_str)
 }
 
+/// Whether `granted` has the name `stack`, or a pattern for it. A final `*` stands for small letters, digits and hyphens.
+/// With an underscore or a capital, one stack could form the names of another's objects.
+pub fn is_among(granted: impl IntoIterator<Item = impl AsRef<str>>, stack: &str) -> bool {
+    let is_plain = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    granted
+        .into_iter()
+        .any(|own| match own.as_ref().strip_suffix('*') {
+            Some(start) => stack
+                .strip_prefix(start)
+                .is_some_and(|rest| !rest.is_empty() && rest.bytes().all(is_plain)),
+            None => own.as_ref() == stack,
+        })
+}
+
+/// The entries of [`SHARED_LABEL`].
+pub fn shared_with(labels: &Labels) -> impl Iterator<Item = &str> {
+    let lists = labels.get(SHARED_LABEL).into_iter();
+    lists.flat_map(|list| list.split(',')).map(str::trim)
+}
+
 /// Whether an admin has shared the object with `stack`.
 pub fn is_shared_with(labels: &Labels, stack: &str) -> bool {
-    let mut stacks = labels
-        .get(SHARED_LABEL)
-        .into_iter()
-        .flat_map(|list| list.split(','));
-    stacks.any(|named| ["*", stack].contains(&named.trim()))
+    shared_with(labels).any(|named| named == "*" || is_among([named], stack))
 }
 
 /// Whether a service's aliases and host names resolve on a network. They do not on one that is shared with its stack,

@@ -113,7 +113,11 @@ pub fn covers(new: &Grant, old: &Grant) -> bool {
         (UserRole::Admin, _) | (UserRole::Viewer, UserRole::Monitor) => true,
         (new_role, old_role) => {
             new_role == old_role
-                && new.stacks.is_superset(&old.stacks)
+                && old
+                    .stacks
+                    .difference(&new.stacks)
+                    .all(|stack| new.has_stack(stack))
+                && (new.builds || !old.builds)
                 && old.hosts.iter().all(|host| new.has_host(host))
                 && old.ports.iter().cloned().flatten().all(has_port)
         }

@@ -123,7 +123,8 @@ impl WhatIf {
     pub fn confine(&mut self, stacks: &std::collections::BTreeSet<String>) {
         self.notes.clear();
         for host in &mut self.hosts {
-            host.effects.retain(|effect| stacks.contains(&effect.stack));
+            host.effects
+                .retain(|effect| crate::stack::is_among(stacks, &effect.stack));
             // A reason may name a path of the host, or another stack's service.
             for effect in host
                 .effects

@@ -1,7 +1,11 @@
-//! `builder`: the build cache limits, under Docker's names. Version 0.1.0 starts with any value here, so invalid values
+//! `builder`: the limits of deployers' builds, and those of the cache under Docker's names.
+//! Version 0.1.0 starts with any value here, so invalid values
 //! are only warnings.
 
+use std::time::Duration;
+
 use ::builder::Budget;
+use notation::units::parse_positive_duration;
 use serde_json::{Map, Value};
 
 use super::given::show;
@@ -33,7 +37,10 @@ fn set(budget: &mut Budget, name: &str, value: &str) -> Result<(), String> {
         "gc.defaultkeepstorage" | "gc.defaultreservedspace" => budget.reserved = Some(value.parse()?),
         "gc.defaultmaxusedspace" => budget.max_used = Some(value.parse()?),
         "gc.defaultminfreespace" => budget.min_free = Some(value.parse()?),
-        _ => return Err("the supported settings are gc.enabled, gc.defaultMaxUsedSpace, gc.defaultMinFreeSpace and gc.defaultReservedSpace".into()),
+        "deployers.memory" => budget.deployers.memory = value.parse()?,
+        "deployers.disk" => budget.deployers.disk = value.parse()?,
+        "deployers.timeout" => budget.deployers.timeout = Duration::from_nanos(parse_positive_duration(value)?.unsigned_abs()),
+        _ => return Err("the supported settings are gc.enabled, gc.defaultMaxUsedSpace, gc.defaultMinFreeSpace, gc.defaultReservedSpace, deployers.memory, deployers.disk and deployers.timeout".into()),
     }
     Ok(())
 }

@@ -29,12 +29,12 @@ fn claims<'a>(view: &'a Store, service: &Service, spec: &ServiceSpec) -> Vec<&'a
 /// Checks the request for a backup. That pauses the volume's writers and may prune older backups, so the deployer must
 /// manage each service that mounts it, and own their volumes.
 pub(crate) fn request(view: &Store, grant: &Grant, volume: &str) -> Verdict {
-    let is_own = |claim: &&Claim| {
-        grant
-            .stacks
-            .iter()
-            .any(|stack| view.stack_owns(stack, claim))
-    };
+    let running = view
+        .services()
+        .filter_map(|it| model::stack::of(&it.spec.labels));
+    let stacks = running.chain(grant.stacks.iter().map(String::as_str));
+    let stacks = BTreeSet::from_iter(stacks.filter(|stack| grant.has_stack(stack)));
+    let is_own = |claim: &&Claim| stacks.iter().any(|stack| view.stack_owns(stack, claim));
     let all = view.services().flat_map(|it| {
         it.specs_in_use()
             .map(move |spec| (it, claims(view, it, spec)))

@@ -134,8 +134,14 @@ pub fn admit_exec(actor: &Actor, task: &Task, found: &Found) -> Result<(), Contr
 
 /// Whether a deployer can see a network, secret or config with these labels.
 pub fn sees(grant: &Grant, labels: &Labels) -> bool {
-    let mut stacks = grant.stacks.iter();
-    grant.owns(labels) || stacks.any(|own| stack::is_shared_with(labels, own))
+    // Two patterns have a stack in common if one covers an example of the other.
+    let example = |pattern: &str| pattern.replace('*', "1");
+    grant.owns(labels)
+        || stack::shared_with(labels).any(|named| grant.has_stack(&example(named)))
+        || grant
+            .stacks
+            .iter()
+            .any(|own| stack::is_shared_with(labels, &example(own)))
 }
 
 /// The error that tells `actor` why its request is refused.
@@ -211,9 +217,9 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
 }
 
 /// The stack that the labels of a new spec name, which must be one of the grant.
-fn own_stack<'a>(grant: &'a Grant, labels: &Labels) -> Verdict<&'a str> {
-    let own = stack::of(labels).and_then(|stack| grant.stacks.get(stack));
-    own.map(String::as_str).ok_or_else(|| {
+fn own_stack<'a>(grant: &Grant, labels: &'a Labels) -> Verdict<&'a str> {
+    let own = stack::of(labels).filter(|stack| grant.has_stack(stack));
+    own.ok_or_else(|| {
         format!(
             "the label {STACK_LABEL} must name one of your stacks ({}): use 'stack deploy', or add it with --label",
             stacks(grant)

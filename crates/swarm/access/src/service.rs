@@ -14,7 +14,7 @@ use std::sync::Arc;
 use store::Store;
 
 pub(crate) fn create(view: &Store, grant: &Grant, spec: &mut Arc<ServiceSpec>) -> Verdict {
-    let stack = check(view, grant, spec)?;
+    let stack = &*check(view, grant, spec)?.to_owned();
     names::new(view, grant, stack, &spec.name)?;
     routes::sent(view, grant, stack, None, spec)?;
     aliases::check(view, grant, None, spec)?;
@@ -29,7 +29,7 @@ pub(crate) fn update(
     spec: &mut Arc<ServiceSpec>,
 ) -> Verdict {
     existing(view, grant, old)?;
-    let stack = check(view, grant, spec)?;
+    let stack = &*check(view, grant, spec)?.to_owned();
     let stays = stack == own_stack(grant, &old.spec.labels)?;
     only_if(stays, "moving a service to another stack")?;
     credentials(old, spec)?;
@@ -146,7 +146,7 @@ pub(crate) fn existing(view: &Store, grant: &Grant, service: &Service) -> Verdic
 }
 
 /// Checks a spec apart from its routes, and returns its stack.
-fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a str> {
+fn check<'a>(view: &Store, grant: &Grant, spec: &'a ServiceSpec) -> Verdict<&'a str> {
     let ServiceSpec {
         name,
         labels,
@@ -170,7 +170,12 @@ fn check<'a>(view: &Store, grant: &'a Grant, spec: &ServiceSpec) -> Verdict<&'a 
     for name in depends_on.iter().map(|on| &on.service) {
         let is_own = match view.service_by_name(name) {
             Some(other) => grant.owns(&other.spec.labels),
-            None => grant.stacks.iter().any(|own| names::is_under(own, name)),
+            None => {
+                grant.stacks.iter().any(|own| names::is_under(own, name))
+                    || name
+                        .match_indices('_')
+                        .any(|(at, _)| grant.has_stack(&name[..at]))
+            }
         };
         only_if(
             is_own,
@@ -268,8 +273,9 @@ fn credentials(old: &Service, spec: &ServiceSpec) -> Verdict {
 }
 
 /// Whether one of the deployer's services has had this pin. Another would bring any image of a manager to its tasks.
+/// Only a build's manager knows which stack it was for, so that manager checks the other pins of a deployer who builds.
 fn takes_own_pin(view: &Store, grant: &Grant, task: &TaskSpec) -> Verdict<bool> {
-    let mut verdict = Ok(false);
+    let mut verdict = Ok(grant.builds);
     for service in view.services().filter(|it| grant.owns(&it.spec.labels)) {
         for spec in service
             .specs_with_history()

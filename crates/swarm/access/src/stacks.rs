@@ -9,7 +9,7 @@ use store::Store;
 
 pub(crate) fn write(view: &Store, grant: &Grant, write: &mut StackWrite) -> Verdict {
     let name = &write.name;
-    require(grant.stacks.contains(name), || {
+    require(grant.has_stack(name), || {
         format!(
             "stack {name} is not one of your stacks ({}): ask an admin",
             stacks(grant)
@@ -108,7 +108,7 @@ pub fn may_return(view: &Store, user: &str, stack: &str, step: &RollbackStep<'_>
     let known = view.cluster().and_then(|it| it.users.named(user));
     let grant = match known.map(|it| &it.grant) {
         Some(grant) if grant.role == UserRole::Admin => return Ok(()),
-        Some(grant) if grant.stacks.contains(stack) => grant,
+        Some(grant) if grant.has_stack(stack) => grant,
         _ => return Err(format!("user {user} may no longer deploy this stack")),
     };
     let checked = match step {

@@ -126,7 +126,7 @@ pub fn limited(mut problems: Vec<Problem>) -> ProblemList {
 
 /// Keeps what a deployer of these stacks may see.
 pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
-    all.retain(|it| stacks.contains(&it.stack));
+    all.retain(|it| model::stack::is_among(stacks, &it.stack));
     // A reason may name the bucket, a path of the host, or another stack's service.
     for it in all.iter_mut().filter(|it| !it.volume.is_empty()) {
         let what = match Kind::of(it) {

@@ -4,13 +4,22 @@ use std::str::FromStr;
 
 use crate::Space;
 
-/// An amount of disk space.
+/// An amount of disk space or memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Amount {
     /// A number of bytes.
     Bytes(u64),
-    /// A percentage of the disk.
+    /// A percentage of all that there is.
     Percent(u8),
+}
+
+impl Amount {
+    pub(crate) fn of(self, total: u64) -> u64 {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Percent(percent) => total / 100 * u64::from(percent),
+        }
+    }
 }
 
 impl FromStr for Amount {
@@ -40,7 +49,7 @@ const MIN_FREE: Amount = Amount::Percent(10);
 /// The space that the cache may keep even if other data has filled the disk.
 const RESERVED: Amount = Amount::Percent(2);
 
-/// The daemon's `builder.gc` setting; see [`Space`]. Unset fields have defaults.
+/// The daemon's `builder` setting; see [`Space`]. Unset fields have defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Budget {
     /// Whether collection is disabled, so that only `builder prune` removes records.
@@ -51,15 +60,14 @@ pub struct Budget {
     pub max_used: Option<Amount>,
     /// The amount of disk space that should stay free.
     pub min_free: Option<Amount>,
+    /// The limits of deployers' builds.
+    pub deployers: crate::DeployerLimits,
 }
 
 impl Budget {
     /// Converts the budget to bytes for a disk of this size.
     pub(super) fn on(&self, disk: u64) -> Space {
-        let bytes = |amount| match amount {
-            Amount::Bytes(bytes) => bytes,
-            Amount::Percent(percent) => disk / 100 * u64::from(percent),
-        };
+        let bytes = |amount: Amount| amount.of(disk);
         let alone = self.reserved.filter(|_| self.min_free.is_none());
         // `Space` treats 0 as unlimited.
         let max_used = bytes(self.max_used.or(alone).unwrap_or(MAX_USED)).max(1);

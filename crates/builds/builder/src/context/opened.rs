@@ -247,7 +247,10 @@ impl OpenContext {
                     follow,
                     exclude: ignore.texts(),
                 };
-                let key = directory.key();
+                let key = match contexts.reuses_files {
+                    true => directory.key(),
+                    false => String::new(),
+                };
                 let meter = Meter::start(vertex, TRANSFERRING, None);
                 let earlier = if refetch {
                     Vec::new()

@@ -57,6 +57,7 @@ pub(super) fn of(
         ulimits: options.ulimits.clone(),
         cgroup_parent: options.cgroup_parent.clone(),
         resources: options.resources.clone(),
+        oom_score_adj: options.oom_score_adj,
         ..ContainerConfig::default()
     };
     match config.network {

@@ -59,7 +59,10 @@ impl Runner {
                     ..
                 } => {
                     requests.push(CacheRequest {
-                        id,
+                        id: match job.deployer_stack {
+                            Some(stack) => format!("deployers of {stack}: {id}"),
+                            None => id,
+                        },
                         sharing,
                         from,
                         source,

@@ -15,6 +15,9 @@ use crate::session::credentials;
 use crate::snapshot::Snapshot;
 use crate::{Error, NamedContext, Result};
 
+/// An admin shares an image with deployers' builds by tagging it below this name, which no registry can have.
+const SHARED: &str = "shared.invalid";
+
 /// A base image. Its layers are held even if the image is removed.
 #[derive(Clone)]
 pub(crate) struct Base {
@@ -59,6 +62,10 @@ pub(super) fn wanted(platform: &Platform) -> Result<WantedPlatform> {
 
 impl Build<'_> {
     pub(super) async fn base(&self, image: &ImageRef, vertex: &Vertex) -> Result<Base> {
+        if let Some(stack) = &self.request.deployer_stack {
+            let id = self.base_of_deployer(stack, image, vertex).await?;
+            return self.hold(id, &image.name).await;
+        }
         for context in self.request.contexts.values() {
             if let NamedContext::Solved(solved) = context
                 && Digest::of(&solved.config()).as_str() == image.name
@@ -109,8 +116,48 @@ impl Build<'_> {
                 (Err(error), ..) => return Err(unresolved(name, &error)),
             },
         };
+        self.hold(id, name).await
+    }
+
+    /// This host's other images may be another stack's, or pulled with its credentials. So the registry must admit the deployer.
+    async fn base_of_deployer(
+        &self,
+        stack: &String,
+        image: &ImageRef,
+        vertex: &Vertex,
+    ) -> Result<ImageId> {
+        let (images, name) = (&self.shared.images, &image.name);
+        let own = images
+            .inspect(&never_a_short_id(name))
+            .ok()
+            .filter(|it| it.built_for.contains(stack));
+        let familiar = images::Reference::parse_normalized(name).map(|it| {
+            // Only the first part of a name can have a port.
+            format!(
+                "{}:{}",
+                it.familiar_name().replace(':', "-"),
+                it.tag().unwrap_or("latest")
+            )
+        });
+        let shared = format!("{SHARED}/{}", familiar.unwrap_or_default());
+        let (platform, is_tag) = (wanted(&image.platform)?, !name.contains('@'));
+        let tagged = images
+            .inspect(&shared)
+            .ok()
+            .filter(|it| is_tag && platform.fits(it));
+        if let Some(here) = own.or(tagged) {
+            return Ok(here.id.clone());
+        }
+        let pulled = self.pull_by_digest(name, &platform, vertex).await;
+        pulled.map_err(|error| {
+let advice = is_tag.then(|| format!("; a deployer builds on an image of the manager only if an admin has tagged it as {shared}"));
+Error::failed(format!("failed to resolve source metadata for {name}: {error}{}", advice.unwrap_or_default()))
+})
+    }
+
+    async fn hold(&self, id: ImageId, name: &str) -> Result<Base> {
         let (images, gone) = (
-            images.clone(),
+            self.shared.images.clone(),
             format!("{name} was just removed; build again"),
         );
         cancelable(move |_| {
@@ -131,24 +178,36 @@ impl Build<'_> {
         platform: &WantedPlatform,
         vertex: &Vertex,
     ) -> Result<ImageId, PullError> {
-        let (images, mut name) = (&self.shared.images, image.name.clone());
-        let auth = credentials(&*self.session, &name, vertex).await;
+        let (images, name) = (&self.shared.images, &image.name);
         if *platform == WantedPlatform::host() {
-            return Ok(images.pull(&name, auth, None, vertex.transfers()).await?.id);
+            let auth = credentials(&*self.session, name, vertex).await;
+            return Ok(images.pull(name, auth, None, vertex.transfers()).await?.id);
         }
-        // Pull by digest, so that the tag keeps pointing to the image for this host.
-        if !name.contains('@') {
-            let digest = images.distribution(&name, auth.clone()).await?.digest;
-            name = format!("{name}@{digest}");
-        }
-        let id = images
-            .pull(&name, auth, Some(&platform.to_string()), vertex.transfers())
-            .await?
-            .id;
+        let id = self.pull_by_digest(name, platform, vertex).await?;
         self.shared
             .cache
             .put_foreign(foreign_name(image), id.clone());
         Ok(id)
+    }
+
+    /// Pulls an image, and leaves this host's tag as it is.
+    async fn pull_by_digest(
+        &self,
+        name: &str,
+        platform: &WantedPlatform,
+        vertex: &Vertex,
+    ) -> Result<ImageId, PullError> {
+        let (images, mut name) = (&self.shared.images, name.to_owned());
+        let auth = credentials(&*self.session, &name, vertex).await;
+        if !name.contains('@') {
+            let digest = images.distribution(&name, auth.clone()).await?.digest;
+            name = format!("{name}@{digest}");
+        }
+        let platform = platform.to_string();
+        Ok(images
+            .pull(&name, auth, Some(&platform), vertex.transfers())
+            .await?
+            .id)
     }
 }
 

@@ -216,6 +216,10 @@ impl<'a> Graph<'a> {
 impl Drop for Graph<'_> {
     /// Records the completed steps for the next build, even if this build was cancelled.
     fn drop(&mut self) {
+        // The collector spares last builds, which deployers could have without limit.
+        if self.build.request.deployer_stack.is_some() {
+            return;
+        }
         let done = self
             .done
             .iter()

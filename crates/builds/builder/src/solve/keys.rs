@@ -93,7 +93,7 @@ impl Graph<'_> {
                     });
                     let mut parts = vec![own.as_str(), node.parent.as_ref().map_or("", recipe)];
                     parts.extend(node.sources.iter().map(recipe));
-                    hash(&parts)
+                    self.build.own_key(hash(&parts))
                 }
                 // Sequential output reports the error when the step is reached.
                 (_, Err(_)) if self.build.request.sequential => String::new(),

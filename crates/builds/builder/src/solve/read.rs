@@ -82,8 +82,9 @@ fn patterns(file: IgnoreFile, vertex: &Vertex) -> Result<Patterns> {
 impl Build<'_> {
     async fn open(&self, source: &ContextSource, vertex: &Vertex) -> Result<OpenContext> {
         let keep_git_dir = self.switch("BUILDKIT_CONTEXT_KEEP_GIT_DIR");
-        self.shared
-            .contexts
+        let mut contexts = self.shared.contexts.clone();
+        contexts.reuses_files = self.request.deployer_stack.is_none();
+        contexts
             .source(source, keep_git_dir, &self.session, vertex)
             .await
     }
@@ -260,6 +261,9 @@ impl Build<'_> {
             return Err(file.refusal(violation.clone()));
         }
         for step in &plan.steps {
+            if self.request.deployer_stack.is_some() {
+                crate::deployers::check(&step.op).map_err(|error| file.at(step.lines, error))?;
+            }
             if let Op::Run(run) = &step.op {
                 crate::run::check(run, &self.request.run)
                     .map_err(|error| file.at(step.lines, error))?;

@@ -97,7 +97,7 @@ impl Graph<'_> {
             let below = files.hash_below(prepared, &parent.snapshot, vertex).await?;
             reading.hashes.push(below);
         }
-        let key = step.key(&parent.state, &reading.hashes);
+        let key = self.build.own_key(step.key(&parent.state, &reading.hashes));
         // A second build finds the result of the first. If the first fails or is cancelled, the second runs the step.
         let _turn = self.build.shared.cache.turn(&key).await;
         let found = self.find(index, &key, &parent).await?;
@@ -192,6 +192,7 @@ impl Graph<'_> {
             parent,
             sources: &sources,
             options: &build.request.run,
+            deployer_stack: build.request.deployer_stack.as_deref(),
             session: &build.session,
             vertex,
         };

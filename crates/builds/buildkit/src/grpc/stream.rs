@@ -155,6 +155,8 @@ enum State {
 pub struct Input {
     state: State,
     buffer: BytesMut,
+    /// The size limit of a message in bytes.
+    pub max_message: usize,
 }
 
 impl Input {
@@ -162,6 +164,7 @@ impl Input {
         Input {
             state: State::Request(body),
             buffer: BytesMut::new(),
+            max_message: MAX_MESSAGE,
         }
     }
 
@@ -169,6 +172,7 @@ impl Input {
         Input {
             state: State::Awaited(response),
             buffer: BytesMut::new(),
+            max_message: MAX_MESSAGE,
         }
     }
 
@@ -224,8 +228,11 @@ impl Input {
                 "compressed messages are not supported",
             ));
         }
-        if length > MAX_MESSAGE {
-            let text = format!("a message of {length} bytes is larger than {MAX_MESSAGE}");
+        if length > self.max_message {
+            let text = format!(
+                "a message of {length} bytes is larger than {}",
+                self.max_message
+            );
             return Err(Status::resource_exhausted(text));
         }
         if self.buffer.len() < PREFIX + length {

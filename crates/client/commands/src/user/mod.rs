@@ -32,6 +32,7 @@ const LAYOUT: Layout = Layout {
         ("Stacks", "STACKS"),
         ("Ports", "PORTS"),
         ("Hosts", "HOSTS"),
+        ("Build", "BUILD"),
         ("Expires", "EXPIRES"),
     ],
     table: r"{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Ports}}\t{{.Expires}}",
@@ -84,7 +85,7 @@ pub struct CreateArgs {
     /// Role of the user
     #[arg(long, value_name = "ROLE", value_parser = ROLES)]
     role: String,
-    /// A stack that the deployer manages
+    /// A stack that the deployer manages, or a pattern such as 'pr-*'
     #[arg(long, value_name = "STACK", value_delimiter = ',')]
     stack: Vec<String>,
     /// A port or range (FIRST-LAST) that the deployer may publish
@@ -93,6 +94,9 @@ pub struct CreateArgs {
     /// A host name that the deployer may route; *.example.com covers every name below it
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     host: Vec<String>,
+    /// Let the deployer use 'stack deploy --build'
+    #[arg(long)]
+    build: bool,
     #[command(flatten)]
     certificate: CertificateFlags,
 }
@@ -106,7 +110,7 @@ pub struct UpdateArgs {
     /// Role of the user; all but deployer remove its stacks, ports and host names
     #[arg(long, value_name = "ROLE", value_parser = ROLES)]
     role: Option<String>,
-    /// Add a stack
+    /// Add a stack, or a pattern such as 'pr-*'
     #[arg(long, value_name = "STACK", value_delimiter = ',')]
     stack_add: Vec<String>,
     /// Remove a stack
@@ -129,6 +133,9 @@ pub struct UpdateArgs {
     /// Remove a host name, written as 'user inspect' shows it
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     host_rm: Vec<String>,
+    /// Let the deployer use 'stack deploy --build'; --build=false ends that
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    build: Option<bool>,
 }
 
 /// Runs the subcommand.
@@ -147,6 +154,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                         stacks: args.stack.clone(),
                         ports: args.port.clone(),
                         hosts: args.host.clone(),
+                        build: args.build,
                     },
                     certificate: pending.request.clone(),
                 };
@@ -154,7 +162,11 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                     .client
                     .post_json("/users/create", &[], Some(&request))
                     .await?;
-                pending.finish(session, &args.name, &issued)
+                pending.finish(session, &args.name, &issued)?;
+                if args.build {
+                    ensure_builds(session, &args.name).await?;
+                }
+                Ok(())
             }
             UserCommand::Renew { name, certificate } => {
                 let pending = Pending::prepare(session, certificate).await?;
@@ -194,6 +206,20 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
     })
 }
 
+/// An older daemon ignores the right.
+async fn ensure_builds(session: &Session, name: &str) -> Result<()> {
+    let user: User = session
+        .client
+        .get(&object("/users", name, "")?, &[])
+        .await?;
+    match user.spec.build {
+        true => Ok(()),
+        false => Err(Error::Failed(format!(
+            "{name} may not build yet: upgrade the managers to 0.5.0, and run 'user update --build {name}'"
+        ))),
+    }
+}
+
 fn user_row(user: &User) -> Row {
     let mut expires = notation::time::format(user.expires_at.unix_seconds(), 0);
     if user.expires_at.unix_seconds() < api_types::Timestamp::now().unix_seconds() {
@@ -206,6 +232,7 @@ fn user_row(user: &User) -> Row {
         ("Stacks", user.spec.stacks.join(",").into()),
         ("Ports", user.spec.ports.join(",").into()),
         ("Hosts", user.spec.hosts.join(",").into()),
+        ("Build", user.spec.build.into()),
         ("Expires", expires.into()),
     ])
 }
@@ -219,7 +246,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
         &args.host_add,
         &args.host_rm,
     ];
-    if args.role.is_none() && lists.iter().all(|list| list.is_empty()) {
+    if args.role.is_none() && args.build.is_none() && lists.iter().all(|list| list.is_empty()) {
         return Err(Error::usage(
             "nothing to change: give at least one flag, see 'starling user update --help'",
         ));
@@ -255,6 +282,7 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     spec.stacks.extend_from_slice(&args.stack_add);
     spec.ports.extend_from_slice(&args.port_add);
     spec.hosts.extend_from_slice(&args.host_add);
+    spec.build = args.build.unwrap_or(spec.build);
     let (path, version) = (
         object("/users", &args.name, "/update")?,
         user.version.index.to_string(),
@@ -263,5 +291,8 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
         .client
         .post(&path, &[("version", &version)], Some(&spec))
         .await?;
+    if args.build == Some(true) {
+        ensure_builds(session, &args.name).await?;
+    }
     session.console.line(&args.name)
 }

@@ -55,7 +55,7 @@ pub(super) async fn resolve(
         if is_of_manager {
             if *source == Source::Missing && !only_here.contains(&name) {
                 session.console.line_err(format!(
-                    "image {name} is not on this manager, so its services keep the one that was built: to take a registry's instead, pull it first"
+                    "image {name} is not on this manager, so its services keep the one that was built: to take a registry's instead, pull it first, or name its digest"
                 ));
             }
             only_here.insert(name.clone());

@@ -51,6 +51,8 @@ pub(crate) enum Origin<'a> {
     Local(Option<&'a ImageId>),
     /// A build, with the stack whose deploy it is part of.
     Build(Option<&'a str>),
+    /// A deployer's build for this stack.
+    Deployer(&'a str),
     /// A tag or a push. If the image is missing, it was removed in the meantime.
     Known,
 }
@@ -132,12 +134,16 @@ impl Inner {
 
 impl Stored {
     fn add(&mut self, naming: &Naming, origin: Origin<'_>, now: i64) {
-        let (is_build, stack) = match origin {
-            Origin::Build(stack) => (true, stack),
+        let (is_replaceable, stack) = match origin {
+            // Whoever builds without a name uses the ID.
+            Origin::Build(stack) => (!naming.names.is_empty(), stack),
+            Origin::Deployer(stack) => {
+                self.built_for.insert(stack.to_owned());
+                (true, None)
+            }
             _ => (false, None),
         };
-        // Whoever builds without a name uses the ID.
-        self.built = is_build && !naming.names.is_empty() && (self.built || self.pulled.is_some());
+        self.built = is_replaceable && (self.built || self.pulled.is_some());
         // Once anything other than a pull has touched an image, a registry may be unable to restore it.
         self.pulled = (self.pulled.is_some() && origin == Origin::Registry).then_some(now);
         if let Origin::Local(Some(parent)) = origin {

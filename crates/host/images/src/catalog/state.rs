@@ -36,12 +36,15 @@ pub(crate) struct Stored {
     /// When the image was last pulled, if only pulls have added and named it. Such an image may be collected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) pulled: Option<i64>,
-    /// Whether only builds have added it, and each with a name. It may be collected once it has none.
+    /// Whether only builds have added it, and each with a name or by a deployer. It may be collected once it has none.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) built: bool,
     /// See [`ImageRecord::tagged_for`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tagged_for: BTreeMap<Reference, Option<String>>,
+    /// See [`ImageRecord::built_for`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) built_for: BTreeSet<String>,
     /// The image that it was committed on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parent: Option<ImageId>,
@@ -59,6 +62,7 @@ impl Stored {
             pulled: None,
             built: false,
             tagged_for: BTreeMap::new(),
+            built_for: BTreeSet::new(),
             parent: None,
         }
     }
@@ -183,6 +187,7 @@ fn describe(stored: &Stored, document: ConfigDocument, sizes: &[u64]) -> ImageRe
             .collect(),
         last_tagged: stored.last_tagged,
         tagged_for: stored.tagged_for.clone(),
+        built_for: stored.built_for.iter().cloned().collect(),
     }
 }
 

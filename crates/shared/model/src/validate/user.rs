@@ -18,6 +18,11 @@ pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
         ));
     }
     if grant.role != UserRole::Deployer {
+        if grant.builds {
+            return invalid(
+                "only a deployer can be given the right to build: an admin has it anyway, and other roles never",
+            );
+        }
         if !grant.hosts.is_empty() {
             return invalid(format!(
                 "only a deployer has host names: omit them for the role {}",
@@ -49,7 +54,12 @@ pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
         route::host(host).or_else(invalid)?;
     }
     for stack in &grant.stacks {
-        name::secret_or_config_name(stack)
+        let example = match stack.strip_suffix('*') {
+            Some("") => return invalid("a pattern of stacks needs a start, as in pr-*"),
+            Some(start) => format!("{start}1"),
+            None => stack.clone(),
+        };
+        name::secret_or_config_name(&example)
             .map_err(|e| Invalid(format!("stack {stack:?}: {e}"), None))?;
     }
     match grant.ports.iter().find(|r| r.is_empty() || r.contains(&0)) {

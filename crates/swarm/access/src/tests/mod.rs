@@ -46,6 +46,7 @@ fn deployer() -> Actor {
         stacks: ["shop".to_owned()].into(),
         ports: vec![8000..=8099],
         hosts: Default::default(),
+        builds: false,
     };
     Actor {
         name: "ci".into(),

@@ -250,3 +250,38 @@ fn the_inputs_of_an_admins_host_name_change_only_if_its_results_can_be_listed() 
         );
     }
 }
+
+#[test]
+fn a_pattern_covers_no_stack_that_could_form_the_names_of_another() {
+    let mut actor = deployer();
+    actor.grant.stacks = ["pr-*".to_owned()].into();
+    let may = |stack: &&str| {
+        let write = Write::CreateService(service(stack, "web", |_| {}));
+        crate::admit(&World::new().0, &actor, write).is_ok()
+    };
+    let stacks = [
+        "pr-7",
+        "pr-new-cart",
+        "pr-",
+        "pr-*",
+        "pr-7_db",
+        "pr-A",
+        "PR-7",
+        "prod",
+        "a-pr-7",
+    ];
+    assert_eq!(
+        Vec::from_iter(stacks.into_iter().filter(may)),
+        ["pr-7", "pr-new-cart"]
+    );
+    let sees = |list: &str| {
+        crate::sees(
+            &actor.grant,
+            &[(model::stack::SHARED_LABEL.into(), list.into())].into(),
+        )
+    };
+    assert_eq!(
+        ["*", "p*", "pr-*", "pr-7", "pr-a*", "prod", "qa-*"].map(sees),
+        [true, true, true, true, true, false, false]
+    );
+}

@@ -5,7 +5,7 @@ use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
 use model::route::{HTTP_PORT, HTTPS_PORT};
 use model::user::{MAX_USERS, User, UserAction, UserWrite, covers};
-use model::{Change, validate};
+use model::{Change, Feature, validate};
 use store::Store;
 
 pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
@@ -13,6 +13,11 @@ pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
         return not_found("cluster", CLUSTER_NAME);
     };
     let UserWrite { name, action } = write;
+    if let UserAction::Create { grant, .. } | UserAction::Update { grant, .. } = &action
+        && grant.stacks.iter().any(|stack| stack.ends_with('*'))
+    {
+        super::ensure_managers_have(context.view, Feature::Releases)?;
+    }
     let mut users = cluster.users.clone();
     // Every change of a user raises the cluster's version, so a version is never used twice for one name.
     let next_version = cluster.meta.version;

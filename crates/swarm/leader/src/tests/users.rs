@@ -36,6 +36,7 @@ pub(super) fn deployer(stacks: &[&str], ports: &[(u16, u16)]) -> Grant {
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
         ports: ports.iter().map(|(first, last)| *first..=*last).collect(),
         hosts: BTreeSet::new(),
+        builds: false,
     }
 }
 

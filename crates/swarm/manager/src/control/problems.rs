@@ -116,7 +116,7 @@ impl LocalControl {
     /// Selects before it limits, so that other stacks neither displace a deployer's problems nor show in their count.
     pub(super) async fn list_problems(&self, stacks: Option<&[String]>) -> Found {
         let mut all = self.problems().await;
-        all.retain(|it| stacks.is_none_or(|stacks| stacks.contains(&it.stack)));
+        all.retain(|it| stacks.is_none_or(|stacks| model::stack::is_among(stacks, &it.stack)));
         Found {
             problems: Some(problems::limited(all)),
             ..Found::default()

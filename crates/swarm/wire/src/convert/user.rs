@@ -16,7 +16,7 @@ const CERTIFICATE: Required = Required("the certificate of a user");
 
 messages! {
     Actor = pb::Actor { name, grant: Required("the grant of an actor") }
-    Grant = pb::Grant { role, stacks, ports, hosts }
+    Grant = pb::Grant { role, stacks, ports, hosts, builds }
     AuditRecord = pb::AuditRecord { at, user, action, object }
     Users = pb::Users { ca, list }
     User = pb::User { id, name, grant: GRANT, certificate: CERTIFICATE, version, reductions, created_at }

@@ -12,8 +12,10 @@ fn grant() -> impl Strategy<Value = Grant> {
         texts(),
         vec(any::<(u16, u16)>(), 0..3),
         texts(),
+        any::<bool>(),
     );
-    parts.prop_map(|(role, stacks, ports, hosts)| Grant {
+    parts.prop_map(|(role, stacks, ports, hosts, builds)| Grant {
+        builds,
         hosts: hosts.into_iter().collect(),
         role: UserRole::ALL[role],
         stacks: stacks.into_iter().collect(),
