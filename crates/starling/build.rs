@@ -1,4 +1,4 @@
-//! Chooses linker options that shorten the start of the process.
+//! Chooses linker options that shorten the start of the process. `cli` uses this for the client too.
 //!
 //! The binary is position-independent, so before `main` it writes its load address into every pointer of its constant
 //! data, which copies each of those pages. That is most of the time of a short command.
@@ -14,7 +14,8 @@ const OPTIONS: [&str; 2] = [
 ];
 
 fn main() {
-    println!("cargo::rerun-if-changed=build.rs");
+    // Without such a line, cargo would run this after each change in the package.
+    println!("cargo::rerun-if-changed=Cargo.toml");
     // A debug build should link quickly, and a cross build cannot run the trial program.
     if variable("PROFILE") == "release" && variable("HOST") == variable("TARGET") {
         for option in OPTIONS.into_iter().filter(|option| works(option)) {

@@ -89,7 +89,7 @@ starling() { "$STARLING_BIN" "$@"; }
 build_host_tests() (
     compile_with_clippy
     # shellcheck disable=SC2086 # words on purpose
-    run cargo build --locked --workspace --test "$1" --bin starling --bin starling-hosts ${test_features:-} \
+    run cargo build --locked --workspace --test "$1" --bin starling --bin starling-client --bin starling-hosts ${test_features:-} \
         --message-format json-render-diagnostics >"$work/build.json"
 )
 

@@ -136,7 +136,7 @@ pub(super) fn helper() -> Result<PathBuf> {
 
 /// Where cargo puts a binary, seen from a test (`target/…/debug/deps/NAME-HASH`), an
 /// example (`target/…/debug/examples/NAME`) or another binary beside it.
-fn built_binary(name: &str) -> Result<PathBuf> {
+pub fn built_binary(name: &str) -> Result<PathBuf> {
     let me = env::current_exe()?;
     let dir = me.parent().context("this program has no directory")?;
     let dir = if dir.ends_with("deps") || dir.ends_with("examples") {

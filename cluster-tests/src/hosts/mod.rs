@@ -46,7 +46,7 @@ pub mod writers;
 pub use api::{Api, ApiError, Reply, filters};
 pub use background::Background;
 pub use cluster::{Builder, Cluster, Role};
-pub use daemon::Daemon;
+pub use daemon::{Daemon, built_binary};
 pub use helper::{Boot, Enter, Keep, exit_code, run_boot, run_enter, run_init, run_keep};
 pub use host::Host;
 pub use image::{IMAGE, rootfs_tar, tar_of};

@@ -3,7 +3,9 @@
 mod first_application;
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::{Background, Cluster, Daemon, Host, Story, eventually, rootfs_tar};
+use cluster_tests::hosts::{
+    Background, Cluster, Daemon, Host, Story, built_binary, eventually, rootfs_tar,
+};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -170,12 +172,33 @@ fn create(operator: &Operator<'_>) -> Result<()> {
     );
     operator.says(&killed, &[])?;
     operator.says(&second, &["up and running"])?;
-    operator.says(
-        &operator.create("m3", "--swarm-join m1 --role manager"),
-        &["as a manager"],
-    )?;
+    create_with_the_client_alone(operator)?;
     let nodes = "starling --context m3 node ls --format '{{.Hostname}} {{.Status}}'";
     operator.soon(nodes, &["m1 Ready", "m2 Ready", "m3 Ready"])?;
+    Ok(())
+}
+
+fn create_with_the_client_alone(operator: &Operator<'_>) -> Result<()> {
+    let (version, architecture) = (env!("CARGO_PKG_VERSION"), std::env::consts::ARCH);
+    let name = format!("starling-{version}-linux-{architecture}");
+    let files = format!(
+        "mkdir -p client release {name}/usr/bin; ln -s {} client/starling; ln bin/starling {name}/usr/bin
+        tar -c {name} | gzip -1 >release/{name}.tar.gz; echo '00  {name}.tar.gz' >release/SHA256SUMS",
+        built_binary("starling-client")?.display()
+    );
+    operator.says(&files, &[])?;
+    let create = |flags| format!("client/{}", operator.create("m3", flags));
+    operator.ends(3, &create(""), &["only the client", "--archive"])?;
+    let create = create("--archive release --swarm-join m1 --role manager");
+    operator.ends(3, &create, &["does not match its checksum"])?;
+    on(
+        operator.0.host("m3"),
+        "! ls -A /usr/bin /etc | grep starling",
+    )?;
+    operator.says("cd release; sha256sum *.tar.gz >SHA256SUMS", &[])?;
+    operator.says(&create, &["Uploading", "as a manager"])?;
+    let upgrade = "client/starling machine upgrade --archive release/*.tar.gz m1 m3";
+    operator.says(upgrade, &["(m1) Already at", "(m3) Already at"])?;
     Ok(())
 }
 

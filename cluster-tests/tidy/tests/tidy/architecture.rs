@@ -51,7 +51,8 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("agent", &["model", "notation", "wire"]),
     ("routes", &[]),
     ("router", &["notation", "model", "routes", "sandbox"]),
-    ("rooted", &[]),
+    ("platform", &[]),
+    ("rooted", &["platform"]),
     ("sandbox", &["disk", "notation", "rooted"]),
     ("registry", &["notation"]),
     ("oci", &[]),
@@ -84,7 +85,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "engine",
         ],
     ),
-    ("buildkit", &["dockerfile", "rooted"]),
+    ("buildkit", &["dockerfile", "platform", "rooted"]),
     (
         "build-server",
         &[
@@ -127,6 +128,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "commands",
         &[
+            "platform",
             "disk",
             "notation",
             "rooted",
@@ -142,6 +144,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "deploy",
         &[
+            "platform",
             "notation",
             "traefik",
             "dockerfile",

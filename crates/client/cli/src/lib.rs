@@ -305,7 +305,7 @@ pub fn command() -> Command {
             .trailing_var_arg(true)
             .allow_hyphen_values(true),
     );
-    command_with(daemon)
+    command_with(daemon.disable_help_flag(program::is_client_only()))
 }
 
 /// Like [`command`], but with the daemon's flags, which only the binary knows.
@@ -394,7 +394,10 @@ pub fn dispatch(matches: &ArgMatches) -> i32 {
 /// Like [`dispatch`], but with the given environment and console.
 pub fn run_in(matches: &ArgMatches, environment: &Environment, mut console: Console) -> i32 {
     if matches.subcommand_name() == Some(DAEMON) {
-        console.line_err("the daemon's flags must follow its name: write 'starling daemon -H unix:///run/starling.sock', for example");
+        console.line_err(match program::is_client_only() {
+            true => "this binary has only the client: install the full package on a Linux host, or let 'starling machine create' do that over SSH",
+            false => "the daemon's flags must follow its name: write 'starling daemon -H unix:///run/starling.sock', for example",
+        });
         return FAILURE;
     }
     let cli = match Cli::from_arg_matches(matches) {

@@ -1,8 +1,10 @@
-//! The name that the binary was invoked as. `docker`, `docker-compose` and `docker-machine` may be symlinks to it.
+//! Which binary this is, and the name that it was invoked as. `docker`, `docker-compose` and
+//! `docker-machine` may be symlinks to it.
 
 use std::ffi::OsStr;
 use std::path::Path;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The binary's own name.
 pub const STARLING: &str = "starling";
@@ -21,6 +23,17 @@ const COMPOSE_VERSION: &str = "5.5.1";
 const BUILDX_VERSION: &str = "0.34.1";
 
 static NAME: OnceLock<&'static str> = OnceLock::new();
+static IS_CLIENT_ONLY: AtomicBool = AtomicBool::new(false);
+
+/// Records that this binary lacks the daemon.
+pub fn declare_client_only() {
+    IS_CLIENT_ONLY.store(true, Ordering::Relaxed);
+}
+
+/// Whether this binary lacks the daemon.
+pub fn is_client_only() -> bool {
+    IS_CLIENT_ONLY.load(Ordering::Relaxed)
+}
 
 /// Determines the name from the first word of the command line, and stores it for the rest of the process.
 pub fn called_as(first: Option<&OsStr>) -> &'static str {

@@ -68,7 +68,7 @@ struct Obsolete {
 impl Obsolete {
     fn check(&self) -> Result<()> {
         Err(Error::usage(if self.engine_install_url.is_some() {
-            "--engine-install-url is not supported: this binary is installed, or the one of --binary"
+            "--engine-install-url is not supported: this binary is installed, or the one of --archive or --binary"
         } else if self.generic_engine_port.is_some() || !self.tls_san.is_empty() {
             "--generic-engine-port and --tls-san are not supported: the daemon is reached over SSH. For TLS, see 'starling user create --help'"
         } else if self.swarm || self.swarm_discovery.is_some() {
@@ -202,7 +202,7 @@ async fn check(
         machine.node.clone_from(&earlier.node);
     }
     if is_virtual {
-        args.binary.check_file()?;
+        args.binary.check_file(std::env::consts::ARCH)?;
         let sponsor = args.swarm.sponsor(store, is_virtual).await?;
         qemu::reserve(store, machine, earlier, &args.driver.qemu)?;
         return Ok((None, sponsor));

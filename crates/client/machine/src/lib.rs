@@ -7,6 +7,7 @@
 mod contexts;
 mod create;
 mod daemon;
+mod download;
 mod driver;
 mod env;
 mod images;

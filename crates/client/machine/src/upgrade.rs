@@ -38,6 +38,13 @@ pub(crate) async fn run(session: &mut Session, store: &Store, args: &UpgradeArgs
     // An upgrade may be the repair, so a machine that is named alone need not respond.
     if !is_alone {
         machines = managers_first(machines).await?;
+        // A bad archive for the last host's architecture must not leave the swarm with two versions.
+        if args.binary.archive.is_some() {
+            for machine in &machines {
+                let facts = Facts(machine.login()?.run(PROBE).await?);
+                args.binary.check_file(facts.get("architecture"))?;
+            }
+        }
     }
     for (at, machine) in machines.iter().enumerate() {
         let progress = &mut Progress::new(&mut session.console, &machine.name, args.patience);

@@ -37,6 +37,11 @@ pub mod tcp;
 pub mod tuning;
 mod unprivileged;
 
+const _: () = assert!(
+    !rooted::IS_PORTABLE,
+    "the daemon needs openat2: build it without the feature platform/portable"
+);
+
 pub use cgroup::support::Support;
 pub use cgroup::{
     OomWatch, change_limits, cpu_bandwidth, leave_root_cgroup, meter, slice_path, totals,

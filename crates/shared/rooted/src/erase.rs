@@ -3,13 +3,14 @@
 //! The standard library's version descends into mounts, where it would delete a network share or a host directory.
 //! It also recurses for each level, and a command can nest enough directories to overflow a thread's stack.
 
-use std::ffi::{CStr, CString, OsStr};
+use std::ffi::{CString, OsStr};
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, ResolveFlags, fstat, openat2, unlinkat};
+use platform::open_on_same_mount;
+use rustix::fs::{AtFlags, Dev, Dir, Mode, OFlags, fstat, unlinkat};
 use rustix::io::{Errno, Result};
 
 const OPEN: OFlags = OFlags::DIRECTORY
@@ -18,7 +19,7 @@ const OPEN: OFlags = OFlags::DIRECTORY
 
 /// An ancestor of the directory being emptied. It is not kept open, because file descriptors would run out.
 struct Ancestor {
-    identity: (u64, u64),
+    identity: (Dev, u64),
     /// The subdirectory that was entered.
     entered: CString,
     /// The subdirectories that remain to be removed.
@@ -73,6 +74,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
 
 /// Whether `path` is a mount point. The mounted filesystem is not accessed, so the result is correct and immediate
 /// even if its server fails or hangs.
+#[cfg(target_os = "linux")]
 pub fn is_mount_point(path: &Path) -> io::Result<bool> {
     let (parent, name) = parent_and_name(path)?;
     match open_on_same_mount(&parent, &name, OFlags::PATH | crate::STEP) {
@@ -90,11 +92,6 @@ fn parent_and_name(path: &Path) -> io::Result<(OwnedFd, CString)> {
     Ok((parent, CString::new(name.as_bytes())?))
 }
 
-/// Fails with EXDEV at a mount point. Device numbers are not enough, because a bind mount has those of its source.
-fn open_on_same_mount(directory: &OwnedFd, name: &CStr, flags: OFlags) -> Result<OwnedFd> {
-    openat2(directory, name, flags, Mode::empty(), ResolveFlags::NO_XDEV)
-}
-
 fn mounted(point: &Path) -> io::Error {
     let text = format!(
         "{} is a mount point, so its contents were not deleted: unmount it",
@@ -103,7 +100,7 @@ fn mounted(point: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::ResourceBusy, text)
 }
 
-fn identity(directory: &OwnedFd) -> Result<(u64, u64)> {
+fn identity(directory: &OwnedFd) -> Result<(Dev, u64)> {
     fstat(directory).map(|stat| (stat.st_dev, stat.st_ino))
 }
 
@@ -116,7 +113,7 @@ fn remove_files(directory: &OwnedFd) -> Result<Vec<CString>> {
         if name == c"." || name == c".." {
             continue;
         }
-        match unlinkat(directory, name, AtFlags::empty()) {
+        match platform::remove_file(directory, name) {
             Err(Errno::ISDIR) => directories.push(name.to_owned()),
             Err(Errno::NOENT) => {}
             removed => removed?,

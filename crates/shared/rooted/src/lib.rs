@@ -5,26 +5,21 @@
 
 mod erase;
 
-pub use erase::{is_mount_point, remove_tree};
-
-use std::ffi::OsStr;
-use std::os::fd::AsRawFd;
-use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+#[cfg(target_os = "linux")]
+pub use erase::is_mount_point;
+pub use erase::remove_tree;
+#[cfg(target_os = "linux")]
+pub use platform::linux::{Links, open, proc_path};
+pub use platform::{DIRECTORY, IS_PORTABLE, open_real};
 
 use rustix::fd::{AsFd, OwnedFd};
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat, openat2, readlinkat};
+use rustix::fs::{Mode, OFlags, openat, readlinkat};
 use rustix::io::{Errno, Result};
-use rustix::path::Arg;
 
-/// The flags that open a directory for use with `*at` calls.
-pub const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY);
 /// The flags that open one path component.
 const STEP: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC);
 /// The maximum number of symlinks followed in one path, as in the kernel.
 pub const MAX_LINKS: usize = 40;
-/// The retry limit for openat2, which fails with EAGAIN if a rename or mount on the host races with resolving `..`.
-const ATTEMPTS: usize = 128;
 /// ext4, XFS and Btrfs, on which a write through a mapping to a clean page sets the file's change time.
 const RELIABLE_TIMES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
@@ -57,50 +52,6 @@ pub fn split(path: &[u8]) -> Option<(&[u8], &[u8])> {
         Some(at) => (&path[..at], &path[at + 1..]),
         None => (b"", path),
     })
-}
-
-/// A path for calls that take no descriptor. `name` is one component, or empty for the descriptor itself.
-pub fn proc_path(parent: impl AsFd, name: &[u8]) -> PathBuf {
-    let path = PathBuf::from(format!("/proc/self/fd/{}", parent.as_fd().as_raw_fd()));
-    if name.is_empty() {
-        return path;
-    }
-    path.join(OsStr::from_bytes(name))
-}
-
-/// How symlinks in a path are resolved. Magic links in `/proc` are never followed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Links {
-    /// As in a chroot: absolute symlinks start at the root, and `..` stops there.
-    InRoot,
-    /// Symlinks are followed while they stay below the root. Otherwise the call fails with EXDEV.
-    Beneath,
-    /// Any symlink fails with ELOOP. The path must be relative and stay below the root.
-    Refused,
-}
-
-/// Opens `path` inside `root` with a single system call. The empty path is the root.
-pub fn open(root: impl AsFd, path: impl Arg, flags: OFlags, links: Links) -> Result<OwnedFd> {
-    let resolve = match links {
-        Links::InRoot => ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
-        Links::Beneath => ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS,
-        Links::Refused => ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS,
-    };
-    path.into_with_c_str(|path| {
-        let path = if path.is_empty() { c"." } else { path };
-        let mut attempt = 0;
-        loop {
-            match openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-                Err(Errno::AGAIN | Errno::INTR) if attempt < ATTEMPTS => attempt += 1,
-                opened => return opened,
-            }
-        }
-    })
-}
-
-/// Opens a path in the form of [`Directory::path`], without following symlinks.
-pub fn open_real(root: impl AsFd, path: &[u8], flags: OFlags) -> Result<OwnedFd> {
-    open(root, path, flags, Links::Refused)
 }
 
 /// A directory within the root.
@@ -226,6 +177,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn links_stay_inside() {
         let temp = tempfile::tempdir().unwrap();
         let inside = temp.path().join("root");

@@ -1,6 +1,6 @@
 //! Go's file modes.
 
-use rustix::fs::FileType;
+use rustix::fs::{FileType, RawMode};
 
 use crate::proto::Stat;
 
@@ -52,7 +52,7 @@ impl Stat {
     }
 
     /// Go's mode for an `st_mode`.
-    pub(super) fn mode_of(mode: u32) -> u32 {
+    pub(super) fn mode_of(mode: RawMode) -> u32 {
         let kind = match FileType::from_raw_mode(mode) {
             FileType::Directory => DIRECTORY,
             FileType::Symlink => SYMLINK,
@@ -61,6 +61,8 @@ impl Stat {
             FileType::BlockDevice => DEVICE,
             _ => 0,
         };
+        #[allow(clippy::useless_conversion, reason = "it has 16 bits on macOS")]
+        let mode = u32::from(mode);
         let special = SPECIAL.iter().filter(|(_, unix)| mode & unix != 0);
         special.fold(kind | (mode & 0o777), |all, (go, _)| all | go)
     }

@@ -14,9 +14,6 @@ use super::follow::Followed;
 use super::{Kind, Selection, unreadable};
 use crate::proto::Stat;
 
-/// The kernel's limit, in bytes, for an extended attribute and for the list of their names.
-const MAX_ATTRIBUTE: usize = 64 << 10;
-
 /// A directory that is being listed.
 struct Level {
     fd: OwnedFd,
@@ -120,7 +117,7 @@ pub(super) fn walk(
 }
 
 /// A device number and an inode number.
-type Inode = (u64, u64);
+type Inode = (fs::Dev, u64);
 
 /// Describes an entry, with its inode if it is a file with several hard links. Returns `None` for a socket, which a
 /// layer cannot hold. Owners are meaningless to the receiver and are left at 0.
@@ -166,21 +163,7 @@ fn describe(
 
 /// The extended attributes that are meaningful on another host, which excludes security labels and ACLs.
 fn attributes(directory: &OwnedFd, name: &[u8]) -> BTreeMap<String, Bytes> {
-    let path = rooted::proc_path(directory, name);
-    let Ok(length @ 1..) = fs::llistxattr_query(&path) else {
-        return BTreeMap::new();
-    };
-    let mut keys = vec![0u8; length];
-    let length = fs::llistxattr(&path, &mut keys[..]).unwrap_or(0);
-    keys.truncate(length);
-    let read = |key: &str| {
-        let mut value = vec![0u8; MAX_ATTRIBUTE];
-        let length = fs::lgetxattr(&path, key, &mut value[..]).ok()?;
-        Some((key.to_owned(), Bytes::copy_from_slice(value.get(..length)?)))
-    };
-    keys.split(|byte| *byte == 0)
-        .flat_map(str::from_utf8)
-        .filter(|key| key.starts_with("user.") || *key == "security.capability")
-        .filter_map(read)
-        .collect()
+    let is_wanted = |key: &str| key.starts_with("user.") || key == "security.capability";
+    let found = platform::attributes(directory, name, is_wanted).into_iter();
+    found.map(|(key, value)| (key, value.into())).collect()
 }

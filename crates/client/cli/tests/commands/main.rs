@@ -1,6 +1,7 @@
 //! Runs whole commands against a mock daemon, and checks their requests, output and exit codes.
 
 mod bodies;
+mod client_only;
 mod config;
 mod containers;
 mod daemon;

@@ -37,7 +37,7 @@ pub fn version<'a>(session: &'a mut Session, args: &'a VersionArgs) -> BoxedFutu
             "ApiVersion": api,
             "APIVersion": api,
             "DefaultAPIVersion": api_types::API_VERSION,
-            "Os": std::env::consts::OS,
+            "Os": std::env::consts::OS.replace("macos", "darwin"),
             "Arch": architecture(),
             "Context": session.client.host().context,
         });

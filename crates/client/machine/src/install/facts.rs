@@ -62,7 +62,7 @@ impl Facts {
         let (ours, theirs) = (std::env::consts::ARCH, self.get("architecture"));
         if !theirs.starts_with(ours) {
             return Err(failed(format!(
-                "the host's architecture is {theirs}, and this binary is for {ours}: name one for {theirs} with --binary"
+                "the host's architecture is {theirs}, and this binary is for {ours}: name one for {theirs} with --archive or --binary"
             )));
         }
         self.check_version(env!("CARGO_PKG_VERSION"))
@@ -117,8 +117,9 @@ mod tests {
 
     #[test]
     fn the_probe_reports_a_profile_that_prints_and_the_error_of_sudo() {
+        let uname = "uname() { [ $1 = -s ] && echo Linux || echo 6.1; }";
         let refusal = |profile: &str| {
-            let script = format!("id() {{ echo ops; }}\n{profile}\n{PROBE}");
+            let script = format!("id() {{ echo ops; }}\n{uname}\n{profile}\n{PROBE}");
             let mut shell = std::process::Command::new("sh");
             let output = shell.args(["-c", &script]).output().unwrap();
             let facts = Facts(String::from_utf8(output.stdout).unwrap());

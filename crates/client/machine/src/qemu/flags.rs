@@ -1,7 +1,8 @@
 //! The `--qemu` flags of `machine create`.
 
 use super::Vm;
-use super::image::{DEFAULT_IMAGE, Source};
+use super::image::DEFAULT_IMAGE;
+use crate::download::Source;
 use crate::ssh::Login;
 use clap::{Args, value_parser};
 use serde::{Deserialize, Serialize};

@@ -1,15 +1,15 @@
 //! Cloud images, and their cache. A disk's base must never change, so a user's file is copied too.
 
 use super::{lock_directory, require, run};
+use crate::download::{Source, copy, curl, listed_checksum, receive};
 use crate::failed;
 use crate::progress::Progress;
 use crate::store::Store;
 use client::{Error, Result};
-use ring::digest::{Algorithm, Context, SHA256, SHA512};
+use ring::digest::{Algorithm, SHA256, SHA512};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
 pub(super) const DEFAULT_IMAGE: &str =
     "https://cloud.debian.org/images/cloud/bookworm/latest/debian-12-genericcloud-amd64.qcow2";
@@ -17,32 +17,9 @@ pub(super) const DEFAULT_IMAGE: &str =
 const CACHE: &str = ".images";
 /// The lists of checksums that Debian and Ubuntu publish beside their images.
 static CHECKSUMS: [(&str, &Algorithm); 2] = [("SHA512SUMS", &SHA512), ("SHA256SUMS", &SHA256)];
-/// A server that is silent for this many seconds is given up.
-const STALL_SECONDS: &str = "60";
 const MIB: u64 = 1 << 20;
 
-/// Where an image comes from.
-pub(super) enum Source {
-    File(PathBuf),
-    Url(String),
-}
-
 impl Source {
-    pub(super) fn parse(text: &str) -> Result<Source> {
-        match text.split_once("://") {
-            None => std::path::absolute(text)
-                .map(Source::File)
-                .map_err(Error::file("cannot locate the image")),
-            // A password or a token would be stored, and be visible among curl's arguments.
-            Some(("http" | "https", rest)) if rest.contains('/') && !rest.contains(['@', '?']) => {
-                Ok(Source::Url(text.into()))
-            }
-            Some(_) => Err(Error::usage(
-                "write a file, or an http or https URL of one without a user or a query",
-            )),
-        }
-    }
-
     /// Checks what can be checked without a download.
     pub(super) fn check(&self, disk_size: u32) -> Result<()> {
         match self {
@@ -88,48 +65,16 @@ impl Source {
     }
 }
 
-/// Copies all bytes, and returns their hash.
-fn copy(from: impl Read, mut to: impl Write, algorithm: &'static Algorithm) -> io::Result<String> {
-    let (mut from, mut hash) = (BufReader::new(from), Context::new(algorithm));
-    while let chunk @ [_, ..] = from.fill_buf()? {
-        hash.update(chunk);
-        to.write_all(chunk)?;
-        let length = chunk.len();
-        from.consume(length);
-    }
-    let hash = hash.finish();
-    Ok(notation::text::hex(hash.as_ref()))
-}
-
-fn curl(url: &str, shows_progress: bool) -> Command {
-    let mut curl = Command::new("curl");
-    curl.args(["--fail", "--location", "--globoff"]);
-    curl.args(["--connect-timeout", STALL_SECONDS]);
-    curl.args(["--speed-time", STALL_SECONDS]);
-    // The tests' server is on loopback, which a proxy of the environment cannot reach.
-    if cfg!(test) {
-        curl.args(["--noproxy", "*"]);
-    }
-    if url.starts_with("https:") {
-        curl.args(["--proto-redir", "=https"]);
-    }
-    curl.args([if shows_progress { "-#" } else { "-sS" }, url]);
-    curl
-}
-
 /// Returns the checksum that is published beside the image.
 fn checksum(url: &str) -> Result<(&'static Algorithm, String)> {
     let (directory, name) = url.rsplit_once('/').unwrap_or_default();
     let mut reasons = String::new();
     for (list, algorithm) in CHECKSUMS {
         let why = match run(&mut curl(&format!("{directory}/{list}"), false)) {
-            Ok(text) => {
-                let mut rows = text.lines().filter_map(|line| line.split_once(' '));
-                match rows.find(|(_, file)| file.trim().trim_start_matches('*') == name) {
-                    Some((sum, _)) => return Ok((algorithm, sum.to_lowercase())),
-                    None => "it does not list the image".to_owned(),
-                }
-            }
+            Ok(text) => match listed_checksum(&text, name) {
+                Some(sum) => return Ok((algorithm, sum)),
+                None => "it does not list the image".to_owned(),
+            },
             Err(err) => err.to_string(),
         };
         reasons += &format!("\n{list}: {why}");
@@ -139,20 +84,13 @@ fn checksum(url: &str) -> Result<(&'static Algorithm, String)> {
     )))
 }
 
-/// The data passes through this process, so curl ends with it.
 fn download(
     url: &str,
     (algorithm, expected): (&'static Algorithm, String),
     file: &mut File,
     shows_progress: bool,
 ) -> io::Result<()> {
-    let mut curl = curl(url, shows_progress).stdout(Stdio::piped()).spawn()?;
-    let sum = curl.stdout.take().map(|data| copy(data, file, algorithm));
-    let (status, sum) = (curl.wait()?, sum.transpose()?);
-    if !status.success() {
-        return Err(io::Error::other(format!("curl failed ({status})")));
-    }
-    if sum != Some(expected) {
+    if receive(url, shows_progress, |data| copy(data, file, algorithm))? != expected {
         return Err(io::Error::other("it does not match its published checksum"));
     }
     Ok(())
@@ -188,10 +126,7 @@ mod tests {
     use super::*;
     use crate::progress::Patience;
     use console::Console;
-    use std::collections::HashMap;
     use std::fs;
-    use std::net::TcpListener;
-    use std::sync::{Arc, Mutex};
 
     fn fetch(store: &Store, source: &str) -> Result<PathBuf> {
         let console = &mut Console::new(io::sink(), io::sink());
@@ -201,23 +136,9 @@ mod tests {
 
     #[test]
     fn a_download_is_verified_and_made_once() {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}/a.img", listener.local_addr().unwrap());
-        let files = Arc::new(Mutex::new(HashMap::<&str, String>::new()));
-        let served = files.clone();
-        std::thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let lines = BufReader::new(&stream).lines().map_while(io::Result::ok);
-                let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-                let path = head[0].split(' ').nth(1).unwrap();
-                let response = match served.lock().unwrap().get(path) {
-                    Some(body) => format!("HTTP/1.0 200 OK\r\n\r\n{body}"),
-                    None => "HTTP/1.0 404 Not Found\r\n\r\n".to_owned(),
-                };
-                stream.write_all(response.as_bytes()).unwrap();
-            }
-        });
-        let serve = |path, body: &str| files.lock().unwrap().insert(path, body.to_owned());
+        let (address, files) = crate::download::server::start();
+        let url = format!("{address}/a.img");
+        let serve = |path, body: &str| files.lock().unwrap().insert(path, body.into());
         let directory = tempfile::tempdir().unwrap();
         let store = Store::new(Some(directory.path().into())).unwrap();
         let refusal = || fetch(&store, &url).unwrap_err().to_string();

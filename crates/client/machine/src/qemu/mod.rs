@@ -11,6 +11,7 @@ mod seed;
 
 pub(crate) use flags::QemuFlags;
 
+use crate::download::Source;
 use crate::driver::Driver;
 use crate::progress::Progress;
 use crate::ssh::Login;
@@ -18,7 +19,6 @@ use crate::store::{Machine, Store};
 use crate::{failed, ssh_config};
 use client::{Error, Result};
 use flags::Port;
-use image::Source;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File};
 use std::io;

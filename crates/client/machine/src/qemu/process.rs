@@ -37,9 +37,9 @@ const KILL_POLL: Duration = Duration::from_millis(20);
 
 /// Fails unless this computer has the programs of the driver.
 pub(super) fn check_programs() -> Result<()> {
-    if std::env::consts::ARCH != "x86_64" {
+    if !cfg!(all(target_os = "linux", target_arch = "x86_64")) {
         return Err(failed(
-            "the driver qemu needs x86-64: start a virtual machine yourself, and use --driver generic",
+            "the driver qemu needs Linux on x86-64: start a virtual machine yourself, and use --driver generic",
         ));
     }
     require(QEMU, "qemu-system-x86")?;
@@ -229,7 +229,7 @@ fn holder(directory: &Path) -> Result<Option<libc::pid_t>> {
         l_pid: 0,
     };
     match File::open(&path).and_then(|file| Ok(fcntl(&file, FcntlArg::F_GETLK(&mut lock))?)) {
-        Ok(_) => Ok((i32::from(lock.l_type) != libc::F_UNLCK).then_some(lock.l_pid)),
+        Ok(_) => Ok((lock.l_type != libc::F_UNLCK as libc::c_short).then_some(lock.l_pid)),
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(err) => Err(Error::file(format!("cannot read {}", path.display()))(err)),
     }

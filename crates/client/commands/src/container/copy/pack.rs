@@ -77,8 +77,9 @@ impl<W: Write> Packer<W> {
             };
         }
         if !metadata.is_file() {
-            header.set_device_major(rustix::fs::major(metadata.rdev()))?;
-            header.set_device_minor(rustix::fs::minor(metadata.rdev()))?;
+            let device = metadata.rdev() as rustix::fs::Dev;
+            header.set_device_major(rustix::fs::major(device))?;
+            header.set_device_minor(rustix::fs::minor(device))?;
             return self.archive.append_data(&mut header, name, io::empty());
         }
         if metadata.nlink() > 1 {

@@ -35,7 +35,7 @@ impl Target {
     }
 
     /// Extracts the archive and returns the device files, which are skipped because they would refer to this host's
-    /// devices. With `has_top`, each name starts with the source's name.
+    /// devices. So are named pipes on macOS. With `has_top`, each name starts with the source's name.
     pub(crate) fn unpack(&self, archive: impl Read, has_top: bool) -> io::Result<Vec<PathBuf>> {
         let (mut directories, mut devices) = (Vec::new(), Vec::new());
         if !has_top && !self.name.is_empty() {
@@ -47,6 +47,7 @@ impl Target {
             let shown = Path::new(OsStr::from_bytes(&path));
             match entry.header().entry_type() {
                 EntryType::Char | EntryType::Block => devices.push(shown.to_owned()),
+                EntryType::Fifo if platform::IS_PORTABLE => devices.push(shown.to_owned()),
                 EntryType::XGlobalHeader => {}
                 kind => {
                     self.make(&path, &mut entry, has_top)
@@ -135,7 +136,7 @@ impl Target {
                 fs::linkat(above, first, &parent, name, AtFlags::empty())?;
             }
             EntryType::Fifo => {
-                fs::mknodat(&parent, name, FileType::Fifo, Mode::RUSR, 0)?;
+                platform::make_fifo(&parent, name)?;
                 self.describe(
                     &rooted::open_real(&parent, name, OFlags::NONBLOCK)?.into(),
                     &header,
@@ -164,7 +165,7 @@ impl Target {
         if self.keep_owners {
             std::os::unix::fs::fchown(file, Some(user), Some(group))?;
         }
-        let mut mode = Mode::from_raw_mode(header.mode()?);
+        let mut mode = Mode::from_raw_mode(header.mode()? as fs::RawMode);
         // As with `cp -p`, a setuid or setgid file must not run as the user who copied it.
         let now = fs::fstat(file)?;
         if !header.entry_type().is_dir() && (now.st_uid, now.st_gid) != (user, group) {
