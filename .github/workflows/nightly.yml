@@ -57,7 +57,7 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/prepare
       - run: |
-          rustup target add aarch64-unknown-linux-gnu
+          rustup target add aarch64-unknown-linux-gnu aarch64-apple-darwin x86_64-apple-darwin
           scripts/released-binaries
           scripts/slow "$NAME"
         env:

@@ -24,7 +24,7 @@ jobs:
           export RUSTUP_TOOLCHAIN="$RUST_VERSION"
           version=${GITHUB_REF_NAME#v}
           git config --global --add safe.directory "$PWD"
-          rustup target add aarch64-unknown-linux-gnu
+          rustup target add aarch64-unknown-linux-gnu aarch64-apple-darwin x86_64-apple-darwin
           scripts/release --build "$version"
           mv "target/starling-$version" packages
           awk -v version="$version" '/^## / { is_own = $2 == version; next } is_own' CHANGELOG.md >notes.md
@@ -56,9 +56,31 @@ jobs:
           sudo apt-get install -y --no-install-recommends "./starling_${version}_$(dpkg --print-architecture).deb"
           test "$(starling --version | awk '{ print $NF }')" = "$version"
 
+  client:
+    needs: packages
+    strategy:
+      matrix:
+        include:
+          - { runner: ubuntu-24.04, platform: linux-x86_64 }
+          - { runner: ubuntu-24.04-arm, platform: linux-aarch64 }
+          - { runner: macos-15-intel, platform: macos-x86_64 }
+          - { runner: macos-15, platform: macos-aarch64 }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 10
+    steps:
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - run: |
+          version=${GITHUB_REF_NAME#v}
+          tar --strip-components=1 -xzf "packages/starling-client-$version-$PLATFORM.tar.gz"
+          test "$(./starling --version)" = "starling $version"
+        env:
+          PLATFORM: ${{ matrix.platform }}
+
   # The only job that may write runs nothing from the checkout or the packages.
   publish:
-    needs: [gate, install]
+    needs: [gate, install, client]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
