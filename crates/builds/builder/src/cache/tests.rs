@@ -94,6 +94,7 @@ fn listed(cache: &Cache) -> String {
 /// A budget that does not depend on the disk.
 fn at_most(bytes: u64) -> Budget {
     Budget {
+        deployers: crate::DeployerLimits::default(),
         off: false,
         reserved: Some(Amount::Bytes(0)),
         max_used: Some(Amount::Bytes(bytes)),

@@ -62,6 +62,11 @@ fn of_two_concurrent_first_users_only_one_sets_the_ca() {
 #[test]
 fn invalid_users_are_refused() {
     let mut harness = Harness::new(&["a"]);
+    let pattern = harness.execute(create("ann", deployer(&["pr-*"], &[]), "ca"));
+    assert!(pattern.is_err(), "an older manager remains");
+    harness.write(vec![model::Change::RaiseFormat {
+        format: model::Feature::Releases.format(),
+    }]);
     let mut viewer = deployer(&["shop"], &[]);
     viewer.role = UserRole::Viewer;
     for (name, grant, why) in [
@@ -69,7 +74,7 @@ fn invalid_users_are_refused() {
         ("a b", Grant::of(UserRole::Admin), "invalid name"),
         ("ann", viewer, "only a deployer"),
         ("ann", deployer(&[], &[]), "at least one stack"),
-        ("ann", deployer(&["*"], &[]), "stack \"*\""),
+        ("ann", deployer(&["*"], &[]), "needs a start"),
         ("ann", deployer(&["shop"], &[(9, 8)]), "port range 9-8"),
         ("ann", deployer(&["shop"], &[(0, 8)]), "port range 0-8"),
     ] {
