@@ -32,6 +32,7 @@ fn main() -> ExitCode {
         Some("daemon") => daemon::main(&args[1..]),
         Some("supervisor") => sandbox::supervisor_main(args.into_iter().skip(2)),
         Some("router") => router_process::main(&args[2..]),
+        Some(volume_fs::COMMAND) => volume_fs::main(&args[2..]),
         Some("repository") => return repository::main(),
         _ => cli::run(args, config::command),
     };

@@ -66,6 +66,7 @@ impl Host {
                 id,
                 snapshot,
                 reserved_for: copy.and_then(|it| it.reserved_for.clone()),
+                silence: Duration::ZERO,
                 is_blocked: obstacle.is_some(),
                 error: obstacle.clone().unwrap_or_default(),
             }

@@ -62,10 +62,19 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["disk", "metrics", "notation", "oci", "registry", "rooted"],
     ),
     ("network", &["notation", "disk", "metrics", "model"]),
+    ("volume-fs", &["disk", "rooted"]),
     (
         "engine",
         &[
-            "disk", "metrics", "notation", "model", "network", "sandbox", "images", "rooted",
+            "volume-fs",
+            "disk",
+            "metrics",
+            "notation",
+            "model",
+            "network",
+            "sandbox",
+            "images",
+            "rooted",
         ],
     ),
     (

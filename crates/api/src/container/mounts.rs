@@ -105,6 +105,7 @@ fn volume(name: &str, options: VolumeOptions) -> Result<MountKind, ApiError> {
     Ok(MountKind::Volume(VolumeMount {
         name: name.into(),
         anonymous: false,
+        served: false,
         no_copy: options.no_copy,
         labels: options.labels,
         driver: driver.name,

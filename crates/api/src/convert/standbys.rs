@@ -16,6 +16,12 @@ pub(crate) fn standbys(it: &Standbys, status: Option<&Status>) -> Option<VolumeS
         every: nanos(it.policy.every),
         max_loss: nanos(it.policy.max_loss),
         automatic: it.policy.is_automatic,
+        sync: match (it.policy.is_sync, it.policy.each_write) {
+            (false, _) => String::new(),
+            (true, false) => "commit".into(),
+            (true, true) => "write".into(),
+        },
+        needs_standby: it.policy.needs_standby,
         volumes: it.volumes.clone(),
         shortage: status.shortage.clone(),
         obstacle: status.obstacle.clone(),
@@ -33,6 +39,7 @@ fn member(member: &Member, status: &Status) -> StandbyMember {
         age: heard.and_then(|it| it.age).map(nanos),
         bytes: heard.map_or(0, |it| it.bytes),
         overdue: heard.is_some_and(|it| it.is_overdue),
+        in_step: heard.is_some_and(|it| it.is_in_step),
         error: heard.map(|it| it.error.clone()).unwrap_or_default(),
     }
 }

@@ -53,6 +53,7 @@ fn swarm() -> (Server, Fake) {
         };
         standbys.members.push(member.clone());
         status.copies.push(CopyStatus {
+            is_in_step: false,
             member,
             is_reachable,
             age: age.map(Duration::from_secs),

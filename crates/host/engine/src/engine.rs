@@ -242,7 +242,8 @@ impl Engine {
             }
             let loaded = load(&paths, &config.data_root).map_err(OpenError::Containers)?;
             let index = index(&loaded, &images, &paths);
-            let volumes = volumes::Store::open(&paths, index.volume_users(), &loaded);
+            let servers = volumes::Servers::new(&config.exec_root);
+            let volumes = volumes::Store::open(&paths, index.volume_users(), &loaded, servers);
             let volumes = volumes.map_err(OpenError::Volumes)?;
             for id in &loaded.gone {
                 if let Err(error) = paths.discard(id) {

@@ -180,6 +180,7 @@ impl Engine {
         spec.cgroup_parent = self.cgroup_parent(&record.config).into();
         self.locate_shared(&mut spec.namespaces)?;
         spec.stop = crate::supervise::stop_rule(record);
+        self.0.volumes.check_binds(record)?;
         self.add_cdi_devices(record, &mut spec).await?;
         let joined = self.join_networks(record, &mut spec).await;
         joined.map_err(StartError::Network)?;

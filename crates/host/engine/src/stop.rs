@@ -117,7 +117,7 @@ impl Engine {
             self.send_stop_signal(container, signal::KILL).await?;
         }
         drop(busy);
-        killed(container, ended).await
+        killed(self, container, ended).await
     }
 
     /// Kills all processes and waits until they are gone.
@@ -129,7 +129,7 @@ impl Engine {
         let ended = container.wait(WaitCondition::NextExit);
         self.send_stop_signal(container, signal::KILL).await?;
         drop(busy);
-        killed(container, ended).await
+        killed(self, container, ended).await
     }
 
     /// Sends a signal that stops the container without a restart. The caller holds `busy`.
@@ -245,8 +245,14 @@ fn unless_ended(result: Result<(), ClientError>) -> Result<(), ClientError> {
     }
 }
 
-async fn killed(container: &Container, ended: impl Future) -> Result<(), StopError> {
+async fn killed(
+    engine: &Engine,
+    container: &Arc<Container>,
+    ended: impl Future,
+) -> Result<(), StopError> {
     if tokio::time::timeout(KILL_TIMEOUT, ended).await.is_err() {
+        let (engine, stuck) = (engine.clone(), Arc::clone(container));
+        isolation::plain::spawn_blocking(move || engine.abort_servers(&stuck));
         return Err(StopError::StillRuns(container.id.clone()));
     }
     settled(container).await;

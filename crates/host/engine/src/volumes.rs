@@ -32,7 +32,7 @@ pub use standby::{
     IncomingCopy, MoveSource, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot,
     StandbySource,
 };
-pub(crate) use store::Store;
+pub(crate) use store::{Servers, Store};
 
 use crate::clock;
 use crate::config::{ContainerConfig, MountConfig, MountKind, VolumeMount};

@@ -16,6 +16,10 @@ go_json! {
         /// The nanoseconds of writes that an automatic failover may lose.
         max_loss: i64 = "MaxLoss",
         automatic: bool = "Automatic",
+        /// What waits for the standbys: each `commit` or each `write`. Empty if they get rounds.
+        sync: String = "Sync" omitempty,
+        /// Whether writers wait while no standby is in step.
+        needs_standby: bool = "NeedsStandby" omitempty,
         /// The volumes that are copied and promoted together.
         volumes: Vec<String> = "Volumes",
         /// Why there are fewer members than `Copies`.
@@ -39,6 +43,8 @@ go_json! {
         bytes: u64 = "Bytes",
         /// Whether its snapshot is too old, its first round has failed, or its node is silent.
         overdue: bool = "Overdue",
+        /// Whether it is synchronous, and has all commits.
+        in_step: bool = "InStep" omitempty,
         /// Why its last round has failed.
         error: String = "Error" omitempty,
     }

@@ -144,6 +144,7 @@ features! {
     Providers:        "providers",                            V0_5, Managers;
     Encryption:       "'swarm update --encrypt'",             V0_5, Managers | AllNodes;
     Releases:         "releases of stacks",                   V0_5, Managers | OwnNode;
+    SyncStandbys:     "synchronous standbys",                 V0_5, Managers | OwnNode;
 }
 
 const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);

@@ -153,6 +153,14 @@ pub fn container_config(
         ..ContainerConfig::default()
     };
     defaults.fill(&mut config);
+    if model::VolumeLabels::of(&task.service_labels).is_sync() {
+        for mount in &mut config.mounts {
+            if let engine::MountKind::Volume(volume) = &mut mount.kind {
+                volume.served = defaults.remap.is_none()
+                    && task.claims.iter().any(|it| it.volume == volume.name);
+            }
+        }
+    }
     if let Some(target) = &spec.monitor_socket {
         let socket = crate::mounts::socket(&node.monitor_socket, target);
         config.mounts.push(socket);

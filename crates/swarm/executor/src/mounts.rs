@@ -83,6 +83,7 @@ fn volume(
     Ok(MountKind::Volume(VolumeMount {
         name,
         anonymous: false,
+        served: false,
         no_copy: options.no_copy,
         labels: texts(&options.labels, text)?,
         driver: driver.name,
@@ -176,6 +177,7 @@ mod tests {
         let volume = converted(mount(Kind::Volume(Some(options)), "data-{{.Task.Slot}}")).unwrap();
         let expanded: Labels = [("slot".to_owned(), "3".to_owned())].into();
         let expected = VolumeMount {
+            served: false,
             name: "data-3".into(),
             no_copy: true,
             labels: expanded.clone(),

@@ -6,6 +6,7 @@ mod host;
 mod last_round;
 mod plain;
 mod stored;
+mod streams;
 
 pub(crate) use host::StandbyState;
 
@@ -17,7 +18,7 @@ use futures_util::future::{BoxFuture, join_all};
 use model::StandbyId;
 use model::volume::orders::{Answer, Part, STANDBY_ANSWER_LIMIT};
 use model::volume::standby::lease::RENEWAL;
-use model::volume::standby::{CopyReport, Orders, Primary, Report, Snapshot};
+use model::volume::standby::{CopyReport, Orders, Primary, Report, SYNC_REPORTS, Served, Snapshot};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -29,22 +30,31 @@ use tokio::time::{sleep, timeout};
 /// The time limit of a call to a standby. Two attempts fit into what is left of a lease.
 const CALL_LIMIT: Duration = Duration::from_secs(4);
 
+/// The time between two calls to each volume's server, for its request. Commits may be waiting for the leader's answer.
+const ASK_SERVERS: Duration = Duration::from_millis(200);
+
 /// A report and its answer.
 type Exchange = (Report, Orders);
 
 struct Standbys {
     moves: Moves,
     state: Arc<StandbyState>,
+    served: watch::Sender<Vec<Served>>,
 }
 
 /// Never returns.
 pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let standbys = Standbys { moves, state };
+        let standbys = Standbys {
+            moves,
+            state,
+            served: watch::Sender::default(),
+        };
         let (fresh, orders) = watch::channel(Exchange::default());
         tokio::join!(
             standbys.keep_asking(&fresh),
             standbys.keep_renewing(),
+            standbys.keep_serving(),
             standbys.keep_disposing(orders)
         );
     })
@@ -65,6 +75,7 @@ async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
     let file = data_root.join(stored::NAME);
     with_engine(engine, move |engine| {
         stored::remove(&file)?;
+        engine.end_servers()?;
         for copy in engine.standby_copies()? {
             engine.retire_standby(&copy.id)?;
         }
@@ -106,11 +117,38 @@ impl Standbys {
                     pause = RENEWAL;
                 }
             }
+            if self.has_sync() {
+                pause = pause.min(SYNC_REPORTS);
+            }
             tokio::select! {
                 _ = calls.changed() => pause = CALL_AGAIN,
                 () = volume_link::changed(&mut lists, |list| list.standby_version == version) => {}
                 () = self.state.news.notified() => {}
                 () = sleep(pause), if is_due => {}
+            }
+        }
+    }
+
+    fn has_sync(&self) -> bool {
+        let leases = self.state.leases.borrow();
+        leases.orders().primaries.iter().any(|it| it.is_sync)
+            || leases.orders().standbys.iter().any(|it| it.is_sync)
+    }
+
+    /// Carries orders to the volumes' servers, and their requests to the report. Stored orders have none for them.
+    async fn keep_serving(&self) {
+        let engine = &self.moves.engine;
+        let (mut leases, mut volumes) = (self.state.leases.subscribe(), engine.volume_changes());
+        loop {
+            let orders = leases.borrow_and_update().orders().serve.clone();
+            let served = engine.tend_servers(orders).await;
+            if self.served.send_replace(served.clone()) != served {
+                self.state.news.notify_one();
+            }
+            tokio::select! {
+                _ = leases.changed() => {}
+                _ = volumes.changed() => {}
+                () = sleep(ASK_SERVERS), if !served.is_empty() => {}
             }
         }
     }
@@ -178,6 +216,7 @@ impl Standbys {
                     (obstacles.get(&id).cloned()).or_else(|| kept.get(&id).map(Keeping::error)),
                 ),
                 is_blocked: obstacles.contains_key(&id),
+                silence: kept.get(&id).map(Keeping::silence).unwrap_or_default(),
                 id,
                 snapshot,
                 reserved_for,
@@ -187,6 +226,7 @@ impl Standbys {
         let report = Report {
             faults,
             complete: last_rounds.complete(),
+            served: self.served.borrow().clone(),
             unconfirmed: unconfirmed.cloned().collect(),
             intact: groups.into_iter().map(|it| it.term).collect(),
             leased: leased.unwrap_or_default(),

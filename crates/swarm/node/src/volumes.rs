@@ -54,7 +54,9 @@ impl Volumes for EngineVolumes {
 
     async fn inspect(&self, name: &str) -> Result<Volume, Error> {
         let found = self.0.volume(name);
-        found.map(|view| shown(&view.volume)).map_err(refused)
+        let mut volume = found.map_err(refused)?.volume;
+        volume.mountpoint = self.0.served_at(name).unwrap_or(volume.mountpoint);
+        Ok(shown(&volume))
     }
 
     async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error> {

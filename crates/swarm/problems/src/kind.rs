@@ -176,6 +176,8 @@ kinds! {
         "the standby has a fresh copy, or is replaced";
     StandbyShortage "standby-shortage" "volumes" "A volume has fewer standbys than its label asks for"
         "there are enough standbys";
+    StandbyNotInStep "standby-not-in-step" "volumes" "A volume asks for synchronous standbys, and none is in step"
+        "a standby has caught up";
     VolumeFailedOver "volume-failed-over" "volumes" "A volume has failed over, and its last writes are only in the old copy"
         "the retired copy is removed";
     VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has neither a standby nor a backup"

@@ -143,9 +143,12 @@ pub fn confine(all: &mut Vec<Problem>, stacks: &BTreeSet<String>) {
                 | Kind::VolumeCheckOverdue
                 | Kind::VolumeShrunk,
             ) => "backups",
-            Some(Kind::StandbyFailing | Kind::StandbyShortage | Kind::FailoverBlocked) => {
-                "standbys"
-            }
+            Some(
+                Kind::StandbyFailing
+                | Kind::StandbyNotInStep
+                | Kind::StandbyShortage
+                | Kind::FailoverBlocked,
+            ) => "standbys",
             _ => "copies",
         };
         it.text = format!("volume {} has a problem with its {what}", it.volume);

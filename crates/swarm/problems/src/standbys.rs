@@ -23,6 +23,25 @@ pub(crate) fn of_claim(
         return all;
     };
     all.extend(status.copies.iter().filter_map(|it| of_copy(volume, it)));
+    let policy = claim
+        .standbys
+        .as_ref()
+        .map(|it| it.policy)
+        .unwrap_or_default();
+    if policy.is_sync && !is_lost && !status.copies.iter().any(|it| it.is_in_step) {
+        let text = format!("no standby of {volume} is in step, so");
+        let remedy = "wait until one has caught up, and remove the cause of any other problem of its standbys";
+        all.push(match policy.needs_standby {
+            true => {
+                Kind::StandbyNotInStep.error(volume, format!("{text} its writers wait"), remedy)
+            }
+            false => Kind::StandbyNotInStep.warning(
+                volume,
+                format!("{text} its commits are only on {}", claim.host),
+                remedy,
+            ),
+        });
+    }
     if !status.shortage.is_empty() {
         let text = format!(
             "there are too few standbys of {volume} ({})",
@@ -86,9 +105,12 @@ fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
     let removal = format!("run 'starling volume rm --node {host} {name}'");
     if it.age? == Duration::ZERO {
-        let text = format!(
-            "volume {volume} has failed over with all writes when {host} shut down, which keeps its copy as {name}"
-        );
+        let how = match claim.standbys.as_ref()?.policy.is_sync {
+            true => format!("all commits from {host}"),
+            false => format!("all writes when {host} shut down"),
+        };
+        let text =
+            format!("volume {volume} has failed over with {how}, which keeps its copy as {name}");
         return Some(since(
             it.since,
             Kind::VolumeFailedOver.note(volume, text, removal),
@@ -129,6 +151,7 @@ mod tests {
     #[test]
     fn only_a_blocked_failover_is_severe() {
         let copy = |is_reachable, is_overdue, error: &str| CopyStatus {
+            is_in_step: false,
             member: member(),
             is_reachable,
             age: AGE,

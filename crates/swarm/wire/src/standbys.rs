@@ -3,8 +3,8 @@
 use crate::convert::rules::{OrDefault, Required, Text};
 use crate::pb::{objects, volume_moves as pb};
 use model::volume::standby::{
-    CopyReport, CopyStatus, Failover, Fault, Job, Member, Orders, Peer, Policy, Primary, Report,
-    Snapshot, Standby, StandbyChange, Standbys, Status, Volume,
+    CopyReport, CopyStatus, Failover, Fault, InStep, Job, Member, Orders, Peer, Policy, Primary,
+    Report, Serve, Served, Snapshot, Standby, StandbyChange, Standbys, Status, Volume,
 };
 
 use prost::Message;
@@ -20,25 +20,29 @@ pub fn decode_orders(bytes: &[u8]) -> Option<Orders> {
 }
 
 const MEMBER: Required = Required("a standby");
+const LIST: Required = Required("the standbys in step");
 
 messages! {
-    Standbys = objects::Standbys { volumes, policy: OrDefault, term, members, dropped, failover }
-    Policy = objects::StandbyPolicy { copies, every, is_automatic, max_loss, max_pause }
+    Standbys = objects::Standbys { volumes, policy: OrDefault, term, members, dropped, failover, in_step }
+    Policy = objects::StandbyPolicy { copies, every, is_automatic, max_loss, max_pause, is_sync, each_write, needs_standby }
+    InStep = objects::InStep { term, version, server, standbys }
+    Served = pb::ServedVolume { volume, request }
+    Serve = pb::ServeOrder { volume, policy: Required("the policy of a server"), members, incomplete, list: LIST }
     Member = objects::StandbyMember { id, node, host }
     Failover = objects::Failover { id, from, to: MEMBER, is_forced, since, age, error }
-    Report = pb::StandbyReport { intact, leased, copies, faults, complete, unconfirmed }
+    Report = pb::StandbyReport { intact, leased, copies, faults, complete, unconfirmed, served }
     Fault = pb::PrimaryFault { term, error }
-    CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked }
+    CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked, silence }
     Snapshot = pb::StandbySnapshot { term, age, bytes = size }
-    Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire, superseded }
-    Primary = pb::PrimaryOrder { term, volumes, standbys, every, max_pause, needs_lease, is_granted }
+    Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire, superseded, serve }
+    Primary = pb::PrimaryOrder { term, volumes, standbys, every, max_pause, needs_lease, is_granted, is_sync }
     Volume = pb::PrimaryVolume { name, mark }
     Peer = pb::Peer { copy, node, addr: Text("the address of a node") }
     Standby = pb::StandbyOrder {
-        primary: Required("the primary of a standby"), term, volumes, every, job: Required("the job of a standby"), images,
+        primary: Required("the primary of a standby"), term, volumes, every, is_sync, job: Required("the job of a standby"), images,
     }
     Status = pb::StandbyStatus { volumes, copies, shortage, obstacle }
-    CopyStatus = pb::CopyStatus { member: MEMBER, is_reachable, age, bytes = size, is_overdue, error }
+    CopyStatus = pb::CopyStatus { member: MEMBER, is_reachable, age, bytes = size, is_overdue, is_in_step, error }
 }
 
 wrappers! {
@@ -49,6 +53,7 @@ oneof! {
     StandbyChange = objects::standby_change::Change;
     messages {
         Set = Set(objects::SetStandbys) { volume, mark, standbys: Required("the standbys of a claim") }
+        List = List(objects::ListStandbys) { volume, request: LIST }
         Begin = Begin(objects::BeginFailover) { id, standby, is_forced }
         Promote = Promote(objects::PromoteStandby) { id, age }
         Fail = Fail(objects::FailFailover) { id, error }

@@ -5,6 +5,8 @@
 //! last, the database must outlast the loss of the managers, and then that of its host.
 
 mod faults;
+#[cfg(test)]
+mod in_step;
 mod operator;
 #[cfg(test)]
 mod reboots;

@@ -93,7 +93,7 @@ fn failover(claim: &VolumeClaim) -> Option<&VolumeFailover> {
 /// The warning about a former primary that no lease stops.
 fn unfenced(claim: &VolumeClaim, failover: &VolumeFailover) -> Option<String> {
     let from = &failover.from;
-    (!claim.standbys.as_ref()?.automatic).then(|| {
+    (!claim.standbys.as_ref()?.automatic && failover.age != Some(0)).then(|| {
         format!("Warning: if {from} still runs the service, it accepts writes until it learns of this failover")
     })
 }
@@ -114,12 +114,16 @@ fn age(nanos: i64) -> String {
     format_duration(nanos.saturating_add(AGE_STEP - 1) / AGE_STEP * AGE_STEP)
 }
 
-fn member(it: &StandbyMember) -> String {
-    let copy = it.age.map_or("no copy yet".into(), age);
+fn member(it: &StandbyMember, is_sync: bool) -> String {
+    let copy = match it.in_step {
+        true => "in step".into(),
+        false => it.age.map_or("no copy yet".into(), age),
+    };
     let trouble = match () {
         () if !it.reachable => " (unreachable)",
         () if it.overdue => " (overdue)",
         () if !it.error.is_empty() => " (failing)",
+        () if is_sync && !it.in_step => " (catching up)",
         () => "",
     };
     format!("{copy} on {}{trouble}", it.host)
@@ -129,7 +133,11 @@ fn member(it: &StandbyMember) -> String {
 pub(super) fn summary(claim: &VolumeClaim) -> String {
     let mut parts = Vec::new();
     if let Some(it) = &claim.standbys {
-        parts.extend(it.members.iter().map(member));
+        parts.extend(
+            it.members
+                .iter()
+                .map(|one| member(one, !it.sync.is_empty())),
+        );
         let missing = (it.copies as usize).saturating_sub(it.members.len());
         parts.extend((missing > 0).then(|| format!("{missing} missing")));
     }

@@ -99,6 +99,9 @@ pub struct VolumeMount {
     pub anonymous: bool,
     /// Do not populate an empty volume with the image's files at the target.
     pub no_copy: bool,
+    /// Use the volume's server, because it is to get synchronous standbys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub served: bool,
     /// The labels to use if the volume is created.
     pub labels: BTreeMap<String, String>,
     /// The driver to use if the volume is created; `local` when empty.

@@ -248,6 +248,16 @@ impl PreparedSnapshot {
     /// Returns the snapshot's point in time.
     async fn last_pass(&mut self, thaws_at: Option<Instant>) -> Result<u64, FilesError> {
         self.copiers.iter_mut().for_each(|it| it.set_thaw(thaws_at));
+        for mount in self
+            .volumes
+            .iter()
+            .filter_map(|it| self.engine.served_at(it))
+        {
+            // The directory lacks what was written through mappings.
+            let flush =
+                move || Ok(rustix::fs::syncfs(File::open(mount)?).map_err(io::Error::from)?);
+            isolation::blocking::<_, FilesError>(flush).await?;
+        }
         self.still_at = sandbox::boot_time();
         let at = clock::now();
         self.on_thread(copier::last_pass).await.map(|()| at)

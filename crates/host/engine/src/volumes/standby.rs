@@ -16,7 +16,7 @@
 //! made only for a promotion, so no round acts on a path that the peer chose.
 //!
 //! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
-//! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]).
+//! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]). A synchronous copy is [`streamed`].
 
 mod check;
 mod incoming;
@@ -29,6 +29,7 @@ mod record;
 mod seed;
 mod source;
 mod staging;
+mod streamed;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -90,6 +91,7 @@ pub(super) struct Standbys {
     incoming: Mutex<BTreeMap<String, Weak<Transfer>>>,
     /// When the rate allows the next step of reading a copy back.
     reads_from: Mutex<Instant>,
+    streams: Mutex<streamed::Streams>,
 }
 
 fn is_id(id: &str) -> bool {
@@ -121,6 +123,7 @@ impl Standbys {
             locks: Mutex::default(),
             incoming: Mutex::default(),
             reads_from: Mutex::new(Instant::now()),
+            streams: Mutex::default(),
         };
         for (id, directory) in standbys.all().unwrap_or_default() {
             if let Err(error) = standbys.tidy_installed(&directory) {
@@ -175,6 +178,7 @@ impl Standbys {
     }
 
     fn discard(&self, directory: &Path) -> io::Result<()> {
+        self.end_streams(directory)?;
         if !directory.try_exists()? {
             return Ok(());
         }

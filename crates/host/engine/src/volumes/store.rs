@@ -4,10 +4,12 @@ mod last_round;
 mod moves;
 mod reinstate;
 mod replace;
+mod served;
 mod vacate;
 
 pub(super) use last_round::LastRound;
 pub(super) use moves::Leaving;
+pub(crate) use served::Servers;
 
 use super::standby::Standbys;
 use super::{
@@ -87,6 +89,7 @@ pub(crate) struct Store {
     events: broadcast::Sender<VolumeEvent>,
     changes: watch::Sender<()>,
     pub(super) standbys: Standbys,
+    servers: Servers,
 }
 
 /// A volume that a container got; see [`Store::claim`].
@@ -99,6 +102,7 @@ impl Store {
         paths: &Paths,
         users: BTreeMap<String, BTreeSet<String>>,
         containers: &Loaded,
+        servers: Servers,
     ) -> io::Result<Store> {
         let store = Store {
             paths: paths.clone(),
@@ -106,6 +110,7 @@ impl Store {
             events: broadcast::Sender::new(QUEUE),
             changes: watch::Sender::default(),
             standbys: Standbys::open(paths),
+            servers,
         };
         subpath::clear(&paths.mounts())?;
         paths.discard_import(None);
@@ -379,6 +384,13 @@ impl Store {
         let _busy = lock(&claim.0.busy);
         self.check_not_leaving(&volume.name)?;
         device::mount(volume)?;
+        let mountpoint = self
+            .content(&claim.0, false)
+            .map_err(io_error(&volume.mountpoint))?;
+        let volume = &Volume {
+            mountpoint,
+            ..volume.clone()
+        };
         let in_use = claim.0.is_in_use();
         let filled = match part {
             "" => self.fill_once(volume, in_use, lower, target),
@@ -412,10 +424,11 @@ impl Store {
                 begin,
             )
         };
-        if in_use || !volume.options.is_empty() || rooted::is_mount_point(&volume.mountpoint)? {
+        let directory = self.paths.volumes().join(&volume.name);
+        if in_use || !volume.options.is_empty() || rooted::is_mount_point(&directory.join("_data"))?
+        {
             return copy(&|| Ok(()));
         }
-        let directory = self.paths.volumes().join(&volume.name);
         let mark = directory.join(FILLING);
         if mark.exists() {
             clear(&volume.mountpoint)?;
@@ -460,6 +473,9 @@ impl Store {
         // From now on its content is the container's.
         let directory = self.paths.volumes().join(&mount.name);
         end_filling(&directory).map_err(io_error(&directory))?;
+        let content = self
+            .content(&entry, mount.served)
+            .map_err(io_error(&directory))?;
         last_round::forget(&directory);
         lock(&entry.mounted_for).insert(container.into());
         drop(busy);
@@ -468,16 +484,16 @@ impl Store {
             ..event(&mount.name, "mount", Some(container))
         });
         if mount.subpath.is_empty() {
-            return Ok(entry.volume.mountpoint.clone());
+            return Ok(content);
         }
         let at = self.paths.mounts().join(format!("{container}.{number}"));
-        subpath::mount("volume", &entry.volume.mountpoint, &mount.subpath, &at).map_err(
-            |source| VolumeError::Subpath {
+        subpath::mount("volume", &content, &mount.subpath, &at).map_err(|source| {
+            VolumeError::Subpath {
                 name: mount.name.clone(),
                 subpath: mount.subpath.clone(),
                 source,
-            },
-        )?;
+            }
+        })?;
         Ok(at)
     }
 

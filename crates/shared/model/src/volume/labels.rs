@@ -77,6 +77,11 @@ impl VolumeLabels {
         self.has_backup || self.has_snapshot || self.has_before || self.has_verify
     }
 
+    /// Whether they ask for synchronous standbys.
+    pub fn is_sync(&self) -> bool {
+        matches!(self.standbys, Ok(Some(policy)) if policy.is_sync)
+    }
+
     /// Why one of them is invalid, if one is.
     pub fn error(&self) -> Option<&String> {
         self.backups.as_ref().err().or(self.standbys.as_ref().err())

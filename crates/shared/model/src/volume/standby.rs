@@ -10,10 +10,12 @@
 //! A host that shuts down stops its writers and sends a *last round*, so its failover loses nothing. Without that round,
 //! an automatic failover waits for the host for [`SHUTDOWN_WAIT`].
 
+mod in_step;
 pub mod lease;
 mod orders;
 mod policy;
 
+pub use in_step::{InStep, SILENCE, SYNC_REPORTS, Serve, Served};
 pub use orders::{
     CopyReport, Fault, Job, Orders, Peer, Primary, Report, Snapshot, Standby, Volume,
 };
@@ -37,7 +39,7 @@ pub struct Standbys {
     pub volumes: Vec<String>,
     /// What the labels ask for.
     pub policy: Policy,
-    /// Changes with the primary and with [`Policy::is_automatic`]. The primary stores it in each snapshot, which so
+    /// Changes with the primary and, for rounds, with [`Policy::is_automatic`]. The primary stores it in each snapshot, which so
     /// shows what the primary knew. A restore changes it too.
     pub term: String,
     /// The standbys.
@@ -46,6 +48,8 @@ pub struct Standbys {
     pub dropped: Vec<Member>,
     /// The current or last failover.
     pub failover: Option<Failover>,
+    /// Unlike the rest, this differs between a group's claims. Read it with [`Standbys::list`].
+    pub in_step: Option<InStep>,
 }
 
 /// A node that keeps a standby copy.
@@ -72,7 +76,7 @@ pub struct Failover {
     pub is_forced: bool,
     /// When it began or ended.
     pub since: Timestamp,
-    /// The age of the copy when it was promoted; absent unless it was. Zero if it had a last round, and so all writes.
+    /// The age of the copy when it was promoted; absent unless it was. Zero if it had a last round or was in step.
     pub age: Option<Duration>,
     /// Why it has failed, if it has.
     pub error: String,
@@ -125,7 +129,7 @@ impl Claim {
 /// A change of standbys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandbyChange {
-    /// Replaces all but the last failover. Refused during a move or a failover.
+    /// Replaces all but the last failover and the standbys in step. Refused during a move or a failover.
     Set {
         /// The claim's volume.
         volume: String,
@@ -133,6 +137,13 @@ pub enum StandbyChange {
         mark: Mark,
         /// The new state.
         standbys: Box<Standbys>,
+    },
+    /// Replaces exactly this version of the standbys in step. Refused during a failover.
+    List {
+        /// The claim's volume.
+        volume: String,
+        /// Its server's request.
+        request: InStep,
     },
     /// Begins a failover.
     Begin {
@@ -185,6 +196,8 @@ pub struct CopyStatus {
     pub bytes: u64,
     /// Whether it needs attention: its snapshot is too old, its first round has failed, or its node is silent.
     pub is_overdue: bool,
+    /// Whether it is reachable, and can be promoted with all commits. Its age is then zero.
+    pub is_in_step: bool,
     /// Why its last round has failed, if it has.
     pub error: String,
 }

@@ -78,7 +78,10 @@ fn outdated_copy(facts: &Facts, claim: &Claim) -> Option<String> {
     state.members.iter().find_map(|member| {
         let copy =
             status.and_then(|status| status.copies.iter().find(|copy| copy.member == *member));
-        let is_young = |age| age <= state.policy.every + ROUND_SLACK;
+        let is_young = |age: std::time::Duration| match state.policy.is_sync {
+            true => age.is_zero(),
+            false => age <= state.policy.every + ROUND_SLACK,
+        };
         let is_current = |copy: &CopyStatus| {
             copy.is_reachable && !copy.is_overdue && copy.age.is_some_and(is_young)
         };

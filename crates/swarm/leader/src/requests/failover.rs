@@ -2,7 +2,7 @@
 
 use super::moves::{known_claim, refuse_if};
 use super::{Planned, RequestContext, precondition};
-use crate::volumes::standbys::{misfit, unsuited};
+use crate::volumes::standbys::{is_listed, misfit, unsuited};
 use model::control::Written;
 use model::volume::standby::{STANDBY_LABEL, StandbyChange};
 use model::{Change, Intent, MoveId, NodeId, NodeState};
@@ -49,7 +49,7 @@ pub(super) fn begin(
             "{from} is not down, and may recover with all writes: --force gives up those since the copy on {to}{risk}"
         ));
     }
-    if !force && !state.needs_lease() {
+    if !force && !state.needs_lease() && !is_listed(view, state, member) {
         return precondition(format!(
             "{from} may only be cut off, and still be writing to volume {volume}: make sure that it is off, and use --force"
         ));

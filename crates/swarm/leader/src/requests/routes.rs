@@ -21,6 +21,14 @@ pub(super) fn resolve(
     if routes != spec.routes {
         Arc::make_mut(&mut spec).routes = routes;
     }
+    // A container gets or leaves its volumes' servers only at its start.
+    let is_sync = |spec: &ServiceSpec| spec.labels.volumes().is_sync();
+    if let Some(old) = old.filter(|old| is_sync(&old.spec) != is_sync(&spec))
+        && old.spec.task.force_update == spec.task.force_update
+    {
+        Arc::make_mut(&mut Arc::make_mut(&mut spec).task).force_update =
+            old.spec.task.force_update.wrapping_add(1);
+    }
     // Tasks that are not on the ingress network are replaced anyway.
     let is_on_ingress = |old: &&Service| {
         let mut tasks = context.view.tasks_of_service(&old.id);

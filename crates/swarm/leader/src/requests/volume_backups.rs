@@ -19,6 +19,9 @@ pub(super) fn check_labels(
     validate::backup_labels(spec, stored)?;
     let mut ours = spec.labels.iter().filter(|(key, _)| is_volume_label(key));
     match ours.any(|(key, value)| stored.iter().all(|it| it.labels.get(key) != Some(value))) {
+        true if spec.labels.volumes().is_sync() => {
+            ensure_managers_have(view, Feature::SyncStandbys)
+        }
         true if spec
             .labels
             .volumes()

@@ -1,6 +1,7 @@
 //! Standbys and failovers, with the leader's other loops. The simulator tests the leases.
 
 mod disposal;
+mod in_step;
 mod labels;
 mod outages;
 mod reboots;
@@ -51,6 +52,7 @@ fn copy(id: &StandbyId) -> CopyReport {
         since_grant: SECOND * 600,
         error: String::new(),
         is_blocked: false,
+        silence: Duration::ZERO,
     }
 }
 

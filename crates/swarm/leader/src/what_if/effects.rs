@@ -119,11 +119,9 @@ impl Loss<'_> {
                 .claim(name)
                 .is_some_and(|claim| self.loses_lease(claim))
         };
-        !self.has_quorum
-            && task
-                .local_volumes()
-                .iter()
-                .any(|volume| volume.writable && loses_lease(&volume.name))
+        task.local_volumes()
+            .iter()
+            .any(|volume| volume.writable && loses_lease(&volume.name))
     }
 
     fn of_tasks(&self, service: &Service) -> Vec<Effect> {
@@ -132,7 +130,7 @@ impl Loss<'_> {
             |task: &&Task| task.placed_on() == Some(&self.node.id) || self.is_frozen(task);
         let (lost, left): (Vec<_>, Vec<_>) = serving(self.before.view, service).partition(is_lost);
         let Some(first) = lost.first() else {
-            return all;
+            return Vec::from_iter(left.iter().find_map(|task| self.pause_of(task)));
         };
         let then =
             Vec::from_iter(serving(&self.after, service).filter(|task| !self.is_frozen(task)));
@@ -222,6 +220,13 @@ impl Loss<'_> {
     /// Returns the remedy too.
     fn why_not_replaced(&self, service: &Service, task: &Task) -> (String, String) {
         let name = &service.spec.name;
+        if self.has_quorum && self.is_frozen(task) {
+            let remedy = format!("give service {name} copies=2, or remove alone=wait");
+            return (
+                "its writes wait until a new standby is in step".into(),
+                remedy,
+            );
+        }
         let on_host = |volume: &String| {
             self.after
                 .claim(volume)

@@ -5,7 +5,7 @@ use super::standbys::Hosts;
 use crate::plan::Simulation;
 use crate::{addresses, liveness};
 use model::volume::standby::lease::{EXPIRY, RENEWAL};
-use model::volume::standby::{FAILOVER_READING, SHUTDOWN_WAIT, Status};
+use model::volume::standby::{FAILOVER_READING, SHUTDOWN_WAIT, SILENCE, SYNC_REPORTS, Status};
 use model::{Change, Node};
 use std::time::Duration;
 use store::Store;
@@ -95,7 +95,12 @@ pub(super) fn simulate<'a>(before: &'a Swarm<'a>, node: &'a Node) -> Option<Loss
             }
             // Time changes the decision only at the end of these waits. The standby then checks its copy, and reports.
             let expiry = facts.now + detection.max(election + EXPIRY) + RENEWAL + FAILOVER_READING;
-            for at in [expiry, expiry + SHUTDOWN_WAIT] {
+            let is_sync = view.claims().any(|claim| {
+                claim.node == node.id && claim.standbys.iter().any(|it| it.policy.is_sync)
+            });
+            let in_step =
+                is_sync.then(|| facts.now + detection.max(election + SILENCE) + SYNC_REPORTS);
+            for at in in_step.into_iter().chain([expiry, expiry + SHUTDOWN_WAIT]) {
                 world.run_until(at)?;
                 standbys.extend(hosts.settle(&mut world));
             }

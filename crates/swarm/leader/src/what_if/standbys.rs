@@ -2,7 +2,9 @@
 
 use crate::plan::Simulation;
 use crate::volumes::standbys::Coordinator;
-use model::volume::standby::{CopyReport, Member, Report, Snapshot, Standbys, Status};
+use model::volume::standby::{
+    CopyReport, InStep, Member, Report, Served, Snapshot, Standbys, Status,
+};
 use model::{NodeId, NodeState, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -53,9 +55,11 @@ impl Hosts<'_> {
                 since_grant: Duration::ZERO,
                 error: String::new(),
                 is_blocked: false,
+                silence: Duration::ZERO,
             },
         };
         copy.since_grant += passed;
+        copy.silence += passed;
         copy.snapshot
             .iter_mut()
             .for_each(|snapshot| snapshot.age += passed);
@@ -79,6 +83,20 @@ impl Hosts<'_> {
                 .or_default()
                 .intact
                 .push(state.term.clone());
+            if self.heard.is_none()
+                && state.policy.is_sync
+                && !state.members.iter().all(|it| state.lists(it))
+            {
+                let standbys = state.members.iter().map(|it| it.id.clone()).collect();
+                let served = Served {
+                    volume: claim.volume.clone(),
+                    request: Some(InStep {
+                        standbys,
+                        ..state.list()
+                    }),
+                };
+                reports.entry(&claim.node).or_default().served.push(served);
+            }
             for member in &state.members {
                 reports
                     .entry(&member.node)

@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The allowance for a round, during which a standby still has its previous snapshot.
 const ROUND: Duration = Duration::from_secs(2);
+/// The allowance for a server's wait for a silent standby, an election, and the commit of its removal.
+const STANDBY_PAUSE: Duration = Duration::from_secs(5);
 
 impl Loss<'_> {
     pub(super) fn of_volumes(&self) -> Vec<Effect> {
@@ -117,6 +119,32 @@ impl Loss<'_> {
         }
     }
 
+    /// The wait of a task's commits for a standby on the lost host.
+    pub(super) fn pause_of(&self, task: &model::Task) -> Option<Effect> {
+        let is_awaited = |claim: &Claim| {
+            claim
+                .standbys
+                .as_ref()
+                .zip(claim.standby_on(&self.node.id))
+                .is_some_and(|(state, it)| state.lists(it))
+        };
+        let mut written = task.local_volumes().into_iter().filter(|it| it.writable);
+        let volume = written.find(|it| {
+            self.before
+                .view
+                .claim(&it.name)
+                .is_some_and(|it| is_awaited(it))
+        })?;
+        let reason = format!("its commits wait for the standby of volume {}", volume.name);
+        Some(Effect::new(
+            EffectKind::Service,
+            &task.service_name,
+            Some(STANDBY_PAUSE),
+            reason,
+            "",
+        ))
+    }
+
     fn obstacle(&self, volume: &String) -> String {
         let statuses = self
             .standbys
@@ -131,7 +159,14 @@ impl Loss<'_> {
 
     /// The time whose writes a standby may lack, if it has a copy.
     fn lag(&self, state: &Standbys, member: &Member) -> Option<Duration> {
-        let usual = state.policy.every + ROUND;
+        let is_listed = crate::volumes::standbys::is_listed(self.before.view, state, member)
+            && !(state.policy.each_write
+                && self.before.facts.standbys.unconfirmed.contains(&member.id));
+        let usual = if is_listed {
+            Duration::ZERO
+        } else {
+            state.policy.every + ROUND
+        };
         if self.before.is_ideal {
             return Some(usual);
         }
@@ -142,7 +177,8 @@ impl Loss<'_> {
             .copies
             .iter()
             .find(|copy| copy.id == member.id)?;
-        Some(usual.max(report.snapshot.as_ref()?.age))
+        let age = report.snapshot.as_ref()?.age;
+        Some(if is_listed { usual } else { usual.max(age) })
     }
 
     /// The same for the last backup, unless there is reason to doubt it.
@@ -159,18 +195,20 @@ impl Loss<'_> {
         Some(now.since(saved.at)).max(backups.policy.every)
     }
 
-    /// Whether the writers of a volume freeze, because neither a leader nor all its standbys renew their lease.
+    /// Whether the writers of a volume freeze, because neither a leader nor all its standbys renew their lease, or wait
+    /// for a synchronous standby.
     pub(super) fn loses_lease(&self, claim: &Claim) -> bool {
         let is_down = |member: &Member| {
             self.after
                 .node(&member.node)
                 .is_none_or(|node| node.status.state == NodeState::Down)
         };
-        !self.has_quorum
-            && claim
-                .standbys
-                .iter()
-                .any(|state| state.needs_lease() && state.members.iter().any(is_down))
+        claim.standbys.iter().any(|state| {
+            let needs_leader =
+                (state.needs_lease() || state.policy.is_sync) && state.members.iter().any(is_down);
+            (needs_leader && !self.has_quorum)
+                || (state.policy.needs_standby && state.members.iter().all(is_down))
+        })
     }
 }
 

@@ -131,7 +131,10 @@ impl LocalControl {
         let answer = self.take_part(node, part)?.answer;
         if let Part::Standbys(report) = part
             && (!report.complete.is_empty()
-                || report.copies.iter().any(|it| it.reserved_for.is_some()))
+                || report.served.iter().any(|it| it.request.is_some())
+                || report.copies.iter().any(|it| {
+                    it.reserved_for.is_some() || it.silence >= model::volume::standby::SILENCE
+                }))
         {
             self.volumes.standbys_changed.notify_one();
         }

@@ -1,5 +1,6 @@
 //! Keeps one standby copy: fetches its rounds, reads it back, and reserves it for a move or a failover.
 
+use super::streams::Streams;
 use super::{StandbyState, plain};
 use crate::moves::{CONNECT_LIMIT, Moves, Resumption, copied, relay, unreachable, with_engine};
 use engine::{Engine, ReadBack, StandbyCopy, Transfer, boot_time};
@@ -29,6 +30,7 @@ const CHECK_IMAGES: Duration = Duration::from_secs(300);
 pub(super) struct Keeping {
     order: watch::Sender<Standby>,
     error: watch::Receiver<String>,
+    streams: Arc<Streams>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -60,8 +62,11 @@ impl Keeping {
             error: failed,
             damaged: Notify::new(),
         };
+        let streams = Streams::new();
+        let followed = Arc::clone(&streams);
         let task = isolation::plain::spawn(async move {
             tokio::join!(
+                followed.follow(&keeper.moves, keeper.order.clone()),
                 keeper.keep_working(),
                 keeper.keep_images(),
                 keeper.keep_reading()
@@ -70,6 +75,7 @@ impl Keeping {
         Keeping {
             order,
             error,
+            streams,
             _task: AbortOnDropHandle::new(task),
         }
     }
@@ -79,7 +85,18 @@ impl Keeping {
     }
 
     pub(super) fn error(&self) -> String {
-        self.error.borrow().clone()
+        self.streams
+            .error()
+            .unwrap_or_else(|| self.error.borrow().clone())
+    }
+
+    /// See [`model::volume::standby::CopyReport::silence`].
+    pub(super) fn silence(&self) -> Duration {
+        if self.order.borrow().is_sync {
+            self.streams.silence()
+        } else {
+            Duration::ZERO
+        }
     }
 }
 
@@ -133,7 +150,7 @@ impl Keeper {
 
     /// A new order interrupts rounds and waits, but no change of the reservation: its thread could undo a later one.
     async fn keep_working(&self) {
-        let (mut retry, mut is_seeded) = (FIRST_RETRY, false);
+        let (mut retry, mut is_seeded) = (FIRST_RETRY, self.order.borrow().is_sync);
         while self.order.has_changed().is_ok() {
             let (order, began) = (self.order.borrow().clone(), boot_time());
             if !is_seeded && order.job == Job::Follow {
@@ -170,10 +187,10 @@ impl Keeper {
                 let (last_rounds, copy) = (&self.state.last_rounds, &order.primary.copy);
                 let pause = last_rounds.pause(copy, began, retry);
                 retry = match self.while_ordered(&order, pause).await {
-                    Some(()) => (retry * 2)
+                    Some(()) if !order.is_sync => (retry * 2)
                         .min(order.every)
                         .clamp(FIRST_RETRY, LONGEST_RETRY),
-                    None => FIRST_RETRY,
+                    _ => FIRST_RETRY,
                 };
             }
         }
@@ -313,7 +330,9 @@ impl Keeper {
                     .prefetch(&order.images)
                     .await
                     .map_err(io::Error::other)?;
-                self.check(order, id).await?;
+                if !order.is_sync {
+                    self.check(order, id).await?;
+                }
             }
             let _canceling = Canceling(Arc::clone(transfer));
             // A first round that is refused has an alternative.
@@ -366,6 +385,7 @@ impl Keeper {
             copy: order.primary.copy.to_string(),
             move_id: moving.map(|it| it.0.to_string()),
             is_last: moving.is_some_and(|it| it.1 == Pass::Last),
+            stream_of: None,
         };
         let (id, volumes, shared) = (
             request.copy.clone(),
@@ -376,7 +396,11 @@ impl Keeper {
         let connection = opened
             .map_err(|why| unreachable(format!("cannot get a snapshot from the primary: {why}")))?;
         let (socket, mut relay) = relay(connection)?;
-        let receive = move |engine: &Engine| engine.receive_round(&id, &volumes, socket, shared);
+        let is_sync = order.is_sync;
+        let receive = move |engine: &Engine| match is_sync {
+            true => engine.receive_streamed_round(&id, &socket, &shared),
+            false => engine.receive_round(&id, &volumes, socket, shared),
+        };
         match moving.zip(order.volumes.first()) {
             Some(((id, pass), first)) => {
                 self.moves

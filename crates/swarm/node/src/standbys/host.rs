@@ -239,6 +239,18 @@ impl StandbyState {
             check_volumes(engine, &group).map(|()| group)
         })
         .await?;
+        let names = Vec::from_iter(group.volumes.iter().map(|it| it.name.clone()));
+        if let Some(name) = request.stream_of {
+            if !names.contains(&name) {
+                return Err(unordered());
+            }
+            let stream = with_engine(&self.engine, move |engine| {
+                engine.open_stream(&name, id.as_str())
+            })
+            .await?;
+            stream.set_nonblocking(true)?;
+            return UnixStream::from_std(stream);
+        }
         // The term in a snapshot tells the leader that the writers stop without a lease.
         let has_stopped = self.last_rounds.has_stopped(&group);
         if group.needs_lease && !self.is_fenced(&group, has_stopped).await? {
@@ -254,7 +266,8 @@ impl StandbyState {
             },
             term: group.term.clone(),
             is_last: request.is_last,
-            has_stopped,
+            // Another standby in step could be promoted without this round, so the retired copy must stay.
+            has_stopped: has_stopped && !(group.is_sync && group.standbys.len() > 1),
         };
         let (socket, relayed) = socket_pair()?;
         let mut sources = isolation::lock(&self.sources);
@@ -262,12 +275,19 @@ impl StandbyState {
             return Err(unordered());
         }
         let source = sources.entry(group.term).or_insert_with(|| Source {
-            snapshots: self
-                .engine
-                .standby_source(group.volumes.into_iter().map(|it| it.name).collect()),
+            snapshots: self.engine.standby_source(names.clone()),
             rounds: BTreeMap::new(),
         });
-        let (serving, node) = (source.snapshots.serve(socket, options), node.clone());
+        let (engine, node) = (self.engine.clone(), node.clone());
+        let serving = match group.is_sync {
+            false => source.snapshots.serve(socket, options),
+            true => Box::pin(async move {
+                with_engine(&engine, move |it| {
+                    it.serve_streamed_round(&request.copy, &names, &socket, &options)
+                })
+                .await
+            }),
+        };
         let (last_rounds, copy) = (Arc::clone(&self.last_rounds), id.clone());
         let note = move |progress| {
             if has_stopped {

@@ -66,6 +66,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (path, node) = (directory.path().join(NAME), NodeId::from("n1"));
         let standby = Standby {
+            is_sync: false,
             primary: Peer {
                 copy: "c1".into(),
                 node: "n2".into(),

@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::guard::ensure;
-use model::volume::standby::{Failover, StandbyChange};
+use model::volume::standby::{Failover, InStep, StandbyChange};
 use model::{Claim, Intent, MoveId, NodeState, Refusal, StandbyId};
 use std::time::Duration;
 
@@ -23,8 +23,29 @@ impl Run<'_> {
                 let (mut claim, mut new) = (self.known_claim(volume)?, standbys.clone());
                 ensure(claim.mark == *mark, "the volume has another claim by now")?;
                 ensure_idle(&claim)?;
-                new.failover = claim.standbys.and_then(|it| it.failover);
+                (new.failover, new.in_step) = claim
+                    .standbys
+                    .map(|it| (it.failover, it.in_step))
+                    .unwrap_or_default();
                 claim.standbys = Some(new);
+                self.put(claim);
+                Ok(())
+            }
+            StandbyChange::List { volume, request } => {
+                let mut claim = self.known_claim(volume)?;
+                ensure(
+                    claim.failing_over().is_none(),
+                    "a standby is being promoted",
+                )?;
+                let state = claim.standbys.get_or_insert_default();
+                ensure(
+                    state.takes(request),
+                    "the standbys have changed since the request",
+                )?;
+                state.in_step = Some(InStep {
+                    version: request.version + 1,
+                    ..request.clone()
+                });
                 self.put(claim);
                 Ok(())
             }

@@ -63,6 +63,7 @@ fn evidence(feature: Feature) -> &'static str {
         Readiness => "Route.ready ",
         RouteOptions => "Route.forward_auth ",
         Releases => "StackRevision.source ",
+        SyncStandbys => "Standbys.in_step ",
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",

@@ -50,6 +50,9 @@ pub(super) fn build_in_steps(
     if record.snapshot.is_none() {
         return Err(incomplete());
     }
+    if record.is_streamed {
+        return super::streamed::check_trees(directory, record).map(|()| Default::default());
+    }
     let (contents, damage) = check::copy(directory, record, Depth::Unknown, step)?;
     if let Some(damage) = damage.filter(|_| !salvages || contents.listing.is_empty()) {
         return Err(io::Error::other(format!(
@@ -209,7 +212,10 @@ impl Engine {
                     check_whole(directory, &record)?;
                     record.write(directory)?;
                 }
-                reading.map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
+                self.0.volumes.standbys.end_streams(directory)?;
+                reading
+                    .filter(|_| !record.is_streamed)
+                    .map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
                 build(directory, &record, false)?;
             }
             for name in remaining(directory, &record)? {
@@ -238,7 +244,10 @@ impl Engine {
             check_whole(directory, &record)?;
             record.reserved_for = None;
             record.write(directory)?;
-            remove(&directory.join(TREES))
+            match record.is_streamed {
+                true => Ok(()),
+                false => remove(&directory.join(TREES)),
+            }
         })
     }
 
@@ -286,6 +295,7 @@ impl Engine {
             else {
                 return store.standbys.discard(directory);
             };
+            store.standbys.end_streams(directory)?;
             if record.reserved_for.replace(RETIRING.into()).is_none() {
                 build(directory, &record, true)?;
             }

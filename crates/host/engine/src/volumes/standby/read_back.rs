@@ -97,8 +97,9 @@ impl ReadBack {
             .ended_at
             .as_ref()
             .is_none_or(|it| now.since(it) >= INTERVAL);
-        let is_readable =
-            |it: &Record| is_due && it.snapshot.is_some() && it.reserved_for.is_none();
+        let is_readable = |it: &Record| {
+            is_due && !it.is_streamed && it.snapshot.is_some() && it.reserved_for.is_none()
+        };
         let Some(Record { round, .. }) = Record::read(directory)?.filter(is_readable) else {
             self.listing = None;
             return Ok(None);

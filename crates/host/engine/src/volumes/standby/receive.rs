@@ -198,6 +198,7 @@ impl Round<'_> {
                 round: record.round + 1,
                 snapshot,
                 reserved_for: None,
+                is_streamed: false,
             },
             listing,
         ))

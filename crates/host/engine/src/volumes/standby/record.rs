@@ -12,6 +12,8 @@ use std::time::Duration;
 
 /// The format version of a copy's directory. A copy with another version is left untouched.
 const FORMAT: u32 = 1;
+/// That of a synchronous copy.
+const STREAMED_FORMAT: u32 = 2;
 const RECORD: &str = "standby.json";
 pub(super) const FILES: &str = "files";
 pub(super) const TREES: &str = "trees";
@@ -35,6 +37,9 @@ pub(super) struct Record {
     pub(super) snapshot: Option<Committed>,
     /// While this is set, each volume is either complete in [`TREES`] or installed.
     pub(super) reserved_for: Option<String>,
+    /// Whether it is [`super::streamed`], and always has its [`TREES`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_streamed: bool,
 }
 
 /// What is copied of a volume's record. Options would let the sender mount any path of this host.
@@ -127,7 +132,8 @@ impl Record {
         let parse = |text: String| {
             let row: Row = serde_json::from_str(&text).ok()?;
             let text = row.standby.get();
-            let is_valid = row.format == FORMAT && row.sum == crc32c::crc32c(text.as_bytes());
+            let is_valid = matches!(row.format, FORMAT | STREAMED_FORMAT)
+                && row.sum == crc32c::crc32c(text.as_bytes());
             serde_json::from_str(text).ok().filter(|_| is_valid)
         };
         let text = disk::read_if_exists(&path)?;
@@ -141,6 +147,10 @@ impl Record {
         let error = match Record::read(directory) {
             Ok(None) if directory.join(FILES).try_exists()? => None,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error),
+            // A round would delete its trees.
+            Ok(Some(record)) if record.is_streamed => {
+                return Err(io::Error::other("the standby copy is synchronous"));
+            }
             read => return read,
         };
         if let Some(error) = error {
@@ -167,7 +177,11 @@ impl Record {
         let standby = serde_json::value::to_raw_value(self)?;
         let sum = crc32c::crc32c(standby.get().as_bytes());
         let row = serde_json::to_vec(&Row {
-            format: FORMAT,
+            format: if self.is_streamed {
+                STREAMED_FORMAT
+            } else {
+                FORMAT
+            },
             sum,
             standby,
         })?;

@@ -44,7 +44,7 @@ fn serve(socket: &UnixStream, volumes: &[String], indexes: &[Index]) -> io::Resu
 
 impl Engine {
     /// The files of the copy that last was the volume here. The order to retire it may be on its way.
-    fn former_volume(&self, name: &str) -> Option<File> {
+    pub(super) fn former_volume(&self, name: &str) -> Option<File> {
         if matches!(self.volume_mark(name), Ok(VolumeMark::Marked(_)))
             && let Ok(root) = File::open(self.0.volumes.directory(name).ok()?.join("_data"))
         {

@@ -47,7 +47,7 @@ pub struct RoundOptions {
 }
 
 impl RoundOptions {
-    fn is_down(&self) -> bool {
+    pub(super) fn is_down(&self) -> bool {
         self.is_last || self.has_stopped
     }
 }
@@ -82,6 +82,15 @@ fn ended() -> io::Error {
 }
 
 impl Engine {
+    pub(super) fn describe(&self, volume: &crate::Volume) -> io::Result<Description> {
+        let copy = self.as_copy(volume)?;
+        Ok(Description {
+            labels: volume.labels.clone(),
+            created_at: volume.created_at,
+            marks: copy.iter().flat_map(|it| it.marks().cloned()).collect(),
+        })
+    }
+
     /// A source of rounds of these volumes. It does nothing until the first one.
     pub fn standby_source(&self, mut volumes: Vec<String>) -> StandbySource {
         volumes.sort_unstable();
@@ -159,17 +168,10 @@ impl Shared {
             oldest = boot_time();
         }
         let version = self.await_version(options, oldest, Arc::downgrade(socket), out)?;
-        let volumes = version.volumes.iter().map(|(it, _)| {
-            let (labels, created_at) = (it.labels.clone(), it.created_at);
-            let copy = self.engine.as_copy(it)?;
-            let marks = Vec::from_iter(copy.iter().flat_map(|it| it.marks().cloned()));
-            let description = Description {
-                labels,
-                created_at,
-                marks,
-            };
-            Ok((it.name.clone(), description))
-        });
+        let volumes = version
+            .volumes
+            .iter()
+            .map(|(it, _)| Ok((it.name.clone(), self.engine.describe(it)?)));
         let indexes = &version.indexes;
         let header = Header {
             volumes: volumes.collect::<io::Result<_>>()?,

@@ -72,7 +72,7 @@ fn shortage(kind: Kind, disk: &File, bytes: u64) -> io::Result<u64> {
     Ok(bytes.saturating_add(reserve).saturating_sub(space.free))
 }
 
-fn check_room(kind: Kind, disk: &File, bytes: u64) -> io::Result<()> {
+pub(super) fn check_room(kind: Kind, disk: &File, bytes: u64) -> io::Result<()> {
     match shortage(kind, disk, bytes)? {
         0 => Ok(()),
         _ => Err(ErrorKind::StorageFull.into()),

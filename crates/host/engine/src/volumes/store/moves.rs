@@ -461,6 +461,7 @@ impl Engine {
         if self.volume_mark(retired)? == mark {
             rewrite_record(&new, &read_file(&new.join(COPY), &new)?, META)?;
             remove_if_exists(&new.join(LEAVING))?;
+            remove_if_exists(&new.join(super::served::SERVED))?;
             crate::volumes::lease::remove_marker(&new)?;
             remove_if_exists(&new.join(MARK))?;
             store.note_change();

@@ -166,11 +166,12 @@ impl Store {
 }
 
 /// Whether the standbys' copies of the former files would still count, and be promoted without an operator. Only a new mark
-/// ends them, and only copies that were sent under a lease are promoted so.
+/// ends them, and only copies that were sent under a lease or are in step are promoted so.
 fn could_be_undone(directory: &Path, how: &VolumeImport) -> io::Result<bool> {
     let old = disk::read_if_exists(&directory.join(MARK));
     let is_old = |mark: &String| matches!(&old, Ok(Some(old)) if old.trim() == mark);
-    Ok(how.mark.as_ref().is_none_or(is_old) && lease::has_marker(directory)?)
+    Ok(how.mark.as_ref().is_none_or(is_old)
+        && (lease::has_marker(directory)? || directory.join(super::served::SERVED).try_exists()?))
 }
 
 fn no_upload(index: &Index, name: &str) -> Result<(), FilesError> {

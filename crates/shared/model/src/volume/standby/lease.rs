@@ -174,6 +174,7 @@ mod tests {
     fn orders(edit: impl FnOnce(&mut Orders)) -> Orders {
         let mut orders = Orders::default();
         orders.primaries.push(Primary {
+            is_sync: false,
             term: "t1".into(),
             volumes: Vec::new(),
             standbys: vec![peer("one", "a"), peer("two", "c")],
@@ -183,6 +184,7 @@ mod tests {
             is_granted: true,
         });
         orders.standbys.push(Standby {
+            is_sync: false,
             primary: peer("kept", "b"),
             term: "t2".into(),
             volumes: Vec::new(),

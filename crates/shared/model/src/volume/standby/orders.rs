@@ -22,6 +22,8 @@ pub struct Report {
     /// Its copies whose primaries may have shut down since their snapshots: they have had no round since this daemon
     /// started, or since the primary asked for a last one.
     pub unconfirmed: Vec<StandbyId>,
+    /// Its volumes that have servers.
+    pub served: Vec<super::Served>,
 }
 
 /// Why a primary cannot use the volumes of a group.
@@ -48,6 +50,8 @@ pub struct CopyReport {
     pub error: String,
     /// Whether it cannot be promoted, because its host has a volume of the same name that cannot be retired.
     pub is_blocked: bool,
+    /// For a synchronous copy, the time since any of its streams had a sign of life.
+    pub silence: Duration,
 }
 
 /// The complete snapshot of a standby.
@@ -78,6 +82,8 @@ pub struct Orders {
     pub retire: Vec<StandbyId>,
     /// Its retired volumes that its standby copies supersede. It deletes those that are as their last round left them.
     pub superseded: Vec<String>,
+    /// Its volumes that need servers or have some.
+    pub serve: Vec<super::Serve>,
 }
 
 /// The order to serve rounds.
@@ -91,6 +97,8 @@ pub struct Primary {
     pub standbys: Vec<Peer>,
     /// As in the policy.
     pub every: Duration,
+    /// As in the policy.
+    pub is_sync: bool,
     /// As in the policy.
     pub max_pause: Duration,
     /// Whether the writers run only with a lease.
@@ -130,6 +138,8 @@ pub struct Standby {
     pub volumes: Vec<String>,
     /// As in the policy.
     pub every: Duration,
+    /// As in the policy.
+    pub is_sync: bool,
     /// What to do now.
     pub job: Job,
     /// The images to get in advance.

@@ -20,7 +20,7 @@ const DEFAULT_LOSS: Duration = Duration::from_secs(300);
 const DEFAULT_LOST_ROUNDS: u32 = 3;
 
 /// What the labels of a group's services ask for. The default has no copies.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Policy {
     /// The number of standbys.
     pub copies: u32,
@@ -32,6 +32,12 @@ pub struct Policy {
     pub max_loss: Duration,
     /// How long a snapshot may freeze the writers.
     pub max_pause: Duration,
+    /// Whether commits wait for the standbys.
+    pub is_sync: bool,
+    /// Whether all other changes do too.
+    pub each_write: bool,
+    /// Whether they also wait while no standby is in step.
+    pub needs_standby: bool,
 }
 
 impl Policy {
@@ -40,6 +46,27 @@ impl Policy {
             return Err("a standby has what a crash would leave, which mode=stop rules out: remove one of the two".into());
         }
         let mut all = options(text, "copies=1,every=1m,failover=auto,max-loss=5m")?;
+        let (is_sync, each_write) = match all.remove("sync") {
+            None => (false, false),
+            Some("commit") => (true, false),
+            Some("write") => (true, true),
+            Some(other) => {
+                return Err(format!(
+                    "sync is {other:?}: write commit or write, or leave it out"
+                ));
+            }
+        };
+        let needs_standby = match all.remove("alone") {
+            Some(_) if !is_sync => return Err("alone needs sync: add sync=commit".into()),
+            None | Some("continue") => false,
+            Some("wait") => true,
+            Some(other) => return Err(format!("alone is {other:?}: write continue or wait")),
+        };
+        if is_sync && (all.contains_key("every") || all.contains_key("max-loss")) {
+            return Err(
+                "with sync, a standby gets each change at once: remove every and max-loss".into(),
+            );
+        }
         let text = all.remove("copies").unwrap_or("1");
         let Some(copies) = text.parse().ok().filter(|it| COPIES.contains(it)) else {
             return Err(format!(
@@ -61,7 +88,7 @@ impl Policy {
         };
         if let Some(name) = all.keys().next() {
             return Err(format!(
-                "unknown option {name:?}: write copies, every, failover or max-loss"
+                "unknown option {name:?}: write copies, every, failover, max-loss, sync or alone"
             ));
         }
         if max_loss <= every {
@@ -76,6 +103,9 @@ impl Policy {
             is_automatic,
             max_loss,
             max_pause: snapshot.max_pause,
+            is_sync,
+            each_write,
+            needs_standby,
         })
     }
 
@@ -88,6 +118,9 @@ impl Policy {
             is_automatic: self.is_automatic && other.is_automatic,
             max_loss: self.max_loss.min(other.max_loss),
             max_pause: self.max_pause.min(other.max_pause),
+            is_sync: self.is_sync || other.is_sync,
+            each_write: self.each_write || other.each_write,
+            needs_standby: self.needs_standby || other.needs_standby,
         }
     }
 }
@@ -136,7 +169,7 @@ mod tests {
             ("every=60", "with the units"),
             ("failover=yes", "manual or auto"),
             ("max-loss=1m", "longer than every"),
-            ("maxloss=5m", "failover or max-loss"),
+            ("maxloss=5m", "failover, max-loss"),
         ] {
             let refusal = read(text, "mode=freeze").unwrap_err();
             assert!(refusal.contains(advice), "{refusal}");

@@ -2,9 +2,11 @@
 //!
 //! For a primary that is down or silent, none begins while the leader's own grant lasts, so a primary that is back by then
 //! loses nothing. The standby's grant and the detection of the failure run out during that wait, not after it. A primary
-//! that cannot use its volumes keeps its lease until a standby can take over. After a last round, nothing waits.
+//! that cannot use its volumes keeps its lease until a standby can take over. After a last round, or
+//! with a standby in step, nothing waits.
 
 use super::groups::{Group, Wanted};
+use super::in_step::not_in_step;
 use super::members::Round;
 use super::primary::{Condition, is_ready, shuts_down};
 use super::{Coordinator, is_down};
@@ -61,7 +63,12 @@ impl Coordinator {
                 .node(&member.node)
                 .and_then(|it| round.misfit(wanted, it));
             match misfit.map_or_else(|| self.eligible_age(round, group, member), Err) {
-                Ok(age) => ranked.push((has_failed(member), age, &member.id)),
+                Ok(age) => ranked.push((
+                    has_failed(member),
+                    age,
+                    !self.has_last_round(view, group, member, now),
+                    &member.id,
+                )),
                 Err(why) => reasons.push(why),
             }
         }
@@ -94,10 +101,17 @@ impl Coordinator {
             || match condition {
                 Condition::Up => false,
                 Condition::Broken(_) => true,
+                _ if self.has_lost_stream(view, group, now) => true,
                 // It runs on while all standbys grant it leases.
                 Condition::Silent => members().any(has_expired),
                 Condition::Down => self.since_grant(group, now) >= EXPIRY,
             }
+    }
+
+    /// Whether the member has all commits, and the primary can answer no more without it.
+    fn has_all(&self, view: &Store, group: &Group<'_>, member: &Member, now: Duration) -> bool {
+        self.is_in_step(view, group.state, member, now)
+            || self.has_last_round(view, group, member, now)
     }
 
     fn since_grant(&self, group: &Group<'_>, now: Duration) -> Duration {
@@ -157,8 +171,11 @@ impl Coordinator {
         if !group.state.is_fenced_by(&snapshot) {
             return Err(unfenced(group, member));
         }
-        if self.has_last_round(round.view, group, member, round.now) {
+        if self.has_all(round.view, group, member, round.now) {
             return Ok(Duration::ZERO);
+        }
+        if group.state.policy.is_sync {
+            return Err(not_in_step(member));
         }
         if let Some(why) = self.awaited_reboot(round, group, member) {
             return Err(why);
@@ -205,7 +222,13 @@ impl Coordinator {
                     changes.extend(tasks.values().map(|it| give_up(it, wall)));
                 }
                 changes.push(Change::Standbys(StandbyChange::Promote { id, age }));
-                if !self.has_last_round(view, group, &it.to, now) {
+                if !self.has_all(view, group, &it.to, now) {
+                    // A synchronous copy is younger than its last round, by an unknown time.
+                    let age = if group.state.policy.is_sync {
+                        Duration::MAX
+                    } else {
+                        age
+                    };
                     changes.extend(self.spare_younger(view, group, it, age, now));
                 }
                 changes
@@ -247,11 +270,17 @@ impl Coordinator {
                 error.as_deref().unwrap_or("it took too long")
             ));
         };
+        if self.is_in_step(view, group.state, &it.to, now) {
+            return Ok(Some(Duration::ZERO));
+        }
         if !it.is_forced && !group.state.is_fenced_by(snapshot) {
             return Err(unfenced(group, &it.to));
         }
         if self.has_last_round(view, group, &it.to, now) {
             return Ok(Some(Duration::ZERO));
+        }
+        if group.state.policy.is_sync && !it.is_forced {
+            return Err(not_in_step(&it.to));
         }
         let since_grant = self.since_grant(group, now).min(report.since_grant);
         let may_run = group.state.needs_lease() && since_grant < EXPIRY;

@@ -56,6 +56,10 @@ pub(super) struct Wanted<'a> {
 }
 
 impl<'a> Wanted<'a> {
+    pub(super) fn is_sync(&self) -> bool {
+        self.policy.is_some_and(|it| it.is_sync)
+    }
+
     /// The group, if exactly these claims are recorded as one.
     pub(super) fn recorded(&self) -> Option<Group<'a>> {
         let state = active(self.claims[0])?;
@@ -104,7 +108,9 @@ pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wa
         let policy = tying
             .iter()
             .filter_map(|at| slots[*at].1)
-            .reduce(Policy::and);
+            .reduce(Policy::and)
+            // Releases up to 0.3.0 have accepted any label.
+            .filter(|it| !it.is_sync || view.has(model::Feature::SyncStandbys));
         if policy.is_some() || claims.iter().any(|it| active(it).is_some()) {
             claims.sort_by_key(|it| &it.volume);
             let mounters = tying.iter().map(|at| slots[*at].0).collect();

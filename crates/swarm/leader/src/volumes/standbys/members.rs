@@ -34,7 +34,7 @@ pub(super) struct Round<'a> {
 pub(crate) fn unsuited(node: &Node) -> Option<String> {
     let is_away = node.status.state != NodeState::Ready;
     let away = || is_away.then(|| format!("node {} is not ready", node.hostname()));
-    outdated(node)
+    outdated(node, false)
         .or_else(|| absence(node))
         .or_else(|| unavailability(node))
         .or_else(away)
@@ -50,9 +50,13 @@ pub(crate) fn misfit<'a>(
     scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
 }
 
-fn outdated(node: &Node) -> Option<String> {
-    (!node.has(Feature::Standbys))
-        .then(|| Outdated::Node(node.hostname()).refusal(Feature::Standbys.name()))
+fn outdated(node: &Node, is_sync: bool) -> Option<String> {
+    let feature = if is_sync {
+        Feature::SyncStandbys
+    } else {
+        Feature::Standbys
+    };
+    (!node.has(feature)).then(|| Outdated::Node(node.hostname()).refusal(feature.name()))
 }
 
 impl<'a> Round<'a> {
@@ -78,7 +82,9 @@ impl<'a> Round<'a> {
 
     /// Why `node` could not run the group's services now, if so.
     pub(super) fn misfit(&self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
-        unsuited(node).or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
+        unsuited(node)
+            .or_else(|| outdated(node, wanted.is_sync()))
+            .or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
     }
 
     fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member) -> bool {
@@ -98,7 +104,10 @@ impl<'a> Round<'a> {
     /// because it has nearly all of the data.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
-        if let Some(why) = view.node(primary).and_then(|it| outdated(it)) {
+        if let Some(why) = view
+            .node(primary)
+            .and_then(|it| outdated(it, wanted.is_sync()))
+        {
             return Err(why);
         }
         let is_free = |id: &NodeId| id != primary && members.iter().all(|it| it.node != *id);
@@ -146,22 +155,31 @@ impl Coordinator {
             let state = active(claim).filter(|it| !it.members.is_empty());
             state.is_none_or(|it| self.is_intact(round.view, &claim.node, &it.term, round.now))
         });
-        let old = wanted.recorded().map(|it| it.state);
+        // A synchronous copy has another format, so each member gets a new one.
+        let old = wanted
+            .recorded()
+            .map(|it| it.state)
+            .filter(|it| it.policy.is_sync == wanted.is_sync());
         let mut new = match old {
             Some(old) => old.clone(),
             None if is_intact => regrouped(claims),
             None => return Vec::new(),
         };
-        let before = (new.policy.is_automatic, new.members.is_empty());
+        // Standbys in step need no lease, and a new term would end their listing.
+        let of_term = |it: &Standbys| {
+            (
+                it.policy.is_automatic && !it.policy.is_sync,
+                it.members.is_empty(),
+            )
+        };
+        let before = of_term(&new);
         new.policy = wanted.policy.unwrap_or(Policy {
             copies: 0,
             is_automatic: false,
             ..new.policy
         });
         let shortage = self.adjust_members(round, wanted, &mut new, is_intact);
-        if old.is_none_or(Standbys::is_restored)
-            || before != (new.policy.is_automatic, new.members.is_empty())
-        {
+        if old.is_none_or(Standbys::is_restored) || before != of_term(&new) {
             new.term = model::id::encode(round.ids.next_id());
         }
         let notes = self.groups.entry(new.term.clone()).or_default();
@@ -188,7 +206,11 @@ impl Coordinator {
         is_intact: bool,
     ) -> String {
         let (view, now, copies) = (round.view, round.now, state.policy.copies as usize);
-        let has_copy = |it: &Member| self.has_copy(view, it, now);
+        let sync = state.policy.is_sync.then(|| state.clone());
+        let has_copy = |it: &Member| match &sync {
+            Some(state) => self.is_in_step(view, state, it, now),
+            None => self.has_copy(view, it, now),
+        };
         state.members.retain(|it| view.node(&it.node).is_some());
         state
             .dropped

@@ -6,16 +6,18 @@
 mod disposal;
 mod failover;
 mod groups;
+mod in_step;
 mod members;
 mod orders;
 mod primary;
 
+pub(crate) use in_step::is_listed;
 pub(crate) use members::{misfit, unsuited};
 pub(crate) use orders::versions;
 
 use groups::Group;
 use model::volume::moves::Image;
-use model::volume::standby::{CopyReport, CopyStatus, Member, Report, Status};
+use model::volume::standby::{CopyReport, CopyStatus, InStep, Member, Report, Status};
 use model::{Change, Feature, IdSource, MoveId, NodeId, NodeState, StandbyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -41,6 +43,8 @@ pub(crate) struct Coordinator {
     unconfirmed: BTreeSet<StandbyId>,
     /// The dropped members whose nodes no longer have their copies.
     deleted: BTreeSet<StandbyId>,
+    /// The lists that servers have asked for since the last decision, by volume.
+    requests: BTreeMap<String, InStep>,
 }
 
 #[derive(Debug, Default)]
@@ -93,6 +97,7 @@ impl Coordinator {
         ids: &mut dyn IdSource,
     ) -> Decided {
         let (mut decided, groups) = (Decided::default(), groups::recorded(view));
+        decided.proposals = self.requested_lists();
         self.keep_only(&groups);
         let has_label = view
             .services()
@@ -124,9 +129,12 @@ impl Coordinator {
             decided
                 .proposals
                 .push(self.end_failover(view, group, now, wall));
+            let has_lost_stream = self.has_lost_stream(view, group, now);
             let notes = self.notes(group);
             let may_begin = group.state.needs_lease()
-                && (!primary::is_ready(view, group) || notes.primary.has_fault())
+                && (!primary::is_ready(view, group)
+                    || notes.primary.has_fault()
+                    || has_lost_stream)
                 && notes.obstacle.is_empty();
             if may_begin || group.failing_over().is_some() {
                 decided.again_in = Some(DECIDE_SOON);
@@ -143,9 +151,13 @@ impl Coordinator {
                 let report = self.report_of(member, now);
                 let (snapshot, error) =
                     report.map(|it| (it.snapshot, it.error)).unwrap_or_default();
-                let age = snapshot.as_ref().map(|it| it.age);
+                let is_in_step = self.is_in_step(view, state, member, now);
+                let age = snapshot
+                    .as_ref()
+                    .map(|it| if is_in_step { Duration::ZERO } else { it.age });
                 CopyStatus {
                     member: member.clone(),
+                    is_in_step,
                     is_reachable: self.current_report(view, member, now).is_some(),
                     age,
                     bytes: snapshot.map_or(0, |it| it.bytes),

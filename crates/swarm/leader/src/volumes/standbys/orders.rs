@@ -1,7 +1,7 @@
 //! Answers a node's report with its orders, and grants leases.
 
 use super::groups::{self, Group};
-use super::{Coordinator, disposal, is_recovering};
+use super::{Coordinator, disposal, in_step, is_recovering};
 use crate::volumes::moves::reason;
 use model::volume::standby::{
     CopyReport, Job, Member, Orders, Peer, Primary, Report, Standby, Volume,
@@ -44,6 +44,7 @@ fn primary(view: &Store, ports: &Ports, group: &Group<'_>) -> Primary {
                 .map(|it| peer(view, ports, &it.id, &it.node)),
         ),
         every: state.policy.every,
+        is_sync: state.policy.is_sync,
         max_pause: state.policy.max_pause,
         needs_lease: state.needs_lease(),
         is_granted: state.needs_lease() && group.failing_over().is_none(),
@@ -70,6 +71,9 @@ pub(crate) fn versions(view: &Store, ports: &Ports) -> BTreeMap<NodeId, u64> {
     let mut all = BTreeMap::<&NodeId, DefaultHasher>::new();
     for group in groups::recorded(view) {
         primary(view, ports, &group).hash(all.entry(group.node()).or_default());
+        for order in group.claims.iter().filter_map(|it| in_step::order(it)) {
+            order.hash(all.entry(group.node()).or_default());
+        }
         for member in &group.state.dropped {
             member.id.hash(all.entry(&member.node).or_default());
         }
@@ -124,6 +128,7 @@ impl Coordinator {
                     notes.granted = now;
                 }
                 orders.primaries.push(order);
+                orders.serve.extend(self.serve(view, group, now));
             }
             if let Some(member) = group.claims[0].standby_on(node) {
                 let copy = copies.remove(&member.id);
@@ -148,17 +153,26 @@ impl Coordinator {
                     term: state.term.clone(),
                     volumes: state.volumes.clone(),
                     every: state.policy.every,
+                    is_sync: state.policy.is_sync,
                     job: job(group, member),
                     images: self.notes(group).images.clone(),
                 });
             }
         }
+
         for volume in report.leased {
             match view.claim(&volume).filter(|it| it.node == *node) {
                 Some(claim) if claim.standbys.as_ref().is_some_and(|it| it.needs_lease()) => {}
                 None if view.claims_are_on() => orders.revoke.push(volume),
                 _ => orders.release.push(volume),
             }
+        }
+        for served in report
+            .served
+            .into_iter()
+            .filter(|it| !orders.revoke.contains(&it.volume))
+        {
+            orders.serve.extend(self.take_served(view, node, served));
         }
         if !copies.is_empty() {
             self.dispose(view, &groups, copies, now, &mut orders);

@@ -5,7 +5,7 @@ use super::{Coordinator, is_down};
 use crate::volumes::moves::reason;
 use model::node::Away;
 use model::volume::standby::lease::EXPIRY;
-use model::volume::standby::{Member, Report};
+use model::volume::standby::{Member, Report, SILENCE};
 use model::{NodeState, StandbyId};
 use std::time::Duration;
 use store::Store;
@@ -18,7 +18,7 @@ const FAULT_PATIENCE: Duration = Duration::from_secs(5);
 pub(super) enum Condition {
     /// Nothing says that it cannot.
     Up,
-    /// Its node is not down, but has not called for as long as a lease lasts.
+    /// Its node is not down, but has not called for as long as a lease lasts, or has also stopped its streams.
     Silent,
     /// It says that it cannot use the volumes, for this reason.
     Broken(String),
@@ -84,12 +84,17 @@ impl Coordinator {
         group: &Group<'_>,
         now: Duration,
     ) -> Condition {
+        let patience = if self.has_lost_stream(view, group, now) {
+            SILENCE
+        } else {
+            EXPIRY
+        };
         let heard = &mut self.notes(group).primary;
         heard.ready_since = is_ready(view, group).then(|| heard.ready_since.unwrap_or(now));
         let last_sign = heard.at.max(heard.ready_since).unwrap_or_default();
         match &heard.fault {
             _ if is_down(view, group.node()) => Condition::Down,
-            _ if now >= last_sign + EXPIRY => Condition::Silent,
+            _ if now >= last_sign + patience => Condition::Silent,
             Some((since, error)) if heard.at >= Some(*since + FAULT_PATIENCE) => {
                 Condition::Broken(error.clone())
             }

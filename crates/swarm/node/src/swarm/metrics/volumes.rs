@@ -142,6 +142,7 @@ mod tests {
             error: String::new(),
         });
         let copy = |host, is_reachable, age: Option<u64>, is_overdue| CopyStatus {
+            is_in_step: false,
             member: member(host),
             is_reachable,
             age: age.map(seconds),

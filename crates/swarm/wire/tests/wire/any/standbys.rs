@@ -13,14 +13,29 @@ fn member() -> BoxedStrategy<Member> {
         .boxed()
 }
 
+fn in_step() -> BoxedStrategy<InStep> {
+    (text(), any::<u64>(), text(), vec(id(), 0..3))
+        .prop_map(|(term, version, server, standbys)| InStep {
+            term,
+            version,
+            server,
+            standbys,
+        })
+        .boxed()
+}
+
 pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
-    let policy = (any::<(u32, bool)>(), nanos(), nanos(), nanos()).prop_map(|it| Policy {
-        copies: it.0.0,
-        is_automatic: it.0.1,
-        every: it.1,
-        max_loss: it.2,
-        max_pause: it.3,
-    });
+    let policy =
+        (any::<(u32, bool, [bool; 3])>(), nanos(), nanos(), nanos()).prop_map(|it| Policy {
+            copies: it.0.0,
+            is_automatic: it.0.1,
+            every: it.1,
+            max_loss: it.2,
+            max_pause: it.3,
+            is_sync: it.0.2[0],
+            each_write: it.0.2[1],
+            needs_standby: it.0.2[2],
+        });
     let failover = (
         id(),
         text(),
@@ -46,6 +61,7 @@ pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
         vec(member(), 0..3),
         vec(member(), 0..3),
         of(failover),
+        of(in_step()),
     )
         .prop_map(|it| {
             Box::new(Standbys {
@@ -55,6 +71,7 @@ pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
                 members: it.3,
                 dropped: it.4,
                 failover: it.5,
+                in_step: it.6,
             })
         })
         .boxed()
@@ -72,6 +89,7 @@ pub fn change() -> BoxedStrategy<StandbyChange> {
             standby,
             is_forced
         }),
+        (text(), in_step()).prop_map(|(volume, request)| StandbyChange::List { volume, request }),
         (id(), nanos()).prop_map(|(id, age)| StandbyChange::Promote { id, age }),
         (id(), text()).prop_map(|(id, error)| StandbyChange::Fail { id, error }),
     ]

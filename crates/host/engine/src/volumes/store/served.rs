@@ -1,0 +1,345 @@
+//! Volumes that containers reach through a server of `volume_fs`, which streams their changes to synchronous standbys.
+//!
+//! ```text
+//! <data root>/volumes/<name>/served     an empty file: a standby may count as in step, so nothing may pass the server
+//! <exec root>/volumes/<name>/<inode>/   the server of the content with that inode
+//! ```
+//! Either all users of a volume have its server or none has, because the two would share neither caches nor locks. A server
+//! belongs to one name and one content, so it gets no order once the volume is retired or replaced.
+
+use super::{Entry, Store, lock};
+use crate::config::MountKind;
+use crate::engine::Engine;
+use crate::record::ContainerRecord;
+use futures_util::future::BoxFuture;
+use model::volume::standby::{InStep, Serve, Served};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use volume_fs::Server;
+use volume_fs::outbox::{List, Order, Replication};
+
+pub(super) const SERVED: &str = "served";
+
+/// The servers of this host.
+pub(crate) struct Servers {
+    directory: PathBuf,
+    /// Held while a server starts, ends or gets its marker, after its volume's `busy`. It has why a volume has no server.
+    obstacles: Mutex<BTreeMap<String, String>>,
+}
+
+impl Servers {
+    pub(crate) fn new(exec_root: &Path) -> Servers {
+        Servers {
+            directory: exec_root.join("volumes"),
+
+            obstacles: Mutex::default(),
+        }
+    }
+}
+
+fn entries(directory: &Path) -> impl Iterator<Item = fs::DirEntry> + use<> {
+    fs::read_dir(directory).into_iter().flatten().flatten()
+}
+
+fn order_of(
+    Serve {
+        policy,
+        members,
+        incomplete,
+        list,
+        ..
+    }: &Serve,
+) -> Order {
+    let ids = |all: &[model::StandbyId]| all.iter().map(ToString::to_string).collect();
+    match policy.is_sync {
+        false => Order::Alone,
+        true => Order::Replicate(Replication {
+            each_write: policy.each_write,
+            needs_standby: policy.needs_standby,
+            members: ids(members),
+            incomplete: ids(incomplete),
+            list: List {
+                term: list.term.clone(),
+                version: list.version,
+                server: list.server.clone(),
+                standbys: ids(&list.standbys),
+            },
+        }),
+    }
+}
+
+impl Store {
+    fn marker(&self, name: &str) -> PathBuf {
+        self.paths.volumes().join(name).join(SERVED)
+    }
+
+    /// The server that a volume has or would have.
+    fn server_for(&self, name: &str) -> io::Result<Server> {
+        let inode = self.directory(name)?.join("_data").metadata()?.ino();
+        Ok(Server(
+            self.servers.directory.join(name).join(inode.to_string()),
+        ))
+    }
+
+    /// Its server, if it has one. This does not touch the content of other volumes, which may be a share that hangs.
+    pub(crate) fn server_of(&self, name: &str) -> Option<Server> {
+        entries(&self.servers.directory.join(name)).next()?;
+        self.server_for(name).ok().filter(|it| it.0.exists())
+    }
+
+    /// Its server, if that sees all writes from now on.
+    pub(crate) fn marked_server(&self, name: &str) -> io::Result<Server> {
+        let obstacles = lock(&self.servers.obstacles);
+        let server = self.server_of(name).filter(|_| self.marker(name).exists());
+        let why = obstacles
+            .get(name)
+            .map_or("it has no server yet", String::as_str);
+        server.ok_or_else(|| io::Error::other(format!("volume {name}: {why}")))
+    }
+
+    /// Starts or ends a volume's server as needed, and returns the directory for its next user. The caller holds `busy`.
+    pub(super) fn content(&self, entry: &Entry, is_wanted: bool) -> io::Result<PathBuf> {
+        let (name, direct) = (&entry.volume.name, entry.volume.mountpoint.clone());
+        let is_concerned = || {
+            io::Result::Ok(
+                is_wanted || self.server_of(name).is_some() || self.marker(name).try_exists()?,
+            )
+        };
+        if !entry.volume.options.is_empty() || !is_concerned()? {
+            return Ok(direct);
+        }
+        let _turn = lock(&self.servers.obstacles);
+        let (server, is_idle) = (
+            self.server_for(name)?,
+            !entry.is_in_use() && !entry.has_uploads(),
+        );
+        let is_needed = self.marker(name).try_exists()? || (is_wanted && is_idle);
+        if server.0.try_exists()? {
+            match server.exchange(None)? {
+                Some(status)
+                    if !is_idle || (is_needed && status.version == env!("CARGO_PKG_VERSION")) =>
+                {
+                    return Ok(server.mountpoint());
+                }
+                None if entry.is_in_use() => {
+                    return Err(io::Error::other(
+                        "the volume's server has ended, and its containers are being stopped: try again",
+                    ));
+                }
+                _ => server.stop()?,
+            }
+        }
+        if !is_needed {
+            return Ok(direct);
+        }
+        disk::create_private_dir(&self.servers.directory.join(name))?;
+        server.start(Path::new("/proc/self/exe"), &direct)?;
+        self.note_change();
+        Ok(server.mountpoint())
+    }
+
+    fn set_marker(&self, name: &str, is_set: bool) -> io::Result<()> {
+        let (_turn, marker) = (lock(&self.servers.obstacles), self.marker(name));
+        match (marker.try_exists()?, is_set) {
+            (true, false) => fs::remove_file(&marker),
+            (false, true) if self.server_of(name).is_some() => {
+                File::create(&marker)?;
+                disk::sync_parent(&marker).or_else(|error| fs::remove_file(&marker).and(Err(error)))
+            }
+            (false, true) => Err(io::Error::other(
+                "its containers were started without sync: stop all of them at once, for example by scaling their services to 0",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Ends the servers of former contents.
+    fn end_former(&self, name: &str) -> io::Result<()> {
+        let (_turn, directory) = (
+            lock(&self.servers.obstacles),
+            self.servers.directory.join(name),
+        );
+        let present = match self.server_for(name) {
+            Err(error) if error.kind() == ErrorKind::NotFound => None,
+            found => Some(found?),
+        };
+        let all = entries(&directory).map(|it| Server(it.path()));
+        all.filter(|it| Some(it) != present.as_ref())
+            .try_for_each(|it| it.stop())?;
+        // It stays while it has a server.
+        let _ = fs::remove_dir(directory);
+        Ok(())
+    }
+
+    /// The volumes whose directories a container binds by their paths, for writing.
+    fn bound_by(&self, record: &ContainerRecord) -> Vec<String> {
+        let writable = record.config.mounts.iter().filter(|it| !it.read_only);
+        Vec::from_iter(writable.filter_map(|mount| {
+            match &mount.kind {
+                MountKind::Bind { source, .. } => Some(
+                    source
+                        .strip_prefix(self.paths.volumes())
+                        .ok()?
+                        .iter()
+                        .next()?
+                        .to_str()?
+                        .into(),
+                ),
+                _ => None,
+            }
+        }))
+    }
+
+    /// Refuses a container that would write past a server.
+    pub(crate) fn check_binds(&self, record: &ContainerRecord) -> Result<(), crate::VolumeError> {
+        match self
+            .bound_by(record)
+            .into_iter()
+            .find(|name| self.marker(name).exists())
+        {
+            Some(name) => Err(crate::VolumeError::Invalid(format!(
+                "the standbys of volume {name} would miss writes to its directory: mount it by its name"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+impl Engine {
+    /// Gives the volumes the servers that they need, and those their orders. Kills the containers of a server that has ended.
+    pub fn tend_servers(&self, orders: Vec<Serve>) -> BoxFuture<'static, Vec<Served>> {
+        let engine = self.clone();
+        let work = move || {
+            let store = &engine.0.volumes;
+            let running =
+                entries(&store.servers.directory).flat_map(|it| it.file_name().into_string());
+            let (mut served, mut obstacles) = (Vec::new(), BTreeMap::new());
+            for name in
+                BTreeSet::from_iter(running.chain(orders.iter().map(|it| it.volume.clone())))
+            {
+                let order = orders.iter().find(|it| it.volume == name);
+                if let Err(error) = engine.provide_server(&name, order.map(|it| it.policy.is_sync))
+                {
+                    obstacles.insert(name.clone(), error.to_string());
+                }
+                served.extend(engine.order_server(name, order));
+            }
+            *lock(&store.servers.obstacles) = obstacles;
+            served
+        };
+        Box::pin(async move {
+            isolation::plain::spawn_blocking(work)
+                .await
+                .unwrap_or_default()
+        })
+    }
+
+    fn provide_server(&self, name: &str, is_sync: Option<bool>) -> io::Result<()> {
+        let store = &self.0.volumes;
+        store.end_former(name)?;
+        let entry = lock(&store.index).entries.get(name).cloned();
+        let Some((entry, is_sync)) = entry.zip(is_sync) else {
+            return Ok(());
+        };
+        if is_sync && !store.marker(name).try_exists()? {
+            store.check_filled(name)?;
+            if self.defaults().remap.is_some() {
+                return Err(io::Error::other(
+                    "sync does not work with userns-remap: remove one of the two",
+                ));
+            }
+            if self.writers_of(&[name.into()]).iter().any(|it| {
+                store
+                    .bound_by(&it.record())
+                    .iter()
+                    .any(|bound| bound == name)
+            }) {
+                return Err(io::Error::other(
+                    "a container binds its directory: mount it by its name",
+                ));
+            }
+        }
+        // Its holder may be waiting for the server's order.
+        if let Ok(_busy) = entry.busy.try_lock()
+            && !entry.is_in_use()
+        {
+            store.content(&entry, is_sync)?;
+        }
+        store.set_marker(name, is_sync)
+    }
+
+    fn order_server(&self, volume: String, order: Option<&Serve>) -> Option<Served> {
+        let store = &self.0.volumes;
+        let entry = lock(&store.index).entries.get(&volume).cloned()?;
+        // First, because a server that is only starting has no users.
+        let users = lock(&entry.mounted_for).clone();
+        let status = store.server_of(&volume)?.exchange(order.map(order_of));
+        for container in users
+            .iter()
+            .filter(|_| matches!(status, Ok(None)))
+            .filter_map(|id| self.0.get(id))
+        {
+            tracing::error!(
+                volume,
+                container = container.id,
+                "a volume's server has ended, so its container is killed"
+            );
+            let engine = self.clone();
+            isolation::plain::spawn(async move { engine.kill_hard(&container).await.is_ok() });
+        }
+        let request = status.ok().flatten().and_then(|it| it.request).map(
+            |List {
+                 term,
+                 version,
+                 server,
+                 standbys,
+             }| {
+                InStep {
+                    term,
+                    version,
+                    server,
+                    standbys: standbys.into_iter().map(Into::into).collect(),
+                }
+            },
+        );
+        Some(Served { volume, request })
+    }
+
+    /// Ends the servers for which a container that does not die may be waiting. A reader ends none that works. This blocks.
+    pub(crate) fn abort_servers(&self, container: &crate::container::Container) {
+        let written = self.written_by(container);
+        for name in container.volume_names() {
+            let is_stalled =
+                |server: &Server| !matches!(server.exchange(None), Ok(Some(it)) if !it.is_stalled);
+            self.0
+                .volumes
+                .server_of(&name)
+                .filter(|it| written.contains(&name) || is_stalled(it))
+                .inspect(Server::abort);
+        }
+    }
+
+    /// Ends all servers, for a host that has left its swarm. This blocks.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn end_servers(&self) -> io::Result<()> {
+        let store = &self.0.volumes;
+        store
+            .list()
+            .iter()
+            .try_for_each(|it| store.set_marker(&it.volume.name, false))?;
+        entries(&store.servers.directory)
+            .flat_map(|it| entries(&it.path()))
+            .try_for_each(|it| Server(it.path()).stop())
+    }
+
+    /// Where programs of the host must write to a volume, if that is not its directory.
+    pub fn served_at(&self, name: &str) -> Option<PathBuf> {
+        Some(self.0.volumes.server_of(name)?.mountpoint())
+    }
+}

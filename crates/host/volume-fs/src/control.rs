@@ -1,0 +1,239 @@
+//! How the daemon starts and controls a server. A server may be of an earlier version, so the lines of JSON on its
+//! socket only gain variants and optional fields.
+//!
+//! ```text
+//! <directory>/mount    the volume, as containers get it
+//! <directory>/socket   one call for each connection
+//! ```
+
+use crate::link;
+use crate::outbox::{Order, Request};
+use crate::volume::Volume;
+use isolation::lock;
+use rustix::io::Errno;
+use rustix::mount::UnmountFlags;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+pub(crate) const MOUNT: &str = "mount";
+pub(crate) const SOCKET: &[u8] = b"socket";
+/// How long either side waits for a line. No call needs the disk.
+const LINE_LIMIT: Duration = Duration::from_secs(5);
+/// The most bytes of a line: an order has a few IDs.
+const MAX_LINE: u64 = 64 << 10;
+
+#[derive(Serialize, Deserialize)]
+enum Call {
+    Exchange(Option<Order>),
+    Stream(String),
+    Flush(String),
+}
+
+/// What a server says of itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Status {
+    /// Its version of Starling.
+    pub version: String,
+    /// What it asks of the leader.
+    pub request: Option<Request>,
+    /// Whether a writer has been waiting for seconds.
+    pub is_stalled: bool,
+}
+
+/// The lines that answer [`Call::Flush`]: `None` while it goes on.
+type Flushed = Option<Result<(), String>>;
+
+fn send(mut socket: &UnixStream, value: &impl Serialize) -> io::Result<()> {
+    socket.write_all((serde_json::to_string(value)? + "\n").as_bytes())
+}
+
+/// Neither side sends more before it has an answer, except for the lines of a flush.
+fn receive<T: DeserializeOwned>(from: impl BufRead) -> io::Result<T> {
+    let mut line = String::new();
+    from.take(MAX_LINE).read_line(&mut line)?;
+    Ok(serde_json::from_str(&line)?)
+}
+
+/// The directory of a server, which need not be running. All methods block.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Server(pub PathBuf);
+
+impl Server {
+    /// Where the volume is mounted. After the server's end, each access fails there, so nothing is written past it.
+    pub fn mountpoint(&self) -> PathBuf {
+        self.0.join(MOUNT)
+    }
+
+    /// Serves `content`. `program` passes the arguments after [`crate::COMMAND`] to [`crate::main`].
+    ///
+    /// # Errors
+    /// When the host has no FUSE, or another server has the directory.
+    pub fn start(&self, program: &Path, content: &Path) -> io::Result<()> {
+        disk::create_private_dir(&self.mountpoint())?;
+        let (output, writer) = io::pipe()?;
+        let mut said = String::new();
+        let child = Command::new(program)
+            .arg0("starling")
+            .arg(crate::COMMAND)
+            .args([&*self.0, content])
+            .env_clear()
+            .current_dir("/")
+            .stdin(Stdio::null())
+            .stdout(writer)
+            .stderr(Stdio::null())
+            .spawn();
+        let read = child.and_then(|mut child| {
+            std::thread::Builder::new().spawn(move || child.wait())?;
+            BufReader::new(output).read_line(&mut said)
+        });
+        if said == "\n" {
+            return Ok(());
+        }
+        self.stop()?;
+        read?;
+        Err(io::Error::other(format!(
+            "the volume's server does not start: {}",
+            said.trim()
+        )))
+    }
+
+    /// Ends the server, even if it hangs. All requests that wait for it fail.
+    ///
+    /// # Errors
+    /// When its directory cannot be removed.
+    pub fn stop(&self) -> io::Result<()> {
+        match rustix::mount::unmount(
+            self.mountpoint(),
+            UnmountFlags::FORCE | UnmountFlags::DETACH,
+        ) {
+            Ok(()) | Err(Errno::INVAL | Errno::NOENT) => rooted::remove_tree(&self.0),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Ends the server like [`Server::stop`], but leaves its directory, as a crash does.
+    pub fn abort(&self) {
+        // The watchdog keeps the mount busy, so this fails after it has aborted the connection.
+        let _ = rustix::mount::unmount(self.mountpoint(), UnmountFlags::FORCE);
+    }
+
+    fn call(&self, call: &Call) -> io::Result<UnixStream> {
+        // The whole path may be too long for a socket's address.
+        let directory = File::open(&self.0)?;
+        let socket = UnixStream::connect(rooted::proc_path(&directory, SOCKET))?;
+        socket.set_read_timeout(Some(LINE_LIMIT))?;
+        send(&socket, call).map(|()| socket)
+    }
+
+    /// Passes on an order. Returns `None` if the server is not running.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub fn exchange(&self, order: Option<Order>) -> io::Result<Option<Status>> {
+        match self.call(&Call::Exchange(order)) {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::NotFound | ErrorKind::ConnectionRefused
+                ) =>
+            {
+                Ok(None)
+            }
+            socket => receive(BufReader::new(socket?)).map(Some),
+        }
+    }
+
+    /// The other end for a standby's [`crate::Replica`].
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub fn stream(&self, standby: &str) -> io::Result<UnixStream> {
+        let socket = self.call(&Call::Stream(standby.into()))?;
+        receive::<()>(BufReader::new(&socket))?;
+        socket.set_read_timeout(None).map(|()| socket)
+    }
+
+    /// Waits until the standby's disk has all changes so far, for which it may have to catch up. Calls `step` meanwhile.
+    ///
+    /// # Errors
+    /// When the standby has no stream for some time, or `step` fails.
+    pub fn flush(&self, standby: &str, step: &mut dyn FnMut() -> io::Result<()>) -> io::Result<()> {
+        let mut lines = BufReader::new(self.call(&Call::Flush(standby.into()))?);
+        loop {
+            match receive::<Flushed>(&mut lines)? {
+                None => step()?,
+                Some(result) => return result.map_err(io::Error::other),
+            }
+        }
+    }
+}
+
+/// Answers calls in their order, so that an order that was given up cannot follow a later one.
+pub(crate) fn serve(volume: &Arc<Volume>, listener: &UnixListener) {
+    let unreadable = Arc::default();
+    for socket in listener.incoming() {
+        if socket
+            .and_then(|socket| answer(volume, &unreadable, socket))
+            .is_err()
+        {
+            // The process may lack descriptors.
+            std::thread::sleep(link::PING);
+        }
+    }
+}
+
+/// `unreadable` has the reason why catching up has last failed, until a flush reports it.
+fn answer(
+    volume: &Arc<Volume>,
+    unreadable: &Arc<Mutex<Option<Errno>>>,
+    socket: UnixStream,
+) -> io::Result<()> {
+    socket.set_read_timeout(Some(LINE_LIMIT))?;
+    let call = receive(BufReader::new(&socket))?;
+    socket.set_read_timeout(None)?;
+    let (volume, unreadable) = (Arc::clone(volume), Arc::clone(unreadable));
+    let thread = std::thread::Builder::new();
+    let spawned = match call {
+        Call::Exchange(order) => {
+            let request = volume.update(|outbox, now| {
+                order.into_iter().for_each(|it| outbox.follow(it));
+                outbox.request(now)
+            });
+            return send(
+                &socket,
+                &Status {
+                    version: env!("CARGO_PKG_VERSION").into(),
+                    is_stalled: volume.is_stalled(),
+                    request,
+                },
+            );
+        }
+        Call::Stream(standby) => thread.spawn(move || {
+            send(&socket, &())?;
+            link::serve(&volume, &standby, &socket, move |error| {
+                *lock(&unreadable) = Some(error).filter(|it| *it != Errno::CANCELED)
+            })
+        }),
+        Call::Flush(standby) => thread.spawn(move || {
+            let flushed = link::flush(&volume, &standby, || match lock(&unreadable).take() {
+                Some(error) => Err(io::Error::other(format!(
+                    "the primary cannot read all of its volume: {error}"
+                ))),
+                None => send(&socket, &Flushed::None),
+            });
+            send(
+                &socket,
+                &Flushed::Some(flushed.map_err(|it| it.to_string())),
+            )
+        }),
+    };
+    spawned.map(drop)
+}

@@ -1,0 +1,168 @@
+//! Turns the kernel's requests into changes, and sends each answer when the outbox allows it.
+
+mod requests;
+
+use crate::pool::Pool;
+use crate::tree::Tree;
+use crate::volume::{Editor, Volume};
+use crate::wire::{Change, Id, NewFile};
+use fuser::{
+    FileAttr, Generation, INodeNo, ReplyAttr, ReplyEmpty, ReplyEntry, ReplyWrite, Request, Session,
+    SessionACL,
+};
+use rustix::fs::Mode;
+use rustix::io::{Errno, Result};
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+/// How long the kernel keeps names and attributes. It sees every change itself.
+const CACHED: Duration = Duration::from_secs(24 * 3600);
+/// The threads that read requests. Only reads from the disk gain from more.
+const THREADS: usize = 6;
+/// How many of them may be in a sync. Further syncs go to the pool, which costs a switch of threads.
+const DIRECT_SYNCS: usize = 2;
+
+pub(crate) struct FileSystem {
+    volume: Arc<Volume>,
+    pool: Pool,
+    syncs: AtomicUsize,
+}
+
+fn code(error: Errno) -> fuser::Errno {
+    fuser::Errno::from_i32(error.raw_os_error())
+}
+
+/// An answer to the kernel.
+trait Reply<T>: Send + 'static {
+    fn send(self, result: Result<T>);
+}
+
+macro_rules! replies {
+    ($($kind:ty, $result:ty: |$reply:ident, $value:pat_param| $send:expr;)+) => {$(
+        impl Reply<$result> for $kind {
+            fn send(self, result: Result<$result>) {
+                match (self, result) {
+                    ($reply, Ok($value)) => $send,
+                    (reply, Err(error)) => reply.error(code(error)),
+                }
+            }
+        }
+    )+};
+}
+
+replies! {
+    ReplyEmpty, (): |reply, ()| reply.ok();
+    ReplyEntry, FileAttr: |reply, attributes| reply.entry(&CACHED, &attributes, Generation(0));
+    ReplyAttr, FileAttr: |reply, attributes| reply.attr(&CACHED, &attributes);
+    ReplyWrite, usize: |reply, bytes| reply.written(bytes as u32);
+    fuser::ReplyData, Vec<u8>: |reply, data| reply.data(&data);
+    fuser::ReplyDirectory, (): |reply, ()| reply.ok();
+    fuser::ReplyXattr, (Vec<u8>, u32): |reply, (value, room)| match room as usize {
+        0 => reply.size(value.len() as u32),
+        room if room < value.len() => reply.error(code(Errno::RANGE)),
+        _ => reply.data(&value),
+    };
+    fuser::ReplyStatfs, rustix::fs::StatVfs: |reply, disk| reply.statfs(
+        disk.f_blocks, disk.f_bfree, disk.f_bavail, disk.f_files, disk.f_ffree, disk.f_bsize as u32, disk.f_namemax as u32, disk.f_frsize as u32,
+    );
+}
+
+fn attributes(tree: &mut Tree, id: Id) -> Result<FileAttr> {
+    let found = tree
+        .open(id)?
+        .file
+        .metadata()
+        .and_then(|it| FileAttr::try_from(&it));
+    Ok(FileAttr {
+        ino: INodeNo(id),
+        ..found.map_err(|it| Errno::from_io_error(&it).unwrap_or(Errno::IO))?
+    })
+}
+
+/// The attributes of a file to which the kernel gets a reference.
+fn entry(tree: &mut Tree, id: Id) -> Result<FileAttr> {
+    attributes(tree, id).inspect(|_| tree.refer(id))
+}
+
+/// Does what the kernel would for a writer without privileges, which the server is not.
+fn drop_set_ids(editor: &mut Editor<'_>, id: Id) -> Result<()> {
+    let old = Mode::from_raw_mode(rustix::fs::fstat(&editor.files.tree.open(id)?.file)?.st_mode);
+    let new = old
+        - Mode::SUID
+        - if old.contains(Mode::XGRP) {
+            Mode::SGID
+        } else {
+            Mode::empty()
+        };
+    match new == old {
+        true => Ok(()),
+        false => editor.change(id, Change::Mode(new.bits())),
+    }
+}
+
+impl FileSystem {
+    pub(crate) fn session(volume: Arc<Volume>, device: File) -> io::Result<Session<FileSystem>> {
+        let mut config = fuser::Config::default();
+        config.n_threads = Some(THREADS);
+        let own = FileSystem {
+            volume,
+            pool: Pool::new()?,
+            syncs: AtomicUsize::new(0),
+        };
+        Session::from_fd(own, device.into(), SessionACL::All, config)
+    }
+
+    /// A killed writer gets the true result too, because the kernel caches it.
+    fn edit<T: Send + 'static>(
+        &self,
+        request: &Request,
+        reply: impl Reply<T>,
+        work: impl FnOnce(&mut Editor<'_>) -> Result<T>,
+    ) {
+        let mut editor = self.volume.edit();
+        let result = work(&mut editor);
+        let awaited = editor.finish();
+        self.volume
+            .after(awaited, request.pid(), move |_| reply.send(result));
+    }
+
+    fn make(&self, request: &Request, reply: ReplyEntry, mut new: NewFile<'_>, umask: u32) {
+        self.edit(request, reply, |editor| {
+            if new.mode & umask != 0
+                && editor
+                    .files
+                    .tree
+                    .open(new.at.0)?
+                    .attribute(b"system.posix_acl_default")
+                    .is_err()
+            {
+                new.mode &= !umask;
+            }
+            let id = editor.create(new)?;
+            entry(&mut editor.files.tree, id)
+        });
+    }
+
+    /// The standbys sync at the same time.
+    fn sync(&self, request: &Request, reply: ReplyEmpty, id: Id, only_data: bool) {
+        let (handle, number) = match self.volume.edit().sync(id, only_data) {
+            Ok(begun) => begun,
+            Err(error) => return reply.send(Err(error)),
+        };
+        let (volume, thread) = (Arc::clone(&self.volume), request.pid());
+        let job = move || match handle.sync(only_data) {
+            Ok(()) => volume.after(number, thread, |is_confirmed| {
+                reply.send(if is_confirmed { Ok(()) } else { Err(Errno::IO) })
+            }),
+            failed => reply.send(failed),
+        };
+        match self.syncs.fetch_add(1, Relaxed) < DIRECT_SYNCS {
+            true => job(),
+            false => self.pool.run(job),
+        }
+        self.syncs.fetch_sub(1, Relaxed);
+    }
+}

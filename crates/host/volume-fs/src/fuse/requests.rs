@@ -1,0 +1,256 @@
+//! FUSE's requests. The kernel does without those that are left out: it opens, closes and locks files by itself, creates
+//! them with `mknod`, and copies them by reading and writing. It reports no holes, which is right for mapped pages that the server lacks.
+
+use super::{FileSystem, Reply, attributes, drop_set_ids, entry};
+use crate::volume::Editor;
+use crate::wire::{CHUNK, Change, Name, NewFile, ROOT, Time};
+use fuser::{
+    BsdFileFlags, FileAttr, FileHandle, INodeNo, InitFlags, KernelConfig, LockOwner, OpenFlags,
+    Owner, RenameFlags, ReplyAttr, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen,
+    ReplyStatfs, ReplyWrite, ReplyXattr, Request, TimeOrNow, WriteFlags,
+};
+use nix::libc;
+use rustix::fs::FileType;
+use rustix::io::Errno;
+use serde_bytes::Bytes;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+fn bytes(text: &OsStr) -> &Bytes {
+    Bytes::new(text.as_bytes())
+}
+
+fn new_file(parent: INodeNo, name: &OsStr, mode: u32, owner: Owner) -> NewFile<'_> {
+    NewFile {
+        at: Name(parent.0, bytes(name)),
+        mode,
+        owner: (owner.uid, owner.gid),
+        device: 0,
+        target: Bytes::new(b""),
+    }
+}
+
+fn time(given: TimeOrNow) -> Time {
+    const SECOND: i128 = 1_000_000_000;
+    let given = match given {
+        TimeOrNow::SpecificTime(given) => given,
+        TimeOrNow::Now => SystemTime::now(),
+    };
+    let nanos = match given.duration_since(UNIX_EPOCH) {
+        Ok(after) => after.as_nanos() as i128,
+        Err(before) => -(before.duration().as_nanos() as i128),
+    };
+    (
+        nanos.div_euclid(SECOND) as i64,
+        nanos.rem_euclid(SECOND) as u32,
+    )
+}
+
+fn kind(of: FileType) -> fuser::FileType {
+    match of {
+        FileType::Directory => fuser::FileType::Directory,
+        FileType::Symlink => fuser::FileType::Symlink,
+        FileType::Fifo => fuser::FileType::NamedPipe,
+        FileType::Socket => fuser::FileType::Socket,
+        FileType::CharacterDevice => fuser::FileType::CharDevice,
+        FileType::BlockDevice => fuser::FileType::BlockDevice,
+        // The data root's file system knows the types of entries, or it could have no overlays.
+        FileType::RegularFile | FileType::Unknown => fuser::FileType::RegularFile,
+    }
+}
+
+#[rustfmt::skip]
+impl fuser::Filesystem for FileSystem {
+    fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
+        let needed = InitFlags::FUSE_POSIX_ACL | InitFlags::FUSE_DONT_MASK | InitFlags::FUSE_HANDLE_KILLPRIV_V2
+            | InitFlags::FUSE_NO_OPEN_SUPPORT | InitFlags::FUSE_NO_OPENDIR_SUPPORT
+            | InitFlags::FUSE_PARALLEL_DIROPS | InitFlags::FUSE_CACHE_SYMLINKS;
+        config.add_capabilities(needed).map_err(|lacks| io::Error::other(format!("the kernel lacks {lacks:?}")))?;
+        config.set_max_write(CHUNK as u32).map(drop).map_err(|_| Errno::INVAL.into())
+    }
+
+    fn open(&self, _: &Request, _: INodeNo, _: OpenFlags, _: bool, reply: ReplyOpen) {
+        reply.error(fuser::Errno::ENOSYS);
+    }
+
+    fn opendir(&self, _: &Request, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
+        reply.error(fuser::Errno::ENOSYS);
+    }
+
+    fn lookup(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        self.edit(request, reply, |editor| {
+            let tree = &mut editor.files.tree;
+            match tree.find(Name(parent.0, bytes(name))) {
+                // With the number 0, the kernel remembers that the name is free.
+                Err(Errno::NOENT) => Ok(FileAttr { ino: INodeNo(0), ..attributes(tree, ROOT)? }),
+                id => entry(tree, id?),
+            }
+        });
+    }
+
+    fn forget(&self, _: &Request, file: INodeNo, lookups: u64) {
+        // Closing a large deleted file takes long, so that happens after the lock.
+        let _closed = self.volume.edit().files.tree.forget(file.0, lookups);
+    }
+
+    fn getattr(&self, request: &Request, file: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
+        self.edit(request, reply, |editor| attributes(&mut editor.files.tree, file.0));
+    }
+
+    fn setattr(
+        &self, request: &Request, file: INodeNo, mode: Option<u32>, user: Option<u32>, group: Option<u32>, size: Option<u64>,
+        accessed: Option<TimeOrNow>, modified: Option<TimeOrNow>, _: Option<SystemTime>, _: Option<FileHandle>, _: Option<SystemTime>,
+        _: Option<SystemTime>, _: Option<SystemTime>, _: Option<BsdFileFlags>, drops_set_ids: bool, reply: ReplyAttr,
+    ) {
+        let (accessed, modified) = (accessed.map(time), modified.map(time));
+        let changes = [
+            user.or(group).map(|_| Change::Owner(user, group)),
+            mode.map(Change::Mode),
+            size.map(Change::Resize),
+            accessed.or(modified).map(|_| Change::Times { accessed, modified }),
+        ];
+        self.edit(request, reply, |editor| {
+            // The kernel sends a request without changes before a write that must drop them, and for `chown(-1, -1)`.
+            let is_empty = changes.iter().all(Option::is_none);
+            if drops_set_ids || (is_empty && editor.files.tree.open(file.0)?.kind.is_file()) {
+                drop_set_ids(editor, file.0)?;
+            }
+            changes.into_iter().flatten().try_for_each(|change| editor.change(file.0, change))?;
+            attributes(&mut editor.files.tree, file.0)
+        });
+    }
+
+    fn readlink(&self, _: &Request, file: INodeNo, reply: ReplyData) {
+        reply.send(self.volume.open(file.0).and_then(|it| it.target()));
+    }
+
+    fn mknod(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, device: u32, owner: Owner, reply: ReplyEntry) {
+        self.make(request, reply, NewFile { device: device.into(), ..new_file(parent, name, mode, owner) }, umask);
+    }
+
+    fn mkdir(&self, request: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, owner: Owner, reply: ReplyEntry) {
+        self.make(request, reply, new_file(parent, name, mode | libc::S_IFDIR, owner), umask);
+    }
+
+    fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, owner: Owner, reply: ReplyEntry) {
+        self.make(request, reply, NewFile { target: bytes(target.as_ref()), ..new_file(parent, name, libc::S_IFLNK, owner) }, 0);
+    }
+
+    fn link(&self, request: &Request, file: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        self.edit(request, reply, |editor| {
+            editor.change(file.0, Change::Link(Name(parent.0, bytes(name))))?;
+            entry(&mut editor.files.tree, file.0)
+        });
+    }
+
+    fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.edit(request, reply, |editor| {
+            let at = Name(parent.0, bytes(name));
+            let id = editor.files.tree.find(at)?;
+            editor.change(id, Change::Remove(at))
+        });
+    }
+
+    fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.unlink(request, parent, name, reply);
+    }
+
+    fn rename(
+        &self, request: &Request, parent: INodeNo, name: &OsStr, new_parent: INodeNo, new_name: &OsStr,
+        flags: RenameFlags, _: Option<Owner>, reply: ReplyEmpty,
+    ) {
+        self.edit(request, reply, |editor| {
+            let (from, to) = (Name(parent.0, bytes(name)), Name(new_parent.0, bytes(new_name)));
+            let id = editor.files.tree.find(from)?;
+            let other = match editor.files.tree.find(to) {
+                _ if flags.contains(RenameFlags::RENAME_WHITEOUT) => return Err(Errno::INVAL),
+                Ok(_) if flags.contains(RenameFlags::RENAME_NOREPLACE) => return Err(Errno::EXIST),
+                Err(Errno::NOENT) => None,
+                found => Some(found?),
+            };
+            editor.change(id, Change::Rename { from, to, other, exchanges: flags.contains(RenameFlags::RENAME_EXCHANGE) })
+        });
+    }
+
+    fn read(&self, _: &Request, file: INodeNo, _: FileHandle, offset: u64, size: u32, _: OpenFlags, _: Option<LockOwner>, reply: ReplyData) {
+        reply.send(self.volume.open(file.0).and_then(|it| it.read(offset, size as usize)));
+    }
+
+    fn write(
+        &self, request: &Request, file: INodeNo, _: FileHandle, offset: u64, data: &[u8],
+        flags: WriteFlags, _: OpenFlags, _: Option<LockOwner>, reply: ReplyWrite,
+    ) {
+        self.volume.throttle();
+        let write = |editor: &mut Editor<'_>| {
+            if flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID) {
+                drop_set_ids(editor, file.0)?;
+            }
+            editor.write(file.0, offset, data)
+        };
+        // These are mapped pages. A process cannot exit before they are written, and `msync` is followed by a sync.
+        if flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
+            let written = write(&mut self.volume.edit());
+            return reply.send(written);
+        }
+        self.edit(request, reply, write);
+    }
+
+    fn fallocate(&self, request: &Request, file: INodeNo, _: FileHandle, offset: u64, length: u64, mode: i32, reply: ReplyEmpty) {
+        self.edit(request, reply, |editor| {
+            let size = attributes(&mut editor.files.tree, file.0)?.size;
+            // A failure could leave a part of the range zeroed, which no standby would learn. Programs then punch a hole.
+            if mode & libc::FALLOC_FL_ZERO_RANGE != 0 {
+                return Err(Errno::OPNOTSUPP);
+            }
+            // On a full disk, the file may have grown by a part.
+            editor.change(file.0, Change::Allocate { offset, length, mode: mode.cast_unsigned() })
+                .or_else(|error| editor.change(file.0, Change::Resize(size)).and(Err(error)))
+        });
+    }
+
+    fn fsync(&self, request: &Request, file: INodeNo, _: FileHandle, only_data: bool, reply: ReplyEmpty) {
+        self.sync(request, reply, file.0, only_data);
+    }
+
+    fn fsyncdir(&self, request: &Request, file: INodeNo, _: FileHandle, only_data: bool, reply: ReplyEmpty) {
+        self.sync(request, reply, file.0, only_data);
+    }
+
+    fn readdir(&self, _: &Request, file: INodeNo, _: FileHandle, offset: u64, mut reply: ReplyDirectory) {
+        let listed = self.volume.open(file.0).and_then(|directory| directory.list(offset, |entry| {
+            let id = INodeNo(self.volume.edit().files.tree.id_of_inode(entry.ino()));
+            Ok(!reply.add(id, entry.next_entry_cookie(), kind(entry.file_type()), OsStr::from_bytes(entry.file_name().to_bytes())))
+        }));
+        reply.send(listed);
+    }
+
+    fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
+        // The watchdog asks for this, and must notice if either lock is stuck.
+        drop(isolation::lock(&self.volume.streams));
+        reply.send(self.volume.open(ROOT).and_then(|it| rustix::fs::fstatvfs(&it.file)));
+    }
+
+    fn getxattr(&self, _: &Request, file: INodeNo, name: &OsStr, room: u32, reply: ReplyXattr) {
+        reply.send(self.volume.open(file.0).and_then(|it| Ok((it.attribute(name.as_bytes())?, room))));
+    }
+
+    fn listxattr(&self, _: &Request, file: INodeNo, room: u32, reply: ReplyXattr) {
+        let names = self.volume.open(file.0).and_then(|it| it.attribute_names());
+        reply.send(names.map(|all| (all.into_iter().flat_map(|name| name.into_iter().chain([0])).collect(), room)));
+    }
+
+    fn setxattr(&self, request: &Request, file: INodeNo, name: &OsStr, value: &[u8], flags: i32, _: u32, reply: ReplyEmpty) {
+        self.edit(request, reply, |editor| match editor.files.tree.open(file.0)?.attribute(name.as_bytes()) {
+            Ok(_) if flags & libc::XATTR_CREATE != 0 => Err(Errno::EXIST),
+            Err(error) if flags & libc::XATTR_REPLACE != 0 => Err(error),
+            _ => editor.change(file.0, Change::Attribute { name: bytes(name), value: Some(Bytes::new(value)) }),
+        });
+    }
+
+    fn removexattr(&self, request: &Request, file: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        self.edit(request, reply, |editor| editor.change(file.0, Change::Attribute { name: bytes(name), value: None }));
+    }
+}

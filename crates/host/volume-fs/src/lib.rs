@@ -1,0 +1,36 @@
+//! A FUSE server over a volume's directory, and the stream of its changes to standbys.
+//!
+//! ```text
+//! container -> FUSE -> server -> the volume's directory
+//!                         `----> outbox -> socket -> (the two daemons) -> replica -> the standby's directory
+//! ```
+//! The server is a process of its own, which a [`Server`] starts and controls. The [`outbox`] decides when a writer gets its
+//! answer. A [`Replica`] applies the stream. This crate knows nothing of nodes, TLS or Raft.
+//!
+//! # Invariants
+//!
+//! A change is applied and queued under one lock, by the code that the standby runs too. So the standby's directory goes
+//! through the primary's states, with the same syncs, and a power cut leaves there what it could leave on the primary.
+//!
+//! Neither a volume nor a stream is trusted. Each name is opened alone, without following a symlink or entering a mount.
+//!
+//! The kernel caches names, attributes and pages without a time limit, and keeps the locks. So nothing else may write to the
+//! directory while it is served. Only writes through `mmap` stay in that cache, as they would in a disk's.
+
+#![forbid(unsafe_code)]
+
+mod catch_up;
+mod control;
+mod fuse;
+mod link;
+pub mod outbox;
+mod pool;
+mod process;
+mod replica;
+mod tree;
+mod volume;
+mod wire;
+
+pub use control::{Server, Status};
+pub use process::{COMMAND, main};
+pub use replica::Replica;

@@ -1,0 +1,176 @@
+//! The server's end of one connection of a standby.
+
+use crate::catch_up::{self, Listing};
+use crate::outbox::{Outbox, Queue};
+use crate::volume::Volume;
+use crate::wire::{self, Answer, Hello, Record};
+use isolation::lock;
+use rustix::io::Errno;
+use std::io::{self, BufReader, BufWriter, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between signs of life.
+pub(crate) const PING: Duration = Duration::from_millis(250);
+/// How long a small change waits for others or for its sync.
+const LINGER: Duration = Duration::from_millis(5);
+/// The records that are taken from the queue at a time.
+const BATCH: usize = 64;
+/// The bytes that are buffered on each side of a connection.
+pub(crate) const BUFFER: usize = 256 << 10;
+/// The blocks that a standby may ask for at a time: several times those that are being compared.
+const MAX_NEEDED: usize = 4096;
+/// How long a flush waits for a standby that has no stream, or is silent.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy)]
+struct Link<'a> {
+    volume: &'a Volume,
+    socket: &'a UnixStream,
+    session: u64,
+    connection: u64,
+}
+
+/// Serves a connection until it breaks. `report` gets the reason why catching up has failed.
+pub(crate) fn serve(
+    volume: &Arc<Volume>,
+    standby: &str,
+    mut socket: &UnixStream,
+    report: impl FnOnce(Errno) + Send + 'static,
+) -> io::Result<()> {
+    let hello: Hello = wire::read(&mut socket, &mut Vec::new())?;
+    if hello.version != wire::VERSION {
+        return Err(wire::invalid("it has another version"));
+    }
+    let resumed = volume.update(|outbox, now| {
+        let session = outbox
+            .session_of(standby)
+            .filter(|it| Some(*it) == hello.session)?;
+        let queue = outbox.queue(session)?;
+        queue.resume(hello.applied, now);
+        Some((session, queue.connection))
+    });
+    let (session, connection) = match resumed {
+        Some(resumed) => resumed,
+        None => (begin(volume, standby, report)?, 0),
+    };
+    socket.write_all(&wire::frame(&session))?;
+    let link = Link {
+        volume,
+        socket,
+        session,
+        connection,
+    };
+    let end = |ended: io::Result<()>| ended.and(socket.shutdown(Shutdown::Both));
+    std::thread::scope(|scope| {
+        scope.spawn(|| end(link.send()));
+        end(link.receive())
+    })
+}
+
+fn begin(
+    volume: &Arc<Volume>,
+    standby: &str,
+    report: impl FnOnce(Errno) + Send + 'static,
+) -> io::Result<u64> {
+    let (session, mut editor) = (crate::process::random()?, volume.edit());
+    lock(&volume.streams)
+        .outbox
+        .begin(standby, session, volume.now())
+        .ok_or(Errno::ACCESS)?;
+    let listing = Listing::begin(volume, &mut editor.files.tree, session)?;
+    editor.files.listings.push(listing);
+    let volume = Arc::clone(volume);
+    std::thread::spawn(move || catch_up::run(&volume, session).map_err(report));
+    Ok(session)
+}
+
+impl Link<'_> {
+    fn queue<'a>(&self, outbox: &'a mut Outbox) -> io::Result<&'a mut Queue> {
+        Ok(outbox
+            .queue(self.session)
+            .filter(|it| it.connection == self.connection)
+            .ok_or(Errno::CANCELED)?)
+    }
+
+    fn send(&self) -> io::Result<()> {
+        let (mut out, mut sent_at) = (
+            BufWriter::with_capacity(BUFFER, self.socket),
+            self.volume.now(),
+        );
+        loop {
+            let mut streams = lock(&self.volume.streams);
+            let mut frames = self.queue(&mut streams.outbox)?.take(BATCH);
+            let idle = self.volume.now() - sent_at;
+            if frames.is_empty() && idle < PING {
+                // While it is busy, writers need not wake it for each change.
+                let pause = if idle < LINGER { LINGER } else { PING - idle };
+                streams.until_wake *= usize::from(idle < LINGER);
+                drop(self.volume.queued.wait_timeout(streams, pause));
+                continue;
+            }
+            drop(streams);
+            if frames.is_empty() {
+                frames.push(Arc::new(wire::frame(&(0_u64, Record::Ping))));
+            }
+            frames.iter().try_for_each(|frame| out.write_all(frame))?;
+            out.flush()?;
+            sent_at = self.volume.now();
+        }
+    }
+
+    fn receive(&self) -> io::Result<()> {
+        let (mut input, mut buffer) = (BufReader::new(self.socket), Vec::new());
+        loop {
+            let answer = wire::read(&mut input, &mut buffer)?;
+            self.volume.update(|outbox, now| {
+                let queue = self.queue(outbox)?;
+                match answer {
+                    Answer::Applied(number) => queue.applied(number, now),
+                    Answer::Synced(number) => queue.synced(number, now),
+                    Answer::Needs(range) if queue.needed.len() < MAX_NEEDED => {
+                        queue.needed.push(range)
+                    }
+                    Answer::Needs(_) => return Err(wire::invalid("it asks for too much")),
+                }
+                Ok(())
+            })?;
+        }
+    }
+}
+
+/// Waits until a standby's disk has a complete copy with all changes so far. Calls `step` at least at each [`PING`].
+pub(crate) fn flush(
+    volume: &Volume,
+    standby: &str,
+    mut step: impl FnMut() -> io::Result<()>,
+) -> io::Result<()> {
+    let (began, mut sent) = (volume.now(), None);
+    loop {
+        step()?;
+        let session = lock(&volume.streams).outbox.session_of(standby);
+        if session != sent.map(|(session, _)| session) {
+            sent = session.map(|session| (session, volume.send(Some(session), &Record::SyncAll)));
+        }
+        let has_it = |outbox: &mut Outbox| {
+            sent.is_some_and(|(session, number)| {
+                outbox.queue(session).is_some_and(|it| it.has(number))
+            })
+        };
+        let waited = volume
+            .answered
+            .wait_timeout_while(lock(&volume.streams), PING, |it| !has_it(&mut it.outbox));
+        let (outbox, now) = (&mut waited.expect("a panic aborts").0.outbox, volume.now());
+        if has_it(outbox) {
+            return Ok(());
+        }
+        let is_heard = session
+            .and_then(|it| outbox.queue(it))
+            .is_some_and(|it| it.silence(now) < FLUSH_PATIENCE);
+        if !is_heard && now > began + FLUSH_PATIENCE {
+            return Err(io::Error::other("the stream of changes is interrupted"));
+        }
+    }
+}

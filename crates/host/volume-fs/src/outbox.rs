@@ -1,0 +1,225 @@
+//! What each standby has yet to confirm, and so when a writer gets its answer. Pure: the simulator runs it too.
+//!
+//! The leader keeps a [`List`] of the standbys that are *in step*, and promotes no other. A commit is answered once every
+//! standby that is listed, **or could be**, has it:
+//!
+//! 1. The server waits for a standby before it asks for its listing, and asks once that has all earlier records.
+//! 2. A [`Request`] replaces exactly one version of the list. So when the server sees a later version, none of its earlier
+//!    requests can still succeed. Only then does it go on without a standby.
+//! 3. A new server does not know what its predecessor has asked for, so it answers nothing until the list names it.
+//!
+//! Times only decide when it asks. A server whose volume has gone to a standby never sees another version.
+
+mod queue;
+#[cfg(test)]
+mod tests;
+
+pub use queue::{Kind, Queue};
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The standbys of a volume that are in step.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct List {
+    /// The term of the volume's group. A new one begins with an empty list.
+    pub term: String,
+    /// Rises with each change within the term.
+    pub version: u64,
+    /// The server that has asked for it.
+    pub server: String,
+    /// The IDs of their copies.
+    pub standbys: BTreeSet<String>,
+}
+
+/// The list that a server asks for, with the version that it replaces.
+pub type Request = List;
+
+/// What the leader has committed for a volume.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Order {
+    /// It has no synchronous standbys.
+    Alone,
+    /// It has some, or should have.
+    Replicate(Replication),
+}
+
+/// See [`Order::Replicate`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replication {
+    /// Whether each change waits for the standbys, and not only each sync.
+    pub each_write: bool,
+    /// Whether writers wait while no standby is in step.
+    pub needs_standby: bool,
+    /// The copies that may get the stream.
+    pub members: BTreeSet<String>,
+    /// Those that may not be added to the list yet, because they lack a complete copy of the group.
+    pub incomplete: BTreeSet<String>,
+    /// Those of them that are in step.
+    pub list: List,
+}
+
+/// The queues of a volume's standbys.
+#[derive(Default)]
+pub struct Outbox {
+    server: String,
+    order: Option<Order>,
+    /// The standbys in requests for the present version.
+    requested: BTreeSet<String>,
+    queues: BTreeMap<String, Queue>,
+    last_number: u64,
+    /// Until the first change, a listed standby lacks nothing, even without a stream.
+    has_changes: bool,
+}
+
+impl Outbox {
+    /// `server` is unique.
+    pub fn new(server: String) -> Outbox {
+        Outbox {
+            server,
+            ..Outbox::default()
+        }
+    }
+
+    fn replication(&self) -> Option<&Replication> {
+        match self.order.as_ref()? {
+            Order::Alone => None,
+            Order::Replicate(replication) => Some(replication),
+        }
+    }
+
+    /// Takes an order that is at least as new as the last.
+    pub fn follow(&mut self, order: Order) {
+        let old = self.replication().map(|it| it.list.clone());
+        match (old, &order) {
+            (Some(old), Order::Replicate(new)) if old.term == new.list.term => {
+                self.requested.retain(|_| old.version == new.list.version);
+                self.queues
+                    .retain(|standby, _| new.members.contains(standby));
+            }
+            _ => (self.requested, self.queues) = Default::default(),
+        }
+        self.order = Some(order);
+    }
+
+    /// Begins the stream of a standby that must catch up. Returns `None` unless it is a member.
+    pub fn begin(&mut self, standby: &str, session: u64, now: Duration) -> Option<&mut Queue> {
+        self.replication()
+            .filter(|it| it.members.contains(standby))?;
+        self.queues.insert(standby.into(), Queue::new(session, now));
+        self.queue(session)
+    }
+
+    /// The session of a standby's stream.
+    pub fn session_of(&self, standby: &str) -> Option<u64> {
+        Some(self.queues.get(standby)?.session)
+    }
+
+    /// The queue of a session that has not ended.
+    pub fn queue(&mut self, session: u64) -> Option<&mut Queue> {
+        self.queues.values_mut().find(|it| it.session == session)
+    }
+
+    /// Ends a session. Its standby must catch up again.
+    pub fn end(&mut self, session: u64) {
+        self.queues.retain(|_, it| it.session != session);
+    }
+
+    /// Queues a record for one session, or else for all, and returns its number. A queue that gets too long ends.
+    pub fn push(
+        &mut self,
+        only: Option<u64>,
+        kind: Kind,
+        now: Duration,
+        encode: impl Fn(u64) -> Vec<u8>,
+    ) -> u64 {
+        self.last_number += 1;
+        self.has_changes |= only.is_none();
+        let (number, mut frame) = (self.last_number, None);
+        self.queues.retain(|_, queue| {
+            only.is_some_and(|session| session != queue.session)
+                || queue.push(
+                    number,
+                    kind,
+                    only.is_some(),
+                    now,
+                    Arc::clone(frame.get_or_insert_with(|| Arc::new(encode(number)))),
+                )
+        });
+        number
+    }
+
+    /// Whether `holds` for all standbys that are listed or could be, and that suffices.
+    fn all_awaited(&self, holds: impl Fn(&Queue) -> bool) -> bool {
+        let Some(Replication {
+            list,
+            needs_standby,
+            ..
+        }) = self.replication()
+        else {
+            return self.order.is_some();
+        };
+        let mut named = list.standbys.iter().chain(&self.requested);
+        list.server == self.server
+            && !(*needs_standby && list.standbys.is_empty())
+            && named.all(|standby| self.queues.get(standby).is_some_and(&holds))
+            && self
+                .queues
+                .values()
+                .filter(|it| it.awaited_from.is_some())
+                .all(&holds)
+    }
+
+    /// Whether the writer of this record may have its answer.
+    pub fn is_confirmed(&self, number: u64) -> bool {
+        self.all_awaited(|queue| queue.has(number))
+    }
+
+    /// Whether a change waits for [its confirmation](Self::is_confirmed), as a sync always does. A disk would soon have it
+    /// even without a sync, so a listed standby must not fall far behind.
+    pub fn delays_changes(&self, now: Duration) -> bool {
+        self.replication().is_some_and(|it| it.each_write)
+            || !self.all_awaited(|queue| queue.keeps_up(now))
+    }
+
+    /// Whether a standby that answers is so far behind that even writes which do not wait for it should slow down.
+    pub(crate) fn is_congested(&self, now: Duration) -> bool {
+        self.queues.values().any(|it| it.is_congested(now))
+    }
+
+    /// Decides for whom to wait, and returns what to ask of the leader.
+    pub fn request(&mut self, now: Duration) -> Option<Request> {
+        let Some(Order::Replicate(Replication {
+            list,
+            incomplete,
+            needs_standby,
+            ..
+        })) = &self.order
+        else {
+            return None;
+        };
+        let mut wanted = list.standbys.clone();
+        wanted.retain(|_| !self.has_changes);
+        for (standby, queue) in &mut self.queues {
+            if (queue.judge(self.last_number, now) && !incomplete.contains(standby))
+                || (list.standbys.contains(standby) && !queue.is_late(now))
+            {
+                wanted.insert(standby.clone());
+            }
+        }
+        if *needs_standby && wanted.is_empty() {
+            wanted.clone_from(&list.standbys);
+        }
+        self.requested
+            .extend(wanted.difference(&list.standbys).cloned());
+        let is_needed =
+            list.server != self.server || wanted != list.standbys || !self.requested.is_empty();
+        is_needed.then(|| Request {
+            server: self.server.clone(),
+            standbys: wanted,
+            ..list.clone()
+        })
+    }
+}

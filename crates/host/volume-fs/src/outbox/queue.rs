@@ -1,0 +1,204 @@
+//! The records that one standby has not confirmed. They are sent again after a broken connection.
+
+use crate::wire::{CHUNK, Range};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The bytes in a queue at which its session ends: a few seconds of a fast writer, or a directory of 400,000 files.
+const MAX_BYTES: u64 = 256 << 20;
+/// The bytes in a queue at which writers and catching up wait. It fills a link of 1 Gbit/s with a round trip of 60 ms.
+const WINDOW: u64 = 8 << 20;
+/// The bytes of memory that a record takes besides its frame.
+const OVERHEAD: u64 = 100;
+/// The age of an unconfirmed record at which further changes wait.
+const MAX_LAG: Duration = Duration::from_secs(1);
+/// How long writers wait for a standby that is silent. TCP repeats a lost packet three times within it.
+const MAX_SILENCE: Duration = Duration::from_secs(2);
+/// How long they wait for one that answers, but whose disk or link is slow. The sync of a checkpoint can take that long.
+const MAX_DELAY: Duration = Duration::from_secs(20);
+
+/// What a record means for its queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// It is confirmed once it is applied.
+    Change,
+    /// It needs a confirmation of its own.
+    Sync,
+    /// It makes the standby read a chunk.
+    Comparison,
+    /// It ends catching up, and syncs all that was written before it.
+    Completion,
+}
+
+struct Queued {
+    number: u64,
+    kind: Kind,
+    is_catch_up: bool,
+    at: Duration,
+    frame: Arc<Vec<u8>>,
+}
+
+impl Queued {
+    fn weight(&self) -> u64 {
+        OVERHEAD
+            + if self.kind == Kind::Comparison {
+                CHUNK / 4
+            } else {
+                self.frame.len() as u64
+            }
+    }
+}
+
+/// One session of a standby.
+#[derive(Default)]
+pub struct Queue {
+    pub(super) session: u64,
+    /// Counts its connections. Only the last may use the queue.
+    pub connection: u64,
+    records: VecDeque<Queued>,
+    bytes: u64,
+    /// Those of them that are for catching up.
+    catch_up_bytes: u64,
+    /// How many of the records this connection has got.
+    sent: usize,
+    /// The syncs that have not ended, with their times.
+    syncs: BTreeMap<u64, Duration>,
+    heard: Duration,
+    has_caught_up: bool,
+    /// The last record before writers began to wait for it.
+    pub(super) awaited_from: Option<u64>,
+    /// What the standby has asked for while it catches up.
+    pub(crate) needed: Vec<Range>,
+}
+
+impl Queue {
+    pub(super) fn new(session: u64, now: Duration) -> Queue {
+        Queue {
+            session,
+            heard: now,
+            ..Queue::default()
+        }
+    }
+
+    /// Returns whether it fits.
+    pub(super) fn push(
+        &mut self,
+        number: u64,
+        kind: Kind,
+        is_catch_up: bool,
+        at: Duration,
+        frame: Arc<Vec<u8>>,
+    ) -> bool {
+        let record = Queued {
+            is_catch_up,
+            number,
+            kind,
+            at,
+            frame,
+        };
+        self.bytes += record.weight();
+        self.catch_up_bytes += record.weight() * u64::from(is_catch_up);
+        self.records.push_back(record);
+        self.syncs
+            .extend((kind == Kind::Sync).then_some((number, at)));
+        self.bytes + OVERHEAD * self.syncs.len() as u64 <= MAX_BYTES
+    }
+
+    /// The next frames for the connection, at most `count`.
+    pub fn take(&mut self, count: usize) -> Vec<Arc<Vec<u8>>> {
+        let frames = Vec::from_iter(
+            self.records
+                .range(self.sent..)
+                .take(count)
+                .map(|it| Arc::clone(&it.frame)),
+        );
+        self.sent += frames.len();
+        frames
+    }
+
+    /// The standby has applied all records up to `number`.
+    pub fn applied(&mut self, number: u64, now: Duration) {
+        self.heard = now;
+        let count = self.records.partition_point(|it| it.number <= number);
+        for record in self.records.drain(..count) {
+            self.bytes -= record.weight();
+            self.catch_up_bytes -= record.weight() * u64::from(record.is_catch_up);
+            self.has_caught_up |= record.kind == Kind::Completion;
+        }
+        self.sent = self.sent.saturating_sub(count);
+    }
+
+    /// It has also ended the sync with that number.
+    pub fn synced(&mut self, number: u64, now: Duration) {
+        self.applied(number, now);
+        self.syncs.remove(&number);
+    }
+
+    /// It has connected again, after it applied the records and ended the syncs up to `number`.
+    pub fn resume(&mut self, number: u64, now: Duration) {
+        self.applied(number, now);
+        self.syncs.retain(|sync, _| *sync > number);
+        self.sent = 0;
+        self.connection += 1;
+    }
+
+    /// Whether the record with this number has left the queue.
+    pub(crate) fn has_passed(&self, number: u64) -> bool {
+        self.records.front().is_none_or(|it| it.number > number)
+            && !self.syncs.contains_key(&number)
+    }
+
+    /// Whether the standby's complete copy has that record.
+    pub(crate) fn has(&self, number: u64) -> bool {
+        self.has_caught_up && self.has_passed(number)
+    }
+
+    /// Whether catching up may go on. It has a window of its own, so that no writer starves it.
+    pub(crate) fn has_room(&self) -> bool {
+        self.catch_up_bytes < WINDOW
+    }
+
+    pub(super) fn is_congested(&self, now: Duration) -> bool {
+        self.bytes - self.catch_up_bytes > 2 * WINDOW && self.silence(now) < MAX_LAG
+    }
+
+    pub(crate) fn silence(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.heard)
+    }
+
+    pub(super) fn keeps_up(&self, now: Duration) -> bool {
+        self.has_caught_up
+            && self.bytes < WINDOW
+            && self.records.front().is_none_or(|it| now < it.at + MAX_LAG)
+    }
+
+    /// Whether writers should go on without it. One that lacks nothing is never late, so it can still be promoted.
+    pub(super) fn is_late(&self, now: Duration) -> bool {
+        let oldest = self
+            .records
+            .front()
+            .map(|it| it.at)
+            .into_iter()
+            .chain(self.syncs.values().next().copied())
+            .min();
+        !self.has_caught_up
+            || oldest.is_some_and(|at| now > at + MAX_DELAY || self.silence(now) > MAX_SILENCE)
+    }
+
+    /// Begins or ends the writers' wait for it. Returns whether it has all that they did not wait for.
+    pub(super) fn judge(&mut self, last_number: u64, now: Duration) -> bool {
+        if self.is_late(now) {
+            self.awaited_from = None;
+        } else if self.silence(now) < MAX_LAG
+            && self
+                .records
+                .front()
+                .is_none_or(|it| now < it.at + MAX_SILENCE)
+        {
+            self.awaited_from.get_or_insert(last_number);
+        }
+        self.awaited_from
+            .is_some_and(|from| self.has(from) && self.syncs.range(..=from).next().is_none())
+    }
+}

@@ -1,0 +1,131 @@
+use super::*;
+
+const SESSION: u64 = 7;
+
+/// A server with the member `b`, and the leader's state.
+struct Rig {
+    outbox: Outbox,
+    state: Replication,
+    now: Duration,
+}
+
+impl Rig {
+    /// `b` has caught up, and is not listed.
+    fn new(needs_standby: bool) -> Rig {
+        let state = Replication {
+            members: ["b".into()].into(),
+            needs_standby,
+            ..Replication::default()
+        };
+        let mut rig = Rig {
+            outbox: Outbox::new("first".into()),
+            state,
+            now: Duration::ZERO,
+        };
+        rig.outbox.follow(Order::Replicate(rig.state.clone()));
+        rig.commit();
+        rig.outbox.begin("b", SESSION, rig.now).unwrap();
+        let last = rig
+            .outbox
+            .push(Some(SESSION), Kind::Completion, rig.now, |_| Vec::new());
+        rig.confirm(last);
+        rig
+    }
+
+    fn push(&mut self, kind: Kind) -> u64 {
+        self.outbox.push(None, kind, self.now, |_| Vec::new())
+    }
+
+    fn confirm(&mut self, number: u64) {
+        self.outbox.queue(SESSION).unwrap().synced(number, self.now);
+    }
+
+    /// Returns how many standbys are listed then.
+    fn commit(&mut self) -> usize {
+        if let Some(request) = self.outbox.request(self.now) {
+            self.state.list = List {
+                version: request.version + 1,
+                ..request
+            };
+            self.outbox.follow(Order::Replicate(self.state.clone()));
+        }
+        self.state.list.standbys.len()
+    }
+}
+
+#[test]
+fn a_commit_waits_for_its_own_sync_and_not_for_a_checkpoints() {
+    let mut rig = Rig::new(false);
+    assert_eq!(rig.commit(), 1);
+    let (checkpoint, commit) = (rig.push(Kind::Sync), rig.push(Kind::Sync));
+    assert!(!rig.outbox.is_confirmed(commit) && !rig.outbox.delays_changes(rig.now));
+    rig.confirm(commit);
+    assert!(rig.outbox.is_confirmed(commit) && !rig.outbox.is_confirmed(checkpoint));
+}
+
+#[test]
+fn a_standby_is_listed_only_with_the_commits_that_did_not_wait_for_it() {
+    let mut rig = Rig::new(false);
+    let (early, change) = (rig.push(Kind::Sync), rig.push(Kind::Change));
+    assert!(rig.outbox.is_confirmed(early));
+    rig.confirm(change);
+    assert_eq!(rig.commit(), 0);
+    let later = rig.push(Kind::Sync);
+    assert!(!rig.outbox.is_confirmed(later));
+    rig.confirm(early);
+    assert_eq!(rig.commit(), 1);
+}
+
+#[test]
+fn writers_wait_for_a_standby_that_a_late_request_could_still_list() {
+    let mut rig = Rig::new(false);
+    assert_eq!(rig.outbox.request(rig.now).unwrap().standbys.len(), 1);
+    let commit = rig.push(Kind::Sync);
+    rig.now += Duration::from_secs(3600);
+    rig.outbox.request(rig.now).unwrap();
+    rig.outbox.follow(Order::Replicate(rig.state.clone()));
+    assert!(!rig.outbox.is_confirmed(commit) && rig.outbox.delays_changes(rig.now));
+    assert_eq!(rig.commit(), 0);
+    assert!(rig.outbox.is_confirmed(commit));
+}
+
+#[test]
+fn a_new_server_confirms_nothing_until_the_list_names_it() {
+    let mut rig = Rig::new(false);
+    rig.outbox = Outbox::new("second".into());
+    let commit = rig.push(Kind::Sync);
+    assert!(!rig.outbox.is_confirmed(commit));
+    rig.outbox.follow(Order::Replicate(rig.state.clone()));
+    assert!(!rig.outbox.is_confirmed(commit));
+    rig.commit();
+    assert!(rig.outbox.is_confirmed(commit));
+}
+
+#[test]
+fn a_silent_standby_stays_listed_while_it_lacks_nothing_or_is_needed() {
+    for needs_standby in [false, true] {
+        let mut rig = Rig::new(needs_standby);
+        assert_eq!(rig.outbox.delays_changes(rig.now), needs_standby);
+        rig.commit();
+        rig.now += Duration::from_secs(60);
+        assert_eq!(rig.commit(), 1);
+        let commit = rig.push(Kind::Sync);
+        assert_eq!(rig.commit(), usize::from(needs_standby));
+        assert_eq!(rig.outbox.is_confirmed(commit), !needs_standby);
+    }
+}
+
+#[test]
+fn a_queue_that_overflows_ends_without_a_confirmation() {
+    let mut rig = Rig::new(false);
+    rig.commit();
+    let mut last = 0;
+    for _ in 0..256 {
+        assert!(rig.outbox.queue(SESSION).is_some());
+        last = rig
+            .outbox
+            .push(None, Kind::Change, rig.now, |_| vec![0; 1 << 20]);
+    }
+    assert!(rig.outbox.queue(SESSION).is_none() && !rig.outbox.is_confirmed(last));
+    assert_eq!(rig.commit(), 0);
+}

@@ -1,0 +1,162 @@
+//! The server's two processes. The *worker* answers the kernel. Its parent, the *watchdog*, ends it if it hangs, which
+//! frees all that wait for it. Neither needs the daemon, and each ends with the other.
+
+use crate::control::{self, MOUNT, SOCKET};
+use crate::fuse::FileSystem;
+use crate::tree::{self, Handle};
+use crate::volume::Volume;
+use rustix::fs::{FlockOperation, Mode, OFlags, StatVfsMountFlags};
+use rustix::io::Errno;
+use rustix::mount::{MountFlags, UnmountFlags};
+use rustix::process::{Resource, Rlimit, Signal};
+use std::ffi::{CString, OsString};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixListener;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The first argument of the program that runs [`main`].
+pub const COMMAND: &str = "volume-server";
+const WORKER: &str = "worker";
+/// The interval between the watchdog's requests, and between the worker's looks for killed writers. Neither has an event.
+const PERIOD: Duration = Duration::from_millis(500);
+/// The periods without an answer after which the worker counts as hung: 30 s, the kernel's limit for a disk's command.
+/// They are counted, so that a suspended host does not reach the limit.
+const HANG_PERIODS: u32 = 60;
+/// How long a worker waits for its predecessor's end.
+const LOCK_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Runs a server until it is unmounted. Prints an empty line once it serves, or else the reason. Returns the exit code.
+pub fn main(args: &[OsString]) -> i32 {
+    let ran = match args {
+        [directory, content] => watch(directory.as_ref(), content.as_ref()),
+        [directory, content, role] if role == WORKER => work(directory.as_ref(), content.as_ref()),
+        _ => Err(io::Error::other("only the daemon runs this command")),
+    };
+    // Nobody reads a later line.
+    i32::from(
+        ran.map_err(|error| writeln!(io::stdout(), "{error}"))
+            .is_err(),
+    )
+}
+
+pub(crate) fn random() -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    Ok(u64::from_ne_bytes(bytes))
+}
+
+fn watch(directory: &Path, content: &Path) -> io::Result<()> {
+    rustix::process::setsid()?;
+    let (output, writer) = io::pipe()?;
+    let mut worker = Command::new("/proc/self/exe")
+        .arg0("starling")
+        .arg(COMMAND)
+        .args([directory, content])
+        .arg(WORKER)
+        .stdin(Stdio::null())
+        .stdout(writer)
+        .spawn()?;
+    let mut said = String::new();
+    BufReader::new(output).read_line(&mut said)?;
+    if said != "\n" {
+        return Err(io::Error::other(said));
+    }
+    // A later server may have the path.
+    let mount = rustix::fs::open(directory.join(MOUNT), OFlags::PATH, Mode::empty())?;
+    writeln!(io::stdout())?;
+    let ((answered, answers), probed) = (mpsc::channel(), mount.try_clone()?);
+    thread::spawn(move || {
+        while rustix::fs::fstatfs(&probed).is_ok() && answered.send(()).is_ok() {
+            thread::sleep(PERIOD);
+        }
+    });
+    let mut missed = 0;
+    while missed < HANG_PERIODS {
+        missed = match answers.recv_timeout(PERIOD) {
+            Ok(()) => 0,
+            Err(mpsc::RecvTimeoutError::Timeout) => missed + 1,
+            Err(mpsc::RecvTimeoutError::Disconnected) => break,
+        };
+    }
+    // This aborts the connection even if the worker waits for a disk. It then fails, because the mount is in use.
+    let _ = rustix::mount::unmount(rooted::proc_path(&mount, b""), UnmountFlags::FORCE);
+    worker.kill()?;
+    worker.wait().map(drop)
+}
+
+fn work(directory: &Path, content: &Path) -> io::Result<()> {
+    // Each deleted file that is still open takes one.
+    let limit = rustix::process::getrlimit(Resource::Nofile);
+    rustix::process::setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    )?;
+    // Without it, the worker could wait for memory that only its own answers free. It needs a capability that some hosts lack.
+    let _ = rustix::process::configure_io_flusher_behavior(true);
+    // Each thread would get 2 MiB for the few pages of its buffer that it uses.
+    rustix::thread::disable_transparent_huge_pages(true)?;
+    let (root, began) = (Handle::of_directory(content)?, Instant::now());
+    while let Err(error) = rustix::fs::flock(&root.file, FlockOperation::NonBlockingLockExclusive) {
+        if error != Errno::WOULDBLOCK || began.elapsed() > LOCK_PATIENCE {
+            return Err(io::Error::other(format!(
+                "its last server may still be running: {error}"
+            )));
+        }
+        thread::sleep(PERIOD / 10);
+    }
+    let device = mount(&directory.join(MOUNT), &root)?;
+    let listener = File::open(directory)
+        .and_then(|open| UnixListener::bind(rooted::proc_path(&open, SOCKET)))?;
+    tree::prepare_thread()?;
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    let volume = Arc::new(Volume::new(root, format!("{:016x}", random()?))?);
+    let session = FileSystem::session(Arc::clone(&volume), device)?;
+    let controlled = Arc::clone(&volume);
+    thread::spawn(move || control::serve(&controlled, &listener));
+    // A thread that creates files loses the signal of its parent's death, so this one does not.
+    let session = thread::spawn(move || session.run());
+    writeln!(io::stdout())?;
+    while !session.is_finished() {
+        thread::sleep(PERIOD);
+        volume.release_killed();
+    }
+    Ok(())
+}
+
+fn mount(at: &Path, root: &Handle) -> io::Result<File> {
+    let device = File::options().read(true).write(true).open("/dev/fuse");
+    let device = device.map_err(|error| {
+        io::Error::other(format!(
+            "cannot open /dev/fuse ({error}): run 'modprobe fuse' on this host"
+        ))
+    })?;
+    let options = format!(
+        "fd={},rootmode=40000,user_id=0,group_id=0,allow_other,default_permissions",
+        device.as_raw_fd()
+    );
+    let (own, mut flags) = (
+        rustix::fs::fstatvfs(&root.file)?.f_flag,
+        MountFlags::NOATIME,
+    );
+    flags.set(MountFlags::NOSUID, own.contains(StatVfsMountFlags::NOSUID));
+    flags.set(MountFlags::NODEV, own.contains(StatVfsMountFlags::NODEV));
+    flags.set(MountFlags::NOEXEC, own.contains(StatVfsMountFlags::NOEXEC));
+    rustix::mount::mount(
+        "starling",
+        at,
+        "fuse.starling",
+        flags,
+        &*CString::new(options)?,
+    )?;
+    Ok(device)
+}

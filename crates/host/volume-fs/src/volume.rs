@@ -1,0 +1,280 @@
+//! A served volume: its files, its outbox, and the writers that wait for their answers.
+
+use crate::catch_up::Listing;
+use crate::outbox::{Kind, Outbox};
+use crate::tree::{Handle, Tree};
+use crate::wire::{self, Change, Id, NewFile, Record};
+use isolation::lock;
+use rustix::io::Result;
+use serde_bytes::Bytes;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::time::{Duration, Instant};
+
+/// The bytes of changes that are worth sending at once. Smaller ones go with the sync that usually follows.
+const BATCH: usize = 128 << 10;
+/// The longest pause of one write for a congested standby. A queue overflows only if that takes less than ten writes a second.
+const MAX_THROTTLE: Duration = Duration::from_millis(100);
+/// A writer that has waited this long may be what keeps another from being killed.
+const STALL: Duration = Duration::from_secs(5);
+/// SIGKILL in the masks of `/proc/PID/status`.
+const KILLED: u64 = 1 << 8;
+
+pub(crate) struct Volume {
+    /// Locked before `streams`.
+    files: Mutex<Files>,
+    pub(crate) streams: Mutex<Streams>,
+    /// There is something to send.
+    pub(crate) queued: Condvar,
+    /// A standby has answered, or a session has ended.
+    pub(crate) answered: Condvar,
+    started: Instant,
+}
+
+pub(crate) struct Files {
+    pub(crate) tree: Tree,
+    /// One for each standby that does not know all names yet.
+    pub(crate) listings: Vec<Listing>,
+}
+
+pub(crate) struct Streams {
+    pub(crate) outbox: Outbox,
+    waiters: Vec<Waiter>,
+    /// The bytes that may be queued before the senders are woken.
+    pub(crate) until_wake: usize,
+}
+
+struct Waiter {
+    number: u64,
+    thread: u32,
+    since: Duration,
+    /// Gets false if the writer was killed.
+    answer: Box<dyn FnOnce(bool) + Send>,
+}
+
+/// Exclusive access to the files, for the changes of one request.
+pub(crate) struct Editor<'a> {
+    pub(crate) volume: &'a Volume,
+    pub(crate) files: MutexGuard<'a, Files>,
+    last_number: Option<u64>,
+}
+
+impl Volume {
+    pub(crate) fn new(root: Handle, server: String) -> Result<Volume> {
+        Ok(Volume {
+            files: Mutex::new(Files {
+                tree: Tree::new(root)?,
+                listings: Vec::new(),
+            }),
+            streams: Mutex::new(Streams {
+                outbox: Outbox::new(server),
+                waiters: Vec::new(),
+                until_wake: 0,
+            }),
+            queued: Condvar::new(),
+            answered: Condvar::new(),
+            started: Instant::now(),
+        })
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(crate) fn edit(&self) -> Editor<'_> {
+        Editor {
+            volume: self,
+            files: lock(&self.files),
+            last_number: None,
+        }
+    }
+
+    pub(crate) fn open(&self, id: Id) -> Result<Arc<Handle>> {
+        lock(&self.files).tree.open(id)
+    }
+
+    /// Queues a record for one session, or else for all.
+    pub(crate) fn send(&self, only: Option<u64>, record: &Record<'_>) -> u64 {
+        let (kind, urgency) = match record {
+            Record::Change(_, Change::Write { data, .. }) => (Kind::Change, data.len()),
+            Record::Change(..) | Record::Ping => (Kind::Change, size_of::<Record<'_>>()),
+            Record::Sync { .. } | Record::SyncAll => (Kind::Sync, BATCH),
+            Record::Compare(range, _) => (Kind::Comparison, range.length as usize),
+            Record::Complete => (Kind::Completion, BATCH),
+        };
+        let mut streams = lock(&self.streams);
+        let number = streams.outbox.push(only, kind, self.now(), |number| {
+            wire::frame(&(number, record))
+        });
+        let wakes = urgency >= streams.until_wake;
+        streams.until_wake = if wakes {
+            BATCH
+        } else {
+            streams.until_wake - urgency
+        };
+        drop(streams);
+        if wakes {
+            self.queued.notify_all();
+        }
+        number
+    }
+
+    /// Calls `answer` once the record is confirmed. No thread waits meanwhile, so reads go on.
+    pub(crate) fn after(
+        &self,
+        number: Option<u64>,
+        thread: u32,
+        answer: impl FnOnce(bool) + Send + 'static,
+    ) {
+        if let Some(number) = number {
+            let mut streams = lock(&self.streams);
+            if !streams.outbox.is_confirmed(number) {
+                return streams.waiters.push(Waiter {
+                    since: self.now(),
+                    number,
+                    thread,
+                    answer: Box::new(answer),
+                });
+            }
+        }
+        answer(true);
+    }
+
+    /// Changes the outbox, and answers the writers that need not wait any longer.
+    pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Outbox, Duration) -> T) -> T {
+        let mut streams = lock(&self.streams);
+        let Streams {
+            outbox, waiters, ..
+        } = &mut *streams;
+        let result = change(outbox, self.now());
+        let confirmed = Vec::from_iter(waiters.extract_if(.., |it| outbox.is_confirmed(it.number)));
+        drop(streams);
+        confirmed.into_iter().for_each(|it| (it.answer)(true));
+        self.answered.notify_all();
+        result
+    }
+
+    /// Blocks briefly while a standby is far behind.
+    pub(crate) fn throttle(&self) {
+        drop(
+            self.answered
+                .wait_timeout_while(lock(&self.streams), MAX_THROTTLE, |it| {
+                    it.outbox.is_congested(self.now())
+                }),
+        );
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        lock(&self.streams)
+            .waiters
+            .first()
+            .is_some_and(|it| self.now() > it.since + STALL)
+    }
+
+    /// Lets killed writers exit. FUSE's interrupts are of no use for that: the kernel sends one only for the first signal,
+    /// and a database ends if a sync fails for a harmless one.
+    pub(crate) fn release_killed(&self) {
+        let mut killed = Vec::from_iter(
+            lock(&self.streams)
+                .waiters
+                .iter()
+                .map(|it| (it.number, it.thread)),
+        );
+        killed.retain(|(_, thread)| is_killed(*thread));
+        let released = Vec::from_iter(
+            lock(&self.streams)
+                .waiters
+                .extract_if(.., |it| killed.contains(&(it.number, it.thread))),
+        );
+        released.into_iter().for_each(|it| (it.answer)(false));
+    }
+}
+
+fn is_killed(thread: u32) -> bool {
+    let status = std::fs::read(format!("/proc/{thread}/status")).unwrap_or_default();
+    let status = String::from_utf8_lossy(&status);
+    let mut masks = status.lines().filter_map(|line| {
+        line.strip_prefix("SigPnd:")
+            .or(line.strip_prefix("ShdPnd:"))
+    });
+    masks.any(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & KILLED != 0))
+}
+
+impl Editor<'_> {
+    pub(crate) fn create(&mut self, new: NewFile<'_>) -> Result<Id> {
+        self.prepare(new.at.0, &[new.at.0]);
+        let id = self.files.tree.create(new, None)?;
+        self.files
+            .listings
+            .iter_mut()
+            .for_each(|it| it.add_created(id));
+        self.record(&Record::Change(id, Change::Create(new)));
+        Ok(id)
+    }
+
+    pub(crate) fn change(&mut self, id: Id, change: Change<'_>) -> Result<()> {
+        let is_sent = match change {
+            Change::Link(at) | Change::Remove(at) => self.prepare(id, &[at.0]),
+            Change::Rename { from, to, .. } => self.prepare(id, &[from.0, to.0]),
+            _ => self.prepare(id, &[]),
+        };
+        self.files.tree.apply(id, change)?;
+        if is_sent {
+            self.record(&Record::Change(id, change));
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes written, which on a full disk may be fewer.
+    pub(crate) fn write(&mut self, id: Id, offset: u64, data: &[u8]) -> Result<usize> {
+        let is_sent = self.prepare(id, &[]);
+        let written = rustix::io::pwrite(&self.files.tree.open(id)?.file, data, offset)?;
+        if is_sent {
+            let data = Bytes::new(&data[..written]);
+            self.record(&Record::Change(id, Change::Write { offset, data }));
+        }
+        Ok(written)
+    }
+
+    /// Makes the standbys sync a file. Returns it, and the record to wait for.
+    pub(crate) fn sync(mut self, id: Id, only_data: bool) -> Result<(Arc<Handle>, Option<u64>)> {
+        if self.prepare(id, &[]) {
+            self.record(&Record::Sync { id, only_data });
+        }
+        Ok((self.files.tree.open(id)?, self.last_number))
+    }
+
+    /// Returns the record for which the writer of these changes must wait, if any.
+    pub(crate) fn finish(self) -> Option<u64> {
+        let Editor {
+            volume,
+            files,
+            last_number,
+        } = self;
+        drop(files);
+        let awaited =
+            last_number.filter(|_| lock(&volume.streams).outbox.delays_changes(volume.now()));
+        awaited.inspect(|_| volume.queued.notify_all())
+    }
+
+    fn record(&mut self, record: &Record<'_>) {
+        self.last_number = Some(self.volume.send(None, record));
+    }
+
+    /// Makes sure that all standbys know a file and the entries of these directories. Returns false if it is deleted.
+    fn prepare(&mut self, id: Id, directories: &[Id]) -> bool {
+        let (Files { tree, listings }, volume) = (&mut *self.files, self.volume);
+        if tree.is_deleted(id) {
+            return false;
+        }
+        listings.retain_mut(|listing| {
+            let listed = directories
+                .iter()
+                .try_for_each(|it| listing.list(volume, tree, *it));
+            let known = listed.and_then(|()| listing.introduce(volume, tree, id));
+            known
+                .inspect_err(|_| lock(&volume.streams).outbox.end(listing.session))
+                .is_ok()
+        });
+        true
+    }
+}

@@ -1,0 +1,154 @@
+//! The stream between a server and a standby. A frame is its length and a value in postcard's encoding, which has no
+//! names: variants and fields keep their order, and any other change needs a new [`VERSION`].
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::Bytes;
+use std::io::{self, Read};
+
+pub(crate) const VERSION: u32 = 1;
+/// The most bytes of one write or comparison: the most that the kernel sends by default.
+pub(crate) const CHUNK: u64 = 1 << 20;
+/// The bytes that are compared as one.
+pub(crate) const BLOCK: usize = 64 << 10;
+/// The most bytes of a frame: a chunk and its description.
+const MAX_FRAME: u64 = CHUNK + 4096;
+
+/// A file's inode number on the primary.
+pub(crate) type Id = u64;
+/// The volume's root, as in FUSE.
+pub(crate) const ROOT: Id = 1;
+/// A directory beside the standby's new tree, for files whose place is not known yet.
+pub(crate) const UNPLACED: Id = 0;
+
+pub(crate) type Hash = [u8; 16];
+/// Seconds since 1970, and nanoseconds.
+pub(crate) type Time = (i64, u32);
+
+/// An entry of a directory.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Name<'a>(pub(crate) Id, #[serde(borrow)] pub(crate) &'a Bytes);
+
+/// A file of any type that is to be created.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct NewFile<'a> {
+    pub(crate) at: Name<'a>,
+    pub(crate) mode: u32,
+    pub(crate) owner: (u32, u32),
+    pub(crate) device: u64,
+    #[serde(borrow)]
+    pub(crate) target: &'a Bytes,
+}
+
+/// A change of one file. Each is one system call.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Change<'a> {
+    Create(#[serde(borrow)] NewFile<'a>),
+    Link(Name<'a>),
+    Remove(Name<'a>),
+    /// `other` is the file that had the name `to`.
+    Rename {
+        from: Name<'a>,
+        to: Name<'a>,
+        other: Option<Id>,
+        exchanges: bool,
+    },
+    Write {
+        offset: u64,
+        data: &'a Bytes,
+    },
+    Resize(u64),
+    Allocate {
+        offset: u64,
+        length: u64,
+        mode: u32,
+    },
+    Owner(Option<u32>, Option<u32>),
+    Mode(u32),
+    Times {
+        accessed: Option<Time>,
+        modified: Option<Time>,
+    },
+    /// An extended attribute. Without a value, it is removed.
+    Attribute {
+        name: &'a Bytes,
+        value: Option<&'a Bytes>,
+    },
+}
+
+/// A part of a file.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Range {
+    pub(crate) id: Id,
+    pub(crate) offset: u64,
+    pub(crate) length: u64,
+}
+
+/// What the server sends, after its number. Numbers rise, with gaps.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Record<'a> {
+    /// A sign of life, with the number 0.
+    Ping,
+    Change(Id, #[serde(borrow)] Change<'a>),
+    Sync {
+        id: Id,
+        only_data: bool,
+    },
+    SyncAll,
+    /// The hashes of a range's blocks. The standby takes them from its old files, or says that it needs them.
+    Compare(Range, Vec<Hash>),
+    /// The new tree equals the volume. The standby syncs it, and replaces its old one.
+    Complete,
+}
+
+/// What the standby sends.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// All records up to this one are applied, and their syncs have begun.
+    Applied(u64),
+    /// This sync has ended too.
+    Synced(u64),
+    Needs(Range),
+}
+
+/// The standby's first frame. The server answers with the session, which is a new one if the standby must catch up.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Hello {
+    pub(crate) version: u32,
+    pub(crate) session: Option<u64>,
+    /// The last record that it has applied. All syncs before it have ended.
+    pub(crate) applied: u64,
+}
+
+pub(crate) fn hash(block: &[u8]) -> Hash {
+    let hash = blake3::hash(block);
+    std::array::from_fn(|at| hash.as_bytes()[at])
+}
+
+pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
+    let mut frame = postcard::to_io(value, vec![0; 4]).expect("a frame is plain data");
+    let length = (frame.len() - 4) as u32;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame
+}
+
+pub(crate) fn read<'a, T: Deserialize<'a>>(
+    from: &mut impl Read,
+    buffer: &'a mut Vec<u8>,
+) -> io::Result<T> {
+    let mut length = [0; 4];
+    from.read_exact(&mut length)?;
+    let length = u32::from_be_bytes(length) as usize;
+    if length as u64 > MAX_FRAME {
+        return Err(invalid("a frame is too long"));
+    }
+    buffer.resize(length.max(buffer.len()), 0);
+    from.read_exact(&mut buffer[..length])?;
+    postcard::from_bytes(&buffer[..length]).map_err(invalid)
+}
+
+pub(crate) fn invalid(why: impl std::fmt::Display) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("the stream of changes is invalid: {why}"),
+    )
+}

@@ -1,0 +1,132 @@
+//! The file system itself.
+
+use crate::rig::{Rig, until};
+use rustix::process::{Pid, Signal, kill_process};
+use std::os::unix::process::ExitStatusExt;
+use std::process::Child;
+
+#[test]
+fn locks_mappings_links_and_attributes_work_as_in_a_plain_directory() {
+    // Before Linux 6.6, a tmpfs has no attributes of users.
+    let mut rig = Rig::new("mkdir plain; umount standby");
+    rig.connect();
+    rig.lists(1);
+    let [served, plain] = ["mount", "plain"].map(|it| rig.python(it, include_str!("calls.py")));
+    assert_eq!(served, plain);
+    assert!(
+        plain.contains("locked range Resource temporarily unavailable")
+            && plain.contains("b'still here'"),
+        "{plain}"
+    );
+    rig.assert_equal();
+    rig.disconnect(false).unwrap();
+    rig.connect();
+    rig.assert_equal();
+}
+
+#[test]
+fn a_full_disk_fails_the_write_and_the_standby_gets_what_has_fitted() {
+    let mut rig = Rig::new("mount -t tmpfs -o size=1500k none content");
+    rig.connect();
+    rig.lists(1);
+    for fill in [
+        "fallocate -l 2M mount/none",
+        "dd if=/dev/urandom of=mount/large bs=1M count=2",
+    ] {
+        assert!(rig.sh(&format!("! {fill} 2>&1")).contains("No space left"));
+    }
+    rig.assert_equal();
+    rig.sh("rm mount/large");
+    until("the space is free", || {
+        std::fs::write(rig.path("mount/next"), vec![1; 1 << 20]).is_ok()
+    });
+    rig.assert_equal();
+}
+
+#[test]
+fn nothing_in_a_volume_leads_its_server_outside() {
+    let rig = Rig::new(
+        "mkdir outside content/directory content/bound; echo secret >outside/file; touch content/file; mount --bind outside content/bound",
+    );
+    // The kernel still takes these for what they were, and the server has closed them.
+    rig.sh("stat mount/directory mount/file; (cd mount; seq 700 | xargs touch)
+            rm -r content/directory content/file; ln -s ../outside content/directory; ln -s $PWD/outside/file content/file");
+    for attempt in [
+        "cat mount/directory/file",
+        "touch mount/directory/new",
+        "truncate -s 1 mount/file",
+        "cat mount/bound/file",
+        "touch mount/bound/new",
+    ] {
+        rig.sh(&format!("! {attempt}"));
+    }
+    assert_eq!(rig.sh("ls outside; cat outside/file"), "file\nsecret\n");
+}
+
+/// Starts a program, and waits until the server keeps it waiting.
+pub(crate) fn blocked(rig: &Rig, program: &str) -> Child {
+    let mut child = rig.spawn(&format!("exec {program}"));
+    let mut looks = 0;
+    until("it waits", || {
+        assert_eq!(child.try_wait().unwrap(), None, "{program}");
+        let place = std::fs::read_to_string(format!("/proc/{}/wchan", child.id())).unwrap();
+        looks = if place.contains("request_wait") || place.contains("fuse") {
+            looks + 1
+        } else {
+            0
+        };
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        looks == 10
+    });
+    child
+}
+
+pub(crate) fn ends(mut child: Child) -> std::process::ExitStatus {
+    until("it ends", || child.try_wait().unwrap().is_some());
+    child.wait().unwrap()
+}
+
+fn worker(rig: &Rig) -> Pid {
+    let socket = rig.server.stream("none").unwrap();
+    rustix::net::sockopt::socket_peercred(socket).unwrap().pid
+}
+
+/// Each writer then waits, because the listed standby is away.
+fn without_its_standby() -> Rig {
+    let mut rig = Rig::new("touch content/file");
+    rig.connect();
+    rig.lists(1);
+    rig.disconnect(true).unwrap();
+    rig
+}
+
+#[test]
+fn a_waiting_writer_can_be_killed_and_another_signal_does_not_fail_its_sync() {
+    let mut rig = without_its_standby();
+    let [mut killed, signalled] =
+        [(); 2].map(|()| blocked(&rig, "dd if=/dev/null of=mount/file conv=notrunc,fsync"));
+    for child in [&killed, &signalled] {
+        kill_process(Pid::from_child(child), Signal::USR1).unwrap();
+    }
+    killed.kill().unwrap();
+    assert_eq!(ends(killed).signal(), Some(9));
+    rig.connect();
+    assert!(ends(signalled).success());
+}
+
+#[test]
+fn a_server_that_dies_or_hangs_frees_its_writers() {
+    for signal in [Signal::KILL, Signal::STOP] {
+        let rig = without_its_standby();
+        let writer = blocked(&rig, "sync mount/file");
+        kill_process(worker(&rig), signal).unwrap();
+        assert!(!ends(writer).success());
+        until("it is gone", || {
+            matches!(rig.server.exchange(None), Ok(None))
+        });
+        rig.sh("! touch mount/new");
+        rig.server.stop().unwrap();
+        rig.start();
+        rig.sh("sync mount/file");
+    }
+}

@@ -1,0 +1,5 @@
+//! Real servers and standbys. Needs root and FUSE.
+
+mod alone;
+mod rig;
+mod standby;

@@ -1,0 +1,172 @@
+//! A standby under random changes and faults.
+
+use crate::alone::{blocked, ends};
+use crate::rig::Rig;
+use rustix::fs::{CWD, FallocateFlags, RenameFlags};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, UNIX_EPOCH};
+
+struct Random(u64);
+
+impl Random {
+    fn below(&mut self, limit: u64) -> u64 {
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1);
+        (self.0 >> 33) % limit
+    }
+
+    /// Few names, so that changes meet.
+    fn path(&mut self, root: &Path) -> PathBuf {
+        let mut path = root.to_owned();
+        while path == root || (path.is_dir() && self.below(4) > 0) {
+            path.push(self.below(8).to_string());
+        }
+        path
+    }
+
+    fn change(&mut self, root: &Path) -> io::Result<()> {
+        let (path, other, offset, length) = (
+            self.path(root),
+            self.path(root),
+            self.below(300_000),
+            self.below(70_000),
+        );
+        let open = || {
+            File::options()
+                .create(true)
+                .truncate(false)
+                .write(true)
+                .open(&path)
+        };
+        match self.below(19) {
+            0..=2 => fs::create_dir(&path),
+            3 => fs::remove_dir(&path),
+            4..=6 => fs::remove_file(&path),
+            7 | 8 => fs::rename(&path, other),
+            9 => Ok(rustix::fs::renameat_with(
+                CWD,
+                &path,
+                CWD,
+                other,
+                RenameFlags::EXCHANGE,
+            )?),
+            10 => fs::hard_link(&path, other),
+            11 => std::os::unix::fs::symlink("no/where", &path),
+            12 => open()?.set_len(offset),
+            13 => fs::set_permissions(&path, PermissionsExt::from_mode(offset as u32 & 0o7777)),
+            14 => std::os::unix::fs::lchown(&path, Some(offset as u32), Some(length as u32)),
+            15 => Ok(rustix::fs::fallocate(
+                open()?,
+                FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE,
+                offset,
+                length,
+            )?),
+            _ => open()?.write_all_at(&vec![offset as u8; length as usize], offset),
+        }
+    }
+}
+
+#[test]
+fn a_standby_catches_up_amid_changes_and_broken_connections() {
+    for seed in 0..std::env::var("STARLING_SEEDS").map_or(2, |it| it.parse().unwrap()) {
+        let (mut rig, mut random) = (Rig::new(""), Random(seed));
+        let mount = rig.path("mount");
+        (0..3000).for_each(|_| drop(random.change(&mount)));
+        File::create(mount.join("dated"))
+            .unwrap()
+            .set_modified(UNIX_EPOCH)
+            .unwrap();
+        // The second time, it has an old copy.
+        for _ in 0..2 {
+            // A new server knows no names.
+            rig.server.stop().unwrap();
+            rig.state.list = Default::default();
+            rig.start();
+            rig.lists(0);
+            let is_done = AtomicBool::new(false);
+            std::thread::scope(|scope| {
+                for mut random in [(); 2].map(|()| Random(random.below(1 << 30))) {
+                    let (is_done, mount) = (&is_done, &mount);
+                    scope.spawn(move || {
+                        (0..5000)
+                            .take_while(|_| !is_done.load(Relaxed))
+                            .for_each(|_| drop(random.change(mount)))
+                    });
+                }
+                for _ in 0..10 {
+                    rig.connect();
+                    std::thread::sleep(Duration::from_millis(random.below(40)));
+                    rig.disconnect(true).unwrap();
+                }
+                rig.connect();
+                rig.lists(1);
+                is_done.store(true, Relaxed);
+            });
+            rig.assert_equal();
+            rig.disconnect(false).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_write_waits_for_the_standby_until_the_leader_has_removed_it() {
+    let mut rig = Rig::new("echo first >content/file");
+    rig.state.each_write = true;
+    rig.connect();
+    rig.lists(1);
+    assert_eq!(
+        rig.sh("echo second >mount/file; cat standby/content/file"),
+        "second\n"
+    );
+    rig.disconnect(true).unwrap();
+    let writer = blocked(&rig, "dd if=/dev/zero of=mount/file count=1 conv=notrunc");
+    rig.lists(0);
+    assert!(ends(writer).success());
+    // It goes on from its queue, in the same files.
+    let inode = rig.sh("stat -c %i standby/content/file");
+    rig.connect();
+    rig.lists(1);
+    assert_eq!(
+        rig.sh("cmp content/file standby/content/file; stat -c %i standby/content/file"),
+        inode
+    );
+}
+
+#[test]
+fn a_standby_that_cannot_catch_up_keeps_its_old_copy() {
+    let mut rig = Rig::new(
+        "mount -o remount,size=3m standby; head -c 2M /dev/urandom | tee old >content/file",
+    );
+    rig.connect();
+    rig.lists(1);
+    rig.disconnect(false).unwrap();
+    rig.sh("echo more >>mount/file");
+    rig.connect();
+    assert_eq!(
+        rig.await_end().unwrap_err().kind(),
+        io::ErrorKind::StorageFull
+    );
+    rig.lists(0);
+    assert_eq!(
+        rig.sh("cmp old standby/content/file; ls standby; mount -o remount,size=5m standby"),
+        "content\n"
+    );
+    rig.connect();
+    rig.lists(1);
+    rig.assert_equal();
+}
+
+#[test]
+fn a_mapping_larger_than_the_queue_does_not_end_the_stream() {
+    let mut rig = Rig::new("mount -t tmpfs none content; truncate -s 400M content/file");
+    rig.connect();
+    rig.lists(1);
+    rig.python("mount", "import mmap, os, signal; signal.alarm(90); pages = mmap.mmap(os.open('file', os.O_RDWR), 0); pages[::4096] = b'x' * 102400; pages.flush()");
+    rig.sh("cmp content/file standby/content/file");
+}

@@ -1,0 +1,121 @@
+//! Synchronous standbys. The simulator tests the lists against real outboxes.
+
+use super::*;
+use model::volume::standby::{InStep, Served};
+
+const SYNC: &str = "sync=commit,failover=auto";
+
+/// The first standby is on `c`, because `b` has the copy from the rounds.
+fn with_sync(label: &str) -> Swarm {
+    let mut s = Swarm::with(AUTO);
+    assert!(
+        s.h.update(&s.db, labelled(db(1), label)).is_err(),
+        "an older manager remains"
+    );
+    s.h.write(vec![Change::RaiseFormat {
+        format: Feature::SyncStandbys.format(),
+    }]);
+    s.deploy(labelled(db(1), label));
+    s
+}
+
+/// `node` asks that the last member be listed. Returns its orders.
+fn ask(s: &mut Swarm, node: &str) -> Orders {
+    let standbys = Vec::from_iter(s.state().members.last().map(|it| it.id.clone()));
+    let served = vec![Served {
+        volume: "data".into(),
+        request: Some(InStep {
+            standbys,
+            ..s.state().list()
+        }),
+    }];
+    let orders = s.exchange(
+        node,
+        Report {
+            served,
+            ..s.report(node)
+        },
+    );
+    s.pass(1);
+    orders
+}
+
+fn silence(_: &str, _: &Orders, report: &mut Report) -> bool {
+    report
+        .copies
+        .iter_mut()
+        .for_each(|it| it.silence = SECOND * 60);
+    true
+}
+
+#[test]
+fn only_the_primary_lists_a_standby_and_only_that_one_takes_over() {
+    for (asker, primary) in [("a", "c"), ("c", "a")] {
+        let mut s = with_sync(SYNC);
+        assert_eq!(ask(&mut s, asker).serve.len(), usize::from(asker == "a"));
+        s.edit = silence;
+        s.pass(30);
+        assert_eq!(s.nodes(), "ac", "the leader hears the primary");
+        for seconds in [5, 60] {
+            s.lose("a", seconds);
+            assert_eq!(s.claim().node.as_str(), primary);
+        }
+        assert_eq!(s.state().list().standbys, []);
+    }
+}
+
+#[test]
+fn a_restarted_standby_has_the_commits_but_perhaps_not_the_writes() {
+    for (mode, primary) in [("commit", "c"), ("write", "a")] {
+        let mut s = with_sync(&SYNC.replace("commit", mode));
+        ask(&mut s, "a");
+        s.edit = |node, orders, report| {
+            report.unconfirmed = report.copies.iter().map(|it| it.id.clone()).collect();
+            silence(node, orders, report)
+        };
+        s.lose("a", 60);
+        assert_eq!(s.claim().node.as_str(), primary);
+    }
+}
+
+#[test]
+fn other_options_keep_the_standby_that_is_in_step() {
+    let mut s = with_sync("sync=commit,copies=2");
+    ask(&mut s, "a");
+    let listed = s.state().list();
+    s.deploy(labelled(db(1), SYNC));
+    assert_eq!((s.nodes().as_str(), s.state().list()), ("ab", listed));
+    s.age = None;
+    s.pass(2);
+    assert_eq!(
+        s.orders["a"].serve[0].incomplete,
+        s.orders["a"].serve[0].members
+    );
+}
+
+#[test]
+fn a_list_changes_neither_by_a_late_request_nor_during_a_failover() {
+    let is_taken = |s: &Swarm, request: InStep| {
+        let volume = "data".into();
+        let changes = vec![Change::Standbys(
+            model::volume::standby::StandbyChange::List { volume, request },
+        )];
+        let proposal = model::Proposal {
+            request: None,
+            at: s.h.now,
+            changes,
+        };
+        s.h.store
+            .clone()
+            .apply(s.h.store.index() + 1, &[proposal])
+            .outcomes[0]
+            .is_ok()
+    };
+    let mut s = with_sync("sync=commit");
+    let late = s.state().list();
+    ask(&mut s, "a");
+    assert!(is_taken(&s, s.state().list()) && !is_taken(&s, late));
+    s.lose("a", 60);
+    assert_eq!(s.fail_over("c", false), "");
+    assert!(!is_taken(&s, s.state().list()));
+}

@@ -1,0 +1,138 @@
+//! The leader's part in synchronous standbys: it passes the servers' requests to the log, and the lists back.
+
+use super::Coordinator;
+use super::groups::Group;
+use model::node::Away;
+use model::volume::standby::{Member, SILENCE, Serve, Served, StandbyChange, Standbys};
+use model::{Change, Claim, NodeId};
+use std::time::Duration;
+use store::Store;
+
+/// In place of [`SILENCE`], for a host that is up without its daemon. A restart takes about 2 s, and commits wait meanwhile.
+const RESTART_SILENCE: Duration = Duration::from_secs(6);
+
+/// Whether the claims of all volumes of the group list the member.
+pub(crate) fn is_listed(view: &Store, state: &Standbys, member: &Member) -> bool {
+    let of = |volume: &String| view.claim(volume)?.standbys.as_deref();
+    state.policy.is_sync
+        && state
+            .volumes
+            .iter()
+            .all(|volume| of(volume).is_some_and(|it| it.lists(member)))
+}
+
+/// The order for a claim with synchronous standbys.
+pub(super) fn order(claim: &Claim) -> Option<Serve> {
+    let state = claim.standbys.as_deref().filter(|it| it.policy.is_sync)?;
+    Some(Serve {
+        volume: claim.volume.clone(),
+        policy: state.policy,
+        members: state.members.iter().map(|it| it.id.clone()).collect(),
+        list: state.list(),
+        incomplete: Vec::new(),
+    })
+}
+
+impl Coordinator {
+    /// Notes a server's request. Returns its order if it needs no standbys.
+    pub(super) fn take_served(
+        &mut self,
+        view: &Store,
+        node: &NodeId,
+        Served { volume, request }: Served,
+    ) -> Option<Serve> {
+        let claim = view.claim(&volume);
+        if claim.is_some_and(|it| it.node != *node) {
+            return None;
+        }
+        let Some(state) = claim
+            .and_then(|it| it.standbys.as_deref())
+            .filter(|it| it.policy.is_sync)
+        else {
+            // A new claim gets its policy only after its first task has started.
+            let tasks = claim.into_iter().flat_map(|it| view.tasks_using(it));
+            let mut services = tasks.filter_map(|task| view.service(&task.service));
+            let must_wait = services.any(|it| matches!(it.spec.labels.volumes().standbys, Ok(Some(policy)) if policy.needs_standby));
+            return (!must_wait).then(|| Serve {
+                volume,
+                ..Serve::default()
+            });
+        };
+        self.requests
+            .extend(request.filter(|it| state.takes(it)).map(|it| (volume, it)));
+        None
+    }
+
+    /// One proposal for each request. A server repeats one that is lost.
+    pub(super) fn requested_lists(&mut self) -> Vec<Vec<Change>> {
+        let requests = std::mem::take(&mut self.requests).into_iter();
+        requests
+            .map(|(volume, request)| {
+                vec![Change::Standbys(StandbyChange::List { volume, request })]
+            })
+            .collect()
+    }
+
+    /// Whether a member can be promoted with all commits.
+    pub(super) fn is_in_step(
+        &self,
+        view: &Store,
+        state: &Standbys,
+        member: &Member,
+        now: Duration,
+    ) -> bool {
+        // A standby that has restarted may have lost writes that were not synced.
+        let may_lack_writes = state.policy.each_write && self.unconfirmed.contains(&member.id);
+        is_listed(view, state, member)
+            && self.is_complete(view, state, member, now)
+            && !may_lack_writes
+    }
+
+    fn is_complete(&self, view: &Store, state: &Standbys, member: &Member, now: Duration) -> bool {
+        let snapshot = self
+            .current_report(view, member, now)
+            .and_then(|it| it.snapshot);
+        snapshot.is_some_and(|it| it.term == state.term)
+    }
+
+    /// The orders for the servers of a group.
+    pub(super) fn serve(&self, view: &Store, group: &Group<'_>, now: Duration) -> Vec<Serve> {
+        let incomplete = group
+            .state
+            .members
+            .iter()
+            .filter(|it| !self.is_complete(view, group.state, it, now));
+        let orders = group.claims.iter().filter_map(|it| order(it));
+        orders
+            .map(|it| Serve {
+                incomplete: incomplete.clone().map(|it| it.id.clone()).collect(),
+                ..it
+            })
+            .collect()
+    }
+
+    /// Whether such a member hears nothing of its primary.
+    pub(super) fn has_lost_stream(&self, view: &Store, group: &Group<'_>, now: Duration) -> bool {
+        let restarts = view
+            .node(group.node())
+            .is_some_and(|it| it.status.away == Away::Daemon);
+        let limit = if restarts { RESTART_SILENCE } else { SILENCE };
+        let is_silent = |member: &Member| {
+            self.copies
+                .get(&member.id)
+                .is_some_and(|(_, it)| it.silence >= limit)
+        };
+        group
+            .state
+            .members
+            .iter()
+            .any(|it| is_silent(it) && self.is_in_step(view, group.state, it, now))
+    }
+}
+
+pub(super) fn not_in_step(member: &Member) -> String {
+    format!(
+        "{} is not in step, so it may lack commits: --force accepts that",
+        member.host
+    )
+}

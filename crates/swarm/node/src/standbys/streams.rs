@@ -1,0 +1,119 @@
+//! Keeps the streams of a synchronous copy connected.
+
+use crate::moves::{Moves, relay, with_engine};
+use engine::boot_time;
+use futures_util::future::join_all;
+use isolation::lock;
+use model::volume::standby::{Job, Standby};
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+use wire::pb::peers::RoundRequest;
+
+/// The pause before a new connection. Commits may be waiting for it.
+const CONNECT_AGAIN: Duration = Duration::from_millis(250);
+/// The longest pause after a failure of this host. It doubles up to this, since each attempt reads the whole volume.
+const LONGEST_RETRY: Duration = Duration::from_secs(60);
+
+pub(super) struct Streams {
+    /// The [`boot_time`] of the primary's last sign of life.
+    heard: Mutex<Duration>,
+    /// Why volumes have no stream.
+    errors: Mutex<BTreeMap<String, String>>,
+}
+
+impl Streams {
+    pub(super) fn new() -> Arc<Streams> {
+        Arc::new(Streams {
+            heard: Mutex::new(boot_time()),
+            errors: Mutex::default(),
+        })
+    }
+
+    pub(super) fn silence(&self) -> Duration {
+        boot_time().saturating_sub(*lock(&self.heard))
+    }
+
+    pub(super) fn error(&self) -> Option<String> {
+        lock(&self.errors).values().next().cloned()
+    }
+
+    /// Returns at once for a copy that gets rounds.
+    pub(super) async fn follow(
+        self: &Arc<Self>,
+        moves: &Moves,
+        mut orders: watch::Receiver<Standby>,
+    ) {
+        let key = |it: &Standby| (it.primary.clone(), matches!(it.job, Job::Reserve(_)));
+        while orders.has_changed().is_ok() && orders.borrow().is_sync {
+            let order = orders.borrow().clone();
+            lock(&self.errors).clear();
+            let all = Vec::from_iter(
+                order
+                    .volumes
+                    .iter()
+                    .map(|name| self.keep_connected(moves, &order, name)),
+            );
+            tokio::select! {
+                () = async { drop(orders.wait_for(|it| key(it) != key(&order)).await) } => {}
+                _ = join_all(all), if !key(&order).1 && !order.volumes.is_empty() => {}
+            }
+        }
+    }
+
+    async fn keep_connected(self: &Arc<Self>, moves: &Moves, order: &Standby, name: &str) {
+        let mut pause = CONNECT_AGAIN;
+        loop {
+            let request = RoundRequest {
+                copy: order.primary.copy.to_string(),
+                stream_of: Some(name.into()),
+                ..RoundRequest::default()
+            };
+            let (error, longest) = match moves.peers.open_round(&order.primary, request).await {
+                Ok(connection) => match self.receive(moves, order, name, connection).await {
+                    Ok(()) => (None, CONNECT_AGAIN),
+                    Err(error) => (Some(error.to_string()), LONGEST_RETRY),
+                },
+                Err(why) => (
+                    Some(format!("cannot get the changes from the primary: {why}")),
+                    2 * CONNECT_AGAIN,
+                ),
+            };
+            if let Some(error) = error
+                && lock(&self.errors)
+                    .insert(name.into(), error.clone())
+                    .is_none()
+            {
+                tracing::warn!(volume = name, error, "a standby has no stream of changes");
+            }
+            pause = longest.min(pause * 2);
+            sleep(pause).await;
+        }
+    }
+
+    async fn receive(
+        self: &Arc<Self>,
+        moves: &Moves,
+        order: &Standby,
+        name: &str,
+        connection: peers::VolumeConnection,
+    ) -> io::Result<()> {
+        lock(&self.errors).remove(name);
+        let (socket, _relay) = relay(connection)?;
+        let (own, order, name) = (Arc::clone(self), order.clone(), name.to_owned());
+        with_engine(&moves.engine, move |engine| {
+            let heard = || *lock(&own.heard) = boot_time();
+            engine.receive_stream(
+                order.primary.copy.as_str(),
+                &order.volumes,
+                &name,
+                &socket,
+                &heard,
+            )
+        })
+        .await
+    }
+}
