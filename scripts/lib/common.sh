@@ -77,7 +77,7 @@ have() {
     postgres) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ;;
     go-gelf) [ -d /usr/share/gocode/src/github.com/Graylog2/go-gelf ] ;;
     pdns-backend-sqlite3) [ -d /usr/share/pdns-backend-sqlite3 ] ;;
-    python3-psycopg2) [ -d /usr/lib/python3/dist-packages/psycopg2 ] ;;
+    python3-psycopg2 | python3-pymysql) [ -d "/usr/lib/python3/dist-packages/${1#python3-}" ] ;;
     python3-venv) python3 -c 'import ensurepip' 2>/dev/null ;;
     seccomp-profile) [ -f /usr/share/containers/seccomp.json ] ;;
     *) command -v "$1" >/dev/null || [ -x "/usr/sbin/$1" ] ;;
@@ -94,6 +94,7 @@ package_of() {
     go-gelf) echo golang-github-graylog2-go-gelf-dev ;;
     h2load) echo nghttp2-client ;;
     ip) echo iproute2 ;;
+    mariadbd) echo mariadb-server-core ;;
     nft) echo nftables ;;
     pdns_server) echo pdns-server ;;
     vde_plug) echo vdeplug ;;

@@ -73,3 +73,49 @@ try_machine() {
         -append "$console quiet panic=-1 mitigations=off" </dev/null 2>&1 | tee "$machine/console"
     grep -q '^ALL-IS-WELL' "$machine/console" || die "a test failed, or the machine did: see $machine/console"
 }
+
+# try_with_our_programs COMMAND MODULE...: runs a command, which has no single quotes, in a machine that reads this one's programs.
+# It has STARLING_BIN, if that is set, at /starling.
+try_with_our_programs() {
+    server=$(PATH=$PATH:/usr/lib/qemu command -v virtiofsd) || lacks virtiofsd "it needs the virtiofsd of Debian 12's qemu-system-common"
+    root=$work/root guest_command=$1
+    shift
+    rm -rf "$root" "$work/disk"
+    add_program "$root" busybox
+    add_modules "$root" virtio_pci virtio_blk virtiofs ext4 "$@"
+    [ -z "${STARLING_BIN:-}" ] || cp "$STARLING_BIN" "$root/starling"
+    cat >"$root/init" <<GUEST
+#!/bin/busybox sh
+/bin/busybox --install -s /bin
+mkdir -p /dev /new
+mount -t devtmpfs dev /dev
+for module in /modules/*; do insmod "\$module"; done
+mount -t ext4 /dev/vda /new
+cd /new
+mkdir -p host proc sys dev run tmp var/tmp
+mount -t virtiofs host host
+for shared in /usr /etc "$PWD" "$target"; do mkdir -p "./\$shared"; mount --bind "host\$shared" "./\$shared"; done
+ln -s usr/bin usr/sbin usr/lib usr/lib64 .
+for place in proc:proc sysfs:sys devtmpfs:dev cgroup2:sys/fs/cgroup; do mount -t "\${place%:*}" none "\${place#*:}"; done
+cp /starling . 2>/dev/null
+echo 1 >proc/sys/kernel/printk
+exec </dev/null >/dev/ttyS0 2>&1
+export PATH=/usr/sbin:/usr/bin
+exec /bin/switch_root /new /bin/sh -c '$guest_command && echo ALL-IS-WELL; busybox poweroff -f'
+GUEST
+    chmod 755 "$root/init"
+    run mke2fs -q -t ext4 "$work/disk" 4G
+
+    # The server sees only these directories, cannot write to them, and ends with the machine.
+    mkdir -p "$work/shared"
+    # shellcheck disable=SC2016 # the inner shell's variables
+    unshare --mount sh -ec 'server=$1 work=$2; shift 2
+        for shared; do mkdir -p "$work/shared$shared"; mount --bind -o ro "$shared" "$work/shared$shared"; done
+        exec "$server" --socket-path="$work/socket" --rlimit-nofile="$(ulimit -Hn)" -o "source=$work/shared,cache=always,sandbox=chroot"' \
+        sh "$server" "$work" /usr /etc "$PWD" "$target" &
+    machine_seconds=1800
+    # Without AVX, which is slow in the emulator.
+    try_machine "$work" -cpu Westmere \
+        -drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -chardev "socket,id=host,path=$work/socket" \
+        -device vhost-user-fs-pci,chardev=host,tag=host -object memory-backend-memfd,id=memory,size=3000M,share=on -numa node,memdev=memory
+}

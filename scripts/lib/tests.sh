@@ -70,19 +70,20 @@ check_web_application() {
     fi
 }
 
-# Format, lints and types of the host drill's application.
-check_shop() (
+# Format, lints and types of the programs that tests run.
+check_python() (
     tools=$target/python
     need python3 python3-venv
     [ -x "$tools/bin/pip" ] || run python3 -m venv "$tools"
     run "$tools/bin/pip" install -q --disable-pip-version-check --no-compile ruff==0.14.0 mypy==1.18.2
-    cd scripts/lib
+    files="scripts/lib/shop.py scripts/lib/commits.py crates/host/volume-fs/tests/served"
     style="--no-cache --line-length 120 --target-version py311"
     # shellcheck disable=SC2086 # words on purpose
-    run "$tools/bin/ruff" format $style --diff shop.py
+    run "$tools/bin/ruff" format $style --diff $files
     # shellcheck disable=SC2086
-    run "$tools/bin/ruff" check $style --select B,C4,E,F,I,PTH,RET,SIM,UP,W shop.py
-    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" shop.py
+    run "$tools/bin/ruff" check $style --select B,C4,E,F,I,PTH,RET,SIM,UP,W --per-file-ignores "crates/*:PTH" $files
+    # shellcheck disable=SC2086
+    run "$tools/bin/mypy" --strict --cache-dir "$tools/cache" $files
 )
 
 # QEMU, and Debian's kernel in target/kernel, for virtual machines. Does nothing except on Debian for x86-64.

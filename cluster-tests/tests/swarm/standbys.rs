@@ -7,6 +7,7 @@ mod hosts;
 mod measure;
 mod postgres;
 mod remedies;
+mod sync;
 mod writer;
 
 use std::time::Duration;

@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use test_support::{DEADLINE, expect_within, not_checked};
 
 use super::REPOSITORY;
-use super::hosts::{Swarm, deafen};
+use super::hosts::{Swarm, deafen, is_sync};
 use client::{Client, Run};
 use shop::{DATABASE, Shop, UPLOADS};
 
@@ -27,7 +27,8 @@ const CALM: Duration = Duration::from_secs(300);
 /// What a new leader logs.
 const ELECTED: &str = "this manager leads the cluster";
 /// What a failover may cause besides the problems of a cell, while the lost host is away.
-const ALSO_TRUE: [&str; 4] = [
+const ALSO_TRUE: [&str; 5] = [
+    "standby-not-in-step",
     "quorum-at-risk",
     "manager-unreachable",
     "standby-failing",
@@ -119,6 +120,7 @@ impl Cell {
         let expected: &[&str] = match role {
             Role::Primary => &[DATABASE, "shop_db"],
             Role::Leader => &[UPLOADS, "shop_web", "shop.internal"],
+            Role::Standby if is_sync() => &["shop_db", "shop_web", "shop.internal"],
             _ => &[],
         };
         let names = effects
@@ -165,12 +167,17 @@ impl Cell {
             number => Ok(Duration::from_secs(number.context("no number")?.parse()?)),
         };
         Ok(Cell {
-            outage: seconds(columns[0])?,
-            loss: seconds(columns[1])?,
-            problems: columns[2]
+            outage: seconds(columns[if is_sync() { 2 } else { 0 }])?,
+            loss: if is_sync() {
+                Duration::ZERO
+            } else {
+                seconds(columns[1])?
+            },
+            problems: columns[3]
                 .split('`')
                 .skip(1)
                 .step_by(2)
+                .filter(|it| !is_sync() || *it != "volume-failed-over")
                 .map(Into::into)
                 .collect(),
         })

@@ -28,6 +28,11 @@ pub(super) fn is_distant() -> bool {
     std::env::var_os("STARLING_DISTANCE").is_some()
 }
 
+/// Whether the drill has synchronous standbys.
+pub(super) fn is_sync() -> bool {
+    std::env::var_os("STARLING_SYNC").is_some()
+}
+
 pub(super) struct Swarm {
     /// First, because the hosts' directories can be removed only after this is dropped.
     disks: Vec<Disk>,
@@ -138,7 +143,8 @@ impl Swarm {
             let data = host.dir().join("data");
             other.exec(&["umount", "--lazy", &data.to_string_lossy()])?;
         }
-        Disk::attach(host, "umount --lazy data")
+        // The hosts of other tests have it too, so the old device may still write its cached blocks.
+        Disk::attach(host, "cp disk next; mv next disk; umount --lazy data")
     }
 
     /// Fills a host's disk, and returns the file that does so.
@@ -253,8 +259,11 @@ impl Swarm {
             .as_array()
             .into_iter()
             .flatten();
-        let is_recent =
-            |it: &&Value| it["Reachable"] == true && age(it).is_some_and(|age| age < limit);
+        let is_recent = |it: &&Value| {
+            it["Reachable"] == true
+                && (!is_sync() || it["InStep"] == true)
+                && age(it).is_some_and(|age| age < limit)
+        };
         let recent = Vec::from_iter(members.filter(is_recent));
         ensure!(recent.len() >= copies, "{claim}");
         Ok((self.host_of(&claim)?, self.host_of(recent[0])?))

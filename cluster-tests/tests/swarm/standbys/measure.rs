@@ -167,3 +167,68 @@ fn pgbench_with_and_without_rounds() -> Result<()> {
     );
     swarm.take_down()
 }
+
+/// Three databases on w1 take turns. Both replicas are on w2.
+#[test]
+#[ignore = "scripts/bench standbys"]
+fn pgbench_with_sync_beside_its_own_replica() -> Result<()> {
+    let swarm = Swarm::without_image(1, 2, 5000)?;
+    swarm.load_postgres("bare")?;
+    let (primary, address) = (swarm.cluster.host("w1"), swarm.cluster.host("w1").address());
+    let flags = |name: &str, more: &str| {
+        format!("--mount src={name},dst=/var/lib/postgresql/data {more} postgres:17")
+    };
+    let script = "initdb -A trust; echo host replication all all trust >>$PGDATA/pg_hba.conf; exec postgres -c jit=off -h '*'";
+    let run = |name: &str, command: &str| {
+        sh(
+            primary,
+            &format!("starling exec $(starling ps -q -f name={name}) {command}"),
+        )
+    };
+    let all = [
+        ("plain", ""),
+        ("replicated", "--network host"),
+        ("synced", "--label starling.standby=sync=commit"),
+    ];
+    swarm.cli("node update --availability pause w2")?;
+    for (name, more) in all {
+        swarm.create(name, &flags(name, more), script)?;
+        eventually("PostgreSQL answers", DEADLINE, || run(name, "pg_isready"))?;
+        run(name, "pgbench -i -q -s 20")?;
+    }
+    swarm.cli("node update --availability active w2")?;
+    let script =
+        format!("pg_basebackup -h {address} -c fast -RD $PGDATA; chmod 700 $PGDATA; exec postgres");
+    swarm.create(
+        "replica",
+        &flags("replica", "--network host --constraint node.hostname==w2"),
+        &script,
+    )?;
+    run(
+        "replicated",
+        r#"psql -c "alter system set synchronous_standby_names = '*'" -c 'select pg_reload_conf()'"#,
+    )?;
+    eventually("the replica is synchronous", DEADLINE, || {
+        run(
+            "replicated",
+            "psql -Atc 'select sync_state from pg_stat_replication' | grep -x sync",
+        )
+    })?;
+    for _ in 0..setting("STARLING_ROUNDS", 5)? {
+        swarm.claim("synced", "the standby is in step", &|it| {
+            it["Standbys"]["Members"][0]["InStep"] == true
+        })?;
+        for (name, _) in all {
+            print!(
+                "{name} {}; ",
+                run(name, "pgbench -n -c 8 -T 5 | grep -o '^tps = [0-9]*'")?
+            );
+        }
+        println!();
+        ensure!(
+            swarm.cli("volume ls")?.contains("in step"),
+            "the standby has fallen behind"
+        );
+    }
+    swarm.take_down()
+}

@@ -14,7 +14,7 @@ use test_support::{DEADLINE, expect_within, not_checked};
 
 use super::client::Client;
 use super::shop::{DATABASE, Shop, has_driver};
-use crate::standbys::hosts::{ROUND, Swarm, logged};
+use crate::standbys::hosts::{ROUND, Swarm, is_sync, logged};
 
 const STATELESS: &str = "https://echo.internal/";
 /// The pause before each request, which starts curl, and before each look at the run.
@@ -130,6 +130,12 @@ fn reboot_all(fault: Fault, megabytes: u64) -> Result<()> {
             .as_u64()
             .with_context(|| claim.to_string())?,
     );
+    if fault == Fault::None {
+        expect_within("the database's pause", pause, LONGEST_PAUSE);
+    }
+    if is_sync() {
+        return swarm.take_down();
+    }
     let size = claim["Standbys"]["Members"][0]["Bytes"]
         .as_u64()
         .with_context(|| claim.to_string())?;
@@ -142,9 +148,6 @@ fn reboot_all(fault: Fault, megabytes: u64) -> Result<()> {
         "the database of {size} bytes has paused for {pause:.1?}, and its former primary has fetched at most {fetched} bytes in a round"
     );
     ensure!(fetched < size / 2);
-    if fault == Fault::None {
-        expect_within("the database's pause", pause, LONGEST_PAUSE);
-    }
     swarm.take_down()
 }
 

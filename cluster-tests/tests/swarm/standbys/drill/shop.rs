@@ -134,6 +134,9 @@ fn write_files(host: &Host) -> Result<()> {
     let web = json!({"volumes": binds, "command": ["/usr/bin/python3", "-c", program]});
     let binds = json!({"services": {"web": web, "db": {"volumes": binds}}});
     fs::write(host.dir().join("binds.yaml"), binds.to_string())?;
-    let compose = &examples("host-drill", "yaml")?[0];
+    let mut compose = examples("host-drill", "yaml")?.remove(0);
+    if crate::standbys::hosts::is_sync() {
+        compose = compose.replace("every=5s", "sync=commit");
+    }
     Ok(fs::write(host.dir().join("compose.yaml"), compose)?)
 }

@@ -1,0 +1,252 @@
+//! No acknowledged commit is lost, on disks that drop what was not synced.
+
+use std::fs;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::Host;
+use cluster_tests::hosts::registries::sh;
+use cluster_tests::random::Random;
+use test_support::DEADLINE;
+
+use super::{Database, LABEL};
+use crate::standbys::hosts::{Swarm, deafen, is_set, separate};
+use crate::standbys::setting;
+
+/// The tests that share `STARLING_FAULTS`.
+const DATABASES: u64 = 6;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Victim {
+    Primary,
+    Standby,
+    Both,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Cut(Victim),
+    CutWhileCatchingUp(Victim),
+    /// The two hosts reach only the manager.
+    Apart,
+    /// The primary hears nobody.
+    OneWay,
+    FullStandby,
+}
+
+/// After the last three, the primary's own disk may be all that is left, so they are only for writers that sync.
+const FAULTS: [Fault; 10] = [
+    Fault::Cut(Victim::Primary),
+    Fault::Cut(Victim::Standby),
+    Fault::OneWay,
+    Fault::CutWhileCatchingUp(Victim::Standby),
+    Fault::Apart,
+    Fault::FullStandby,
+    Fault::Cut(Victim::Primary),
+    Fault::Cut(Victim::Both),
+    Fault::CutWhileCatchingUp(Victim::Primary),
+    Fault::CutWhileCatchingUp(Victim::Both),
+];
+
+fn is_catching_up(host: &Host) -> bool {
+    let mut copies = fs::read_dir(host.dir().join("data/standbys"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    copies.any(|it| it.path().join("next/data").exists())
+}
+
+impl Database {
+    /// The links fail first, so that what was not awaited is still on its way.
+    fn cut(&self, hosts: &[&Host], after: Duration) -> Result<()> {
+        hosts.iter().try_for_each(|it| it.cut())?;
+        sleep(after);
+        hosts.iter().try_for_each(|it| self.0.break_disk(it))?;
+        hosts.iter().try_for_each(|it| it.crash())?;
+        hosts.iter().try_for_each(|it| self.0.repair_disk(it))
+    }
+
+    /// Returns whether the standby has taken over, which it must unless the leader says that it cannot.
+    fn fails_over(&self, standby: &Host) -> Result<bool> {
+        let claim = self.0.claim("data", "the leader has decided", &|it| {
+            let copy = &it["Standbys"]["Members"][0];
+            it["Host"] == standby.name()
+                || (is_set(&it["Standbys"]["Obstacle"])
+                    && copy["Reachable"] == true
+                    && copy["InStep"] != true)
+        })?;
+        let has_moved = claim["Host"] == standby.name();
+        has_moved
+            .then(|| self.commits_on(standby))
+            .transpose()
+            .map(|_| has_moved)
+    }
+
+    /// Returns what has happened.
+    fn suffers(&self, fault: Fault, delay: Duration) -> Result<String> {
+        let (primary, standby) = self.in_step()?;
+        let hosts = |victim| match victim {
+            Victim::Primary => vec![primary],
+            Victim::Standby => vec![standby],
+            Victim::Both => vec![primary, standby],
+        };
+        let (began, mut outcome) = (Instant::now(), String::new());
+        let failover = || {
+            anyhow::Ok(format!(
+                "failed over: {} after {:.1?}",
+                self.fails_over(standby)?,
+                began.elapsed()
+            ))
+        };
+        match fault {
+            Fault::Cut(Victim::Standby) => self
+                .cut(&[standby], delay)
+                .and_then(|()| self.commits_on(primary))
+                .map(drop)?,
+            Fault::Cut(victim) => {
+                self.cut(&hosts(victim), delay)?;
+                // It is promoted with only what its disk has kept.
+                (victim == Victim::Both)
+                    .then(|| standby.start())
+                    .transpose()?;
+                outcome = failover()?;
+            }
+            Fault::CutWhileCatchingUp(victim) => {
+                standby.kill_daemon()?;
+                standby.launch()?;
+                while !is_catching_up(standby) {
+                    ensure!(began.elapsed() < DEADLINE, "it does not catch up");
+                    sleep(Duration::from_millis(2));
+                }
+                hosts(victim)[0].cut()?;
+                outcome = format!("in time: {}", is_catching_up(standby));
+                self.cut(&hosts(victim), delay)?;
+            }
+            Fault::Apart => {
+                separate(primary, standby)?;
+                self.commits_on(primary)?;
+                sh(primary, "nft delete table ip apart")?;
+            }
+            Fault::OneWay => {
+                deafen(&self.0.cluster, primary)?;
+                outcome = failover()?;
+                sh(primary, "nft delete table ip deaf")?;
+            }
+            Fault::FullStandby => {
+                let filler = self.0.fill(standby)?;
+                self.0.claim("data", "it is out of step", &|it| {
+                    it["Standbys"]["Members"][0]["InStep"] != true
+                })?;
+                self.commits_on(primary)?;
+                fs::remove_file(filler)?;
+            }
+        }
+        [standby, primary]
+            .into_iter()
+            .filter(|it| !it.is_up())
+            .try_for_each(Host::start)?;
+        self.0.cluster.wait_all_ready()?;
+        self.commits(&|_| true)?;
+        let (primary, standby) = self.in_step()?;
+        sh(
+            standby,
+            "for name in $(ls data/volumes | grep retired); do starling volume rm $name || true; done",
+        )?;
+        self.commits_on(primary).map(|_| outcome)
+    }
+}
+
+fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
+    let db = Database::start(kind, &format!("--label {}", LABEL.replace("commit", mode)))?;
+    // Catching up then takes long enough for a fault.
+    sh(
+        db.in_step()?.0,
+        "starling exec $(starling ps -q) dd if=/dev/urandom of=/data/ballast bs=1M count=8 conv=fsync",
+    )?;
+    let (count, mut random) = (
+        setting("STARLING_FAULTS", 200)?.div_ceil(DATABASES),
+        Random::new(setting("STARLING_SEED", 0)?),
+    );
+    let faults = &FAULTS[..FAULTS.len() - if mode == "write" { 3 } else { 0 }];
+    for (number, fault) in (1..=count).zip(faults.iter().cycle()) {
+        let outcome = db.suffers(*fault, Duration::from_millis(random.below(500)));
+        println!(
+            "{kind} {number}: {fault:?} {}",
+            outcome.map_err(|it| it.context(format!("{number}: {fault:?}")))?
+        );
+    }
+    db.updates("--force")?;
+    println!(
+        "{kind} has all {} commits after {count} faults",
+        db.acknowledged()?.lines().count()
+    );
+    db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn postgres() -> Result<()> {
+    loses_nothing("postgres", "commit")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn mariadb() -> Result<()> {
+    loses_nothing("mariadb", "commit")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn sqlite_full() -> Result<()> {
+    loses_nothing("sqlite-full", "commit")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn sqlite_normal() -> Result<()> {
+    loses_nothing("sqlite-normal", "write")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn redis() -> Result<()> {
+    loses_nothing("redis", "commit")
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn mmap() -> Result<()> {
+    loses_nothing("mmap", "commit")
+}
+
+/// This writer does not sync its commits, so with `sync=commit` they do not wait.
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn a_control_without_the_wait_loses() -> Result<()> {
+    let db = Database::start("sqlite-normal", &format!("--label {LABEL}"))?;
+    let outcome = db.suffers(Fault::Cut(Victim::Primary), Duration::from_millis(400));
+    let lost = db.lost()?.lines().count();
+    println!("the control has lost {lost} commits");
+    ensure!(lost > 0 && outcome.is_err(), "{outcome:?}");
+    db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn two_standbys_survive_the_loss_of_two_hosts() -> Result<()> {
+    let flags = format!("--label {LABEL},copies=2");
+    let db = Database::on(Swarm::start(1, 3)?, "sqlite-full", &flags)?;
+    for lost in [0, 1] {
+        let claim = db.0.claim("data", "both are in step", &|it| {
+            (0..2).all(|at| it["Standbys"]["Members"][at]["InStep"] == true)
+        })?;
+        let members = &claim["Standbys"]["Members"];
+        let [primary, standby, last] = [&claim, &members[lost], &members[1 - lost]]
+            .map(|it| db.0.cluster.host(it["Host"].as_str().unwrap_or_default()));
+        db.cut(&[primary, standby], Duration::ZERO)?;
+        db.commits_on(last)?;
+        [primary, standby].into_iter().try_for_each(Host::start)?;
+    }
+    db.0.take_down()
+}
