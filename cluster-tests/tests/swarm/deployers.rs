@@ -205,7 +205,7 @@ fn second_stack(ci: &Deployer<'_>) -> Result<()> {
     let builds = ci.deploy(json!({"build": "."}))?;
     ci.refused(
         &format!("starling -c ci {builds} --build"),
-        "push it to a registry",
+        "user update --build",
     )?;
     for verb in ["history", "rollback", "promote", "logs"] {
         ci.refused(&format!("starling -c ci stack {verb} bank"), "bank")?;
