@@ -134,9 +134,10 @@ fn encryption_begins_under_traffic_and_brings_a_worker_behind_nat_in() -> Result
     sh(worker, UNBLOCK)?;
     lists(manager, "encryption-blocked", "")?;
     reader.completes(page)?;
+    // A host probes the plain tunnels with ARP until it hears of the last stage. That EtherType is not counted.
     on_router(
         &cluster,
-        "nft 'add table ip plain; add chain ip plain through { type filter hook forward priority 0; udp dport { 4789, 4791 } counter drop; }'",
+        "nft 'add table ip plain; add chain ip plain through { type filter hook forward priority 0; udp dport { 4789, 4791 } @th,224,16 != 0x0806 counter; udp dport { 4789, 4791 } drop; }'",
     )?;
     lists(manager, "host-unreached", "")?;
     lists(manager, "overlays-unencrypted", "")?;
