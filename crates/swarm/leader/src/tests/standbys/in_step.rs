@@ -33,6 +33,7 @@ fn ask(s: &mut Swarm, node: &str) -> Orders {
         node,
         Report {
             served,
+            leased: Vec::new(),
             ..s.report(node)
         },
     );
