@@ -25,7 +25,7 @@ start_postgres() {
     install -d -o postgres "$1"
     as_postgres initdb -N -A trust "$1" >/dev/null
     as_postgres pg_ctl -D "$1" -l "$1/log" -o "-h '' -k $1 -c max_wal_size=256MB" -s start
-    at_exit "as_postgres pg_ctl -D '$1' -m immediate -s stop"
+    at_exit "as_postgres pg_ctl -D '$1' -m immediate -t 5 -s stop"
     as_postgres pgbench -h "$1" -qi -s "$2" postgres 2>/dev/null
 }
 
@@ -79,9 +79,11 @@ measure_volume_fs() {
     done
 }
 
-# Under commits, and files that come and go, the server's memory at the end is within a tenth of that after the first quarter.
+# Under commits, and small and large files that come and go, the median of the server's memory in the last quarter exceeds
+# that in the second by at most a tenth.
 soak_volume_fs() {
     minutes=${1:-120}
+    [ "$minutes" -ge 4 ] || die "give at least 4 minutes"
     serve soak commit
     standby=$! at=$scratch/soak/mount
     worker=$(pgrep -f "volume-server $scratch/soak .* worker")
@@ -89,11 +91,14 @@ soak_volume_fs() {
     kilobytes() { awk '/^RssAnon/ { print $2 }' "/proc/$1/status"; }
     for minute in $(seq "$minutes"); do
         cp -a /usr/include/linux "$at/$minute"
+        dd if=/dev/zero of="$at/$minute/large" bs=1M count=16 status=none
         as_postgres pgbench -h "$at/db" -c 4 -R 20 -T 60 postgres >/dev/null 2>&1
         rm -r "${at:?}/$minute"
         echo "minute $minute: $(kilobytes "$worker") kB, $(find "/proc/$worker/fd" | wc -l) descriptors; standby $(kilobytes "$standby") kB"
-        [ $((4 * minute)) -gt $((minutes + 3)) ] || early=$(kilobytes "$worker")
+        kilobytes "$worker" >>"$scratch/quarter.$(((4 * minute - 1) / minutes + 1))"
     done
     ! grep failed "$work/soak.log" || die "the standby could not follow"
-    [ "$(kilobytes "$worker")" -le $((early * 11 / 10)) ] || die "the server's memory has grown from $early kB"
+    median() { sort -n "$scratch/quarter.$1" | awk '{ all[NR] = $1 } END { print all[int(NR / 2) + 1] }'; }
+    echo "medians of the quarters: $(median 1) $(median 2) $(median 3) $(median 4) kB"
+    [ "$(median 4)" -le $(($(median 2) * 11 / 10)) ] || die "the server's memory has grown"
 }

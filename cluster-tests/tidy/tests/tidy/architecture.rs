@@ -62,7 +62,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &["disk", "metrics", "notation", "oci", "registry", "rooted"],
     ),
     ("network", &["notation", "disk", "metrics", "model"]),
-    ("volume-fs", &["disk", "rooted"]),
+    ("volume-fs", &["disk", "rooted", "sandbox"]),
     (
         "engine",
         &[

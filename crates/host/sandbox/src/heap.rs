@@ -24,3 +24,12 @@ pub fn return_freed_memory() {
         }
     }
 }
+
+/// Returns the free pages between blocks that are in use, which glibc would keep. This takes each arena's lock in turn.
+pub fn trim_heap() {
+    #[cfg(target_env = "gnu")]
+    // SAFETY: the call takes a number, and changes only free memory, under the allocator's locks.
+    unsafe {
+        libc::malloc_trim(0);
+    }
+}

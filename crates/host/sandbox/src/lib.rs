@@ -53,7 +53,7 @@ pub use client::{
 pub use container::apparmor::Confinement;
 pub use container::filesystems::{MASKED_PATHS, READONLY_PATHS};
 pub use container::view::{Owners, View, volatile_overlay};
-pub use heap::return_freed_memory;
+pub use heap::{return_freed_memory, trim_heap};
 pub use kernel::{acts_old, takes_single_layers};
 pub use lease::{Fencing, VolumeLease, boot_time};
 pub use orphans::{OrphanError, kill_orphans};

@@ -11,7 +11,9 @@ use crate::outbox::{Order, Request};
 use crate::volume::Volume;
 use isolation::lock;
 use rustix::io::Errno;
-use rustix::mount::UnmountFlags;
+use rustix::mount::{
+    FsMountFlags, FsOpenFlags, MountAttrFlags, UnmountFlags, fsconfig_create, fsmount, fsopen,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -21,7 +23,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) const MOUNT: &str = "mount";
 pub(crate) const SOCKET: &[u8] = b"socket";
@@ -123,6 +125,33 @@ impl Server {
     pub fn abort(&self) {
         // The watchdog keeps the mount busy, so this fails after it has aborted the connection.
         let _ = rustix::mount::unmount(self.mountpoint(), UnmountFlags::FORCE);
+    }
+
+    /// Waits until the volume's directory has what was written through mappings, or at most `until` then, because readers
+    /// can keep requests open.
+    ///
+    /// # Errors
+    /// When the server has ended, or could not write a page.
+    pub fn write_back(&self, until: Instant) -> io::Result<()> {
+        let mount = File::open(self.mountpoint())?;
+        rustix::fs::syncfs(&mount)?;
+        // Before Linux 6.16, that only queues the pages. The kernel counts open requests, but has no event for the last.
+        let context = fsopen("fusectl", FsOpenFlags::FSOPEN_CLOEXEC)?;
+        fsconfig_create(&context)?;
+        let connections = fsmount(
+            context,
+            FsMountFlags::FSMOUNT_CLOEXEC,
+            MountAttrFlags::empty(),
+        )?;
+        let count = format!(
+            "{}/waiting",
+            rustix::fs::minor(rustix::fs::fstat(mount)?.st_dev)
+        );
+        let count = rooted::proc_path(&connections, count.as_bytes());
+        while std::fs::read(&count)? != b"0\n" && Instant::now() < until {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
     }
 
     fn call(&self, call: &Call) -> io::Result<UnixStream> {

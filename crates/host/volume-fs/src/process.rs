@@ -29,6 +29,8 @@ const PERIOD: Duration = Duration::from_millis(500);
 /// The periods without an answer after which the worker counts as hung: 30 s, the kernel's limit for a disk's command.
 /// They are counted, so that a suspended host does not reach the limit.
 const HANG_PERIODS: u32 = 60;
+/// The periods after which the worker returns free memory. Each thread would keep as much as it has ever queued.
+const TRIM_PERIODS: u64 = 10;
 /// How long a worker waits for its predecessor's end.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
 
@@ -60,6 +62,8 @@ fn watch(directory: &Path, content: &Path) -> io::Result<()> {
         .arg(COMMAND)
         .args([directory, content])
         .arg(WORKER)
+        // Each of the 448 free blocks that a thread would cache keeps a page of a former queue from being returned.
+        .env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0")
         .stdin(Stdio::null())
         .stdout(writer)
         .spawn()?;
@@ -105,6 +109,7 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
     let _ = rustix::process::configure_io_flusher_behavior(true);
     // Each thread would get 2 MiB for the few pages of its buffer that it uses.
     rustix::thread::disable_transparent_huge_pages(true)?;
+    sandbox::return_freed_memory();
     let (root, began) = (Handle::of_directory(content)?, Instant::now());
     while let Err(error) = rustix::fs::flock(&root.file, FlockOperation::NonBlockingLockExclusive) {
         if error != Errno::WOULDBLOCK || began.elapsed() > LOCK_PATIENCE {
@@ -126,9 +131,12 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
     // A thread that creates files loses the signal of its parent's death, so this one does not.
     let session = thread::spawn(move || session.run());
     writeln!(io::stdout())?;
-    while !session.is_finished() {
+    for period in (1_u64..).take_while(|_| !session.is_finished()) {
         thread::sleep(PERIOD);
         volume.release_killed();
+        if period.is_multiple_of(TRIM_PERIODS) {
+            sandbox::trim_heap();
+        }
     }
     Ok(())
 }

@@ -40,6 +40,9 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 use writers::Probes;
 
+/// The longest wait for the mapped pages of served volumes. A power cut would lose the rest too.
+const WRITE_BACK_LIMIT: Duration = Duration::from_secs(2);
+
 /// A snapshot that lacks its last pass. It is deleted when dropped.
 pub struct PreparedSnapshot {
     engine: Engine,
@@ -248,15 +251,16 @@ impl PreparedSnapshot {
     /// Returns the snapshot's point in time.
     async fn last_pass(&mut self, thaws_at: Option<Instant>) -> Result<u64, FilesError> {
         self.copiers.iter_mut().for_each(|it| it.set_thaw(thaws_at));
-        for mount in self
+        let left = thaws_at.map_or(Duration::MAX, |it| {
+            it.saturating_duration_since(Instant::now())
+        });
+        let until = Instant::now() + WRITE_BACK_LIMIT.min(left / 3);
+        for server in self
             .volumes
             .iter()
-            .filter_map(|it| self.engine.served_at(it))
+            .filter_map(|it| self.engine.0.volumes.server_of(it))
         {
-            // The directory lacks what was written through mappings.
-            let flush =
-                move || Ok(rustix::fs::syncfs(File::open(mount)?).map_err(io::Error::from)?);
-            isolation::blocking::<_, FilesError>(flush).await?;
+            isolation::blocking::<_, FilesError>(move || Ok(server.write_back(until)?)).await?;
         }
         self.still_at = sandbox::boot_time();
         let at = clock::now();

@@ -11,6 +11,8 @@ const MAX_BYTES: u64 = 256 << 20;
 const WINDOW: u64 = 8 << 20;
 /// The bytes of memory that a record takes besides its frame.
 const OVERHEAD: u64 = 100;
+/// The records for which an empty queue keeps room: a window of 8 KiB pages.
+const KEPT_RECORDS: usize = 1024;
 /// The age of an unconfirmed record at which further changes wait.
 const MAX_LAG: Duration = Duration::from_secs(1);
 /// How long writers wait for a standby that is silent. TCP repeats a lost packet three times within it.
@@ -127,6 +129,9 @@ impl Queue {
             self.has_caught_up |= record.kind == Kind::Completion;
         }
         self.sent = self.sent.saturating_sub(count);
+        if self.records.is_empty() {
+            self.records.shrink_to(KEPT_RECORDS);
+        }
     }
 
     /// It has also ended the sync with that number.

@@ -63,6 +63,28 @@ fn nothing_in_a_volume_leads_its_server_outside() {
     assert_eq!(rig.sh("ls outside; cat outside/file"), "file\nsecret\n");
 }
 
+#[test]
+fn mapped_pages_that_were_not_synced_are_written_back_for_a_snapshot() {
+    let rig = Rig::new("truncate -s 2M content/file");
+    let mut writer = rig.spawn(
+        "exec /usr/bin/python3 -c \"import mmap, os, time
+pages = mmap.mmap(os.open('mount/file', os.O_RDWR), 0); pages[::8192] = b'x' * 256; os.mkdir('written'); time.sleep(90)\"",
+    );
+    until("it has written", || rig.path("written").exists());
+    // The kernel then opens the mount without a request, so only the pages wait for the server.
+    rig.sh("stat mount/.");
+    let worker = worker(&rig);
+    kill_process(worker, Signal::STOP).unwrap();
+    let resumer = rig.spawn(&format!("sleep 0.2; kill -CONT {}", worker.as_raw_pid()));
+    rig.server
+        .write_back(std::time::Instant::now() + test_support::DEADLINE)
+        .unwrap();
+    let content = std::fs::read(rig.path("content/file")).unwrap();
+    writer.kill().unwrap();
+    assert!(!ends(writer).success() && ends(resumer).success());
+    assert!(content.iter().step_by(8192).all(|it| *it == b'x'));
+}
+
 /// Starts a program, and waits until the server keeps it waiting.
 pub(crate) fn blocked(rig: &Rig, program: &str) -> Child {
     let mut child = rig.spawn(&format!("exec {program}"));
@@ -86,7 +108,7 @@ pub(crate) fn ends(mut child: Child) -> std::process::ExitStatus {
     child.wait().unwrap()
 }
 
-fn worker(rig: &Rig) -> Pid {
+pub(crate) fn worker(rig: &Rig) -> Pid {
     let socket = rig.server.stream("none").unwrap();
     rustix::net::sockopt::socket_peercred(socket).unwrap().pid
 }

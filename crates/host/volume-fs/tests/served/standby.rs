@@ -1,7 +1,7 @@
 //! A standby under random changes and faults.
 
-use crate::alone::{blocked, ends};
-use crate::rig::Rig;
+use crate::alone::{blocked, ends, worker};
+use crate::rig::{Rig, until};
 use rustix::fs::{CWD, FallocateFlags, RenameFlags};
 use std::fs::{self, File};
 use std::io;
@@ -169,4 +169,29 @@ fn a_mapping_larger_than_the_queue_does_not_end_the_stream() {
     rig.lists(1);
     rig.python("mount", "import mmap, os, signal; signal.alarm(90); pages = mmap.mmap(os.open('file', os.O_RDWR), 0); pages[::4096] = b'x' * 102400; pages.flush()");
     rig.sh("cmp content/file standby/content/file");
+}
+
+#[test]
+fn the_memory_of_a_long_queue_is_returned() {
+    let mut rig = Rig::new("mount -t tmpfs none content; touch content/file");
+    rig.connect();
+    rig.lists(1);
+    rig.disconnect(true).unwrap();
+    let writer = blocked(&rig, "sync mount/file");
+    rig.lists(0);
+    assert!(ends(writer).success());
+    let script = format!(
+        "awk '/^RssAnon/ {{ printf $2 }}' /proc/{}/status",
+        worker(&rig).as_raw_pid()
+    );
+    let mebibytes = |rig: &Rig| rig.sh(&script).parse::<u64>().unwrap() >> 10;
+    // The names stay in memory, between the records.
+    rig.python(
+        "mount",
+        "for name in range(1000): open(str(name), 'wb').write(bytes(65536))",
+    );
+    assert!(mebibytes(&rig) > 60);
+    rig.connect();
+    rig.lists(1);
+    until("the memory is returned", || mebibytes(&rig) < 8);
 }
