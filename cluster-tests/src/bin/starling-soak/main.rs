@@ -11,16 +11,17 @@
 //! - A host's own ext4 on a loop device is limited to 10 writes per second, or filled.
 //! - One daemon's wall clock moves by up to 50 minutes, and back. This works only on x86-64.
 //!
-//! The service has an HTTPS route and a floating address. Another writes numbered rows to a volume with backups and a
-//! standby. Whenever all kinds of faults have had a turn, that volume's host is cut off until the standby takes over.
+//! The service has an HTTPS route and a floating address. Two others write numbered rows to volumes with backups and a
+//! standby, one with rounds and one with `sync`. Whenever all kinds of faults have had a turn, each volume's host is cut off
+//! until the standby takes over.
 //!
 //! The run fails unless all of this holds:
 //!
 //! - The history is linearizable. It includes reads after the last restart, and the content of each backup, which a
 //!   spare host restores.
 //! - No daemon exits or panics, the swarm recovers within 90 s after each fault, and no replaced key or token returns.
-//! - After each recovery, every host serves the route, and the volume has one writer and a current standby. Only a failover
-//!   loses rows, and none that the standby had. The volume's backups can be restored.
+//! - After each recovery, every host serves the route, and each volume has one writer and a current standby. Only a failover
+//!   with rounds loses rows, and none that the standby had. The volumes' backups can be restored.
 //! - Each kind of fault took effect, and each kind of operation succeeded.
 //! - Memory, descriptors and disk stay flat: the median of the last quarter exceeds that of the second by at most 10%
 //!   plus 8 MiB or 16 descriptors. Memory counts on the manager and the worker that are not killed before the end. Runs
@@ -120,9 +121,9 @@ fn prepare(run: &Run) -> Result<()> {
 
 fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Result<()> {
     let browser = site::prepare(run)?;
-    let mut writer = Writer::start(run)?;
+    let mut writers = Writer::start_both(run)?;
     site::check(run, &browser)?;
-    writer.check()?;
+    writers.iter_mut().try_for_each(|it| it.check().map(drop))?;
     let mut usage = resources::Usage::default();
     let mut verdicts = std::thread::scope(|scope| {
         let mut threads = Vec::new();
@@ -142,7 +143,7 @@ fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Re
                 run.stop_after(rounds::inject(
                     run,
                     &browser,
-                    &mut writer,
+                    &mut writers,
                     length,
                     for_faults,
                 ))
@@ -157,7 +158,7 @@ fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Re
             .collect::<Vec<_>>()
     });
     if verdicts.iter().all(Result::is_ok) {
-        verdicts.push(finish(run, &browser, &mut writer));
+        verdicts.push(finish(run, &browser, &mut writers));
     }
     let required = faults::Kind::ALL.map(faults::Kind::name).into_iter();
     let required = required.chain(clients::REQUIRED).chain(keys::REQUIRED);
@@ -181,7 +182,7 @@ fn never_panicked(host: &Host) -> Result<()> {
 }
 
 /// Kills all daemons at once, so that the last reads show what is on the disks.
-fn finish(run: &Run, browser: &Browser<'_>, writer: &mut Writer<'_>) -> Result<()> {
+fn finish(run: &Run, browser: &Browser<'_>, writers: &mut [Writer<'_>]) -> Result<()> {
     run.say("kill -9 of all daemons");
     keys::settle(run)?;
     run.cluster.hosts().try_for_each(Host::kill_daemon)?;
@@ -192,8 +193,9 @@ fn finish(run: &Run, browser: &Browser<'_>, writer: &mut Writer<'_>) -> Result<(
     }
     site::finish(run)?;
     site::check(run, browser)?;
-    writer.check()?;
-    writer.back_up_and_restore()
+    writers
+        .iter_mut()
+        .try_for_each(|it| it.check().and_then(|_| it.back_up_and_restore()))
 }
 
 fn keep_evidence(run: &Run, spare: &Cluster) -> Result<PathBuf> {

@@ -1,4 +1,4 @@
-//! Samples each daemon's memory, descriptors and disk, and checks that they stay flat.
+//! Samples each daemon's memory, descriptors and disk, and the memory of its volumes' servers, and checks that they stay flat.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,16 +20,18 @@ const SAMPLES_PER_LINE: usize = 60;
 const MIN_LENGTH: Duration = Duration::from_secs(10 * 60);
 const MEMORY: &str = "memory, KiB";
 /// Each resource, with the rise that is allowed beyond the tolerance of `Growth`: for memory, the Raft log's cache and
-/// as much again; the connections that a leader has and a follower has not; a segment of the Raft log.
-const RESOURCES: [(&str, u64); 3] = [
+/// as much again; the connections that a leader has and a follower has not; a segment of the Raft log; one
+/// server, which moves with its volume.
+const RESOURCES: [(&str, u64); 4] = [
     (MEMORY, 8 << 10),
     ("descriptors", 16),
     ("disk, KiB", 8 << 10),
+    ("volume servers, KiB", 8 << 10),
 ];
 
 /// The samples of each host, in the order of `RESOURCES`.
 #[derive(Default)]
-pub(crate) struct Usage(BTreeMap<String, Vec<[u64; 3]>>);
+pub(crate) struct Usage(BTreeMap<String, Vec<[u64; 4]>>);
 
 impl Usage {
     pub(crate) fn sample(&mut self, run: &Run) {
@@ -85,7 +87,7 @@ impl Usage {
 }
 
 /// The medians, and the range of the memory.
-fn summary(samples: &[[u64; 3]; SAMPLES_PER_LINE]) -> String {
+fn summary(samples: &[[u64; 4]; SAMPLES_PER_LINE]) -> String {
     let [memory, files, disk] = [0_usize, 1, 2].map(|index| {
         let mut values = samples.map(|sample| sample[index]);
         values.sort_unstable();
@@ -136,12 +138,17 @@ fn status(process: &str, field: &str) -> Result<u64> {
     Ok(value.trim_end_matches("kB").trim().parse()?)
 }
 
-fn measure(host: &Host) -> Result<[u64; 3]> {
+fn measure(host: &Host) -> Result<[u64; 4]> {
     let process = process_dir(host)?;
     // Without the pages of the binary, which the kernel loads and drops as it likes.
     let memory = status(&process, "RssAnon:")?;
     let descriptors = fs::read_dir(format!("{process}/fd"))?.count() as u64;
     let disk = statvfs(format!("{process}/root{}/data", host.dir().display()).as_str())?;
     let used = (disk.blocks() - disk.blocks_free()) * disk.fragment_size();
-    Ok([memory, descriptors, used >> 10])
+    let servers = host
+        .processes()
+        .into_iter()
+        .filter(|it| it.args.contains("volume-server"));
+    let servers = servers.flat_map(|it| status(&format!("/proc/{}", it.id.pid), "RssAnon:"));
+    Ok([memory, descriptors, used >> 10, servers.sum()])
 }

@@ -21,18 +21,22 @@ pub(crate) const NEVER_KILLED: [&str; 2] = ["m3", "w2"];
 pub(crate) fn inject(
     run: &Run,
     browser: &Browser<'_>,
-    writer: &mut Writer<'_>,
+    writers: &mut [Writer<'_>],
     length: Duration,
     mut random: Random,
 ) -> Result<()> {
     let began = Instant::now();
     // Each kind has its turn before any has another, so that even a short run has them all.
     let mut due = Kind::ALL.to_vec();
+    let mut turn = 0;
     while began.elapsed() < length && run.pause(Duration::from_secs(run.pace.fault_pause)) {
         if due.is_empty() {
-            due = Kind::ALL.to_vec();
-            run.defer(writer.back_up_and_restore());
-            run.defer(writer.fail_over());
+            run.defer(writers[turn].back_up_and_restore());
+            run.defer(writers[turn].fail_over());
+            turn = (turn + 1) % writers.len();
+            if turn == 0 {
+                due = Kind::ALL.to_vec();
+            }
         } else {
             round(run, &mut due, &mut random)?;
         }
@@ -40,7 +44,7 @@ pub(crate) fn inject(
         recover(run).context("the swarm did not recover")?;
         run.say(&format!("recovered in {:.1?}", healed.elapsed()));
         run.defer(site::check(run, browser));
-        run.defer(writer.check());
+        writers.iter_mut().for_each(|it| run.defer(it.check()));
     }
     Ok(())
 }

@@ -18,19 +18,24 @@ const SCRIPT: &str = r"set -e; touch /data/rows; number=$(wc -l </data/rows)
     while :; do
         number=$((number + 1))
         printf '%015d\n' $number >>/data/rows
-        echo $HOST $number >>/shared/acknowledged
+        $COMMIT /data /data/rows
+        echo $HOST $number >>/acknowledged
         sleep 1
     done";
 /// Rows and reports of standbys are rarer than this, and each look takes CPU time.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-const FAILOVERS: &str = "automatic failovers of the volume";
-const SCHEDULED: &str = "scheduled backups of the volume";
-const RESTORED: &str = "requested backups of the volume, each restored";
-pub(crate) const REQUIRED: [&str; 3] = [FAILOVERS, SCHEDULED, RESTORED];
+const FAILOVERS: &str = "automatic failovers with rounds";
+const SYNC_FAILOVERS: &str = "automatic failovers with sync";
+const SCHEDULED: &str = "scheduled backups of volumes";
+const RESTORED: &str = "requested backups of volumes, each restored";
+pub(crate) const REQUIRED: [&str; 4] = [FAILOVERS, SYNC_FAILOVERS, SCHEDULED, RESTORED];
 
 pub(crate) struct Writer<'a> {
     run: &'a Run,
+    /// That of its service, its volume and its file of acknowledgements.
+    name: &'static str,
+    is_sync: bool,
     /// The index of the last acknowledgement that was checked.
     checked: usize,
     /// The number of rows that the standby is known to have.
@@ -46,13 +51,10 @@ struct Row {
 }
 
 impl<'a> Writer<'a> {
-    pub(crate) fn start(run: &'a Run) -> Result<Writer<'a>> {
-        let leader = run.cluster.leader()?;
-        let shared = run.cluster.dir().join("shared");
+    /// One whose standby gets rounds, and one with a synchronous standby.
+    pub(crate) fn start_both(run: &'a Run) -> Result<[Writer<'a>; 2]> {
         let target = run.cluster.dir().join("volume-backups");
-        fs::create_dir(&shared)?;
         fs::create_dir(&target)?;
-        fs::write(shared.join("acknowledged"), "")?;
         fs::write(
             run.cluster.dir().join("passphrase"),
             "correct horse battery staple",
@@ -61,27 +63,39 @@ impl<'a> Writer<'a> {
             "volume backup target set {} --passphrase-file passphrase",
             target.display()
         );
-        starling(run, leader, &set)?;
+        starling(run, run.cluster.leader()?, &set)?;
+        Ok([Writer::start(run, false)?, Writer::start(run, true)?])
+    }
+
+    fn start(run: &'a Run, is_sync: bool) -> Result<Writer<'a>> {
+        let (name, option, commit) = match is_sync {
+            true => ("synced", "sync=commit", "COMMIT=sync"),
+            false => ("rounds", "every=5s", "COMMIT=true"),
+        };
+        let acknowledged = run.cluster.dir().join(name);
+        fs::write(&acknowledged, "")?;
         let mounts = json!([
-            {"Type": "volume", "Source": "data", "Target": "/data"},
-            {"Type": "bind", "Source": shared, "Target": "/shared"},
+            {"Type": "volume", "Source": name, "Target": "/data"},
+            {"Type": "bind", "Source": acknowledged, "Target": "/acknowledged"},
         ]);
         let labels = json!({
             "starling.backup": "every=1m,keep-last=3",
-            "starling.standby": "every=5s,failover=auto",
+            "starling.standby": format!("{option},failover=auto"),
         });
-        Service::named("writer")
+        Service::named(name)
             .runs(SCRIPT)
             .constraint("node.role==worker")
             .with("/TaskTemplate/ContainerSpec/Mounts", mounts)
             .with(
                 "/TaskTemplate/ContainerSpec/Env",
-                json!(["HOST={{.Node.Hostname}}"]),
+                json!(["HOST={{.Node.Hostname}}", commit]),
             )
             .with("/Labels", labels)
-            .create(&leader.api())?;
+            .create(&run.cluster.leader()?.api())?;
         Ok(Writer {
             run,
+            name,
+            is_sync,
             checked: 0,
             copied: 0,
             backed_up: 0.0,
@@ -93,21 +107,26 @@ impl<'a> Writer<'a> {
         let run = self.run;
         let last = self.next_row("the writer writes", |_| true)?;
         let written = Instant::now();
-        self.check_order()?;
+        match self.is_sync {
+            true => self.check_unique()?,
+            false => self.check_order()?,
+        }
         let primary = run.cluster.host(&last.host);
-        has_rows(primary, "data", last.number)?;
+        has_rows(primary, self.name, last.number)?;
         eventually("the standby has a new snapshot", DEADLINE, || {
             std::thread::sleep(LOOK_EVERY);
             let limit = written.elapsed();
             let list = run.cluster.host("m1").api().get("/volumes?claims=1")?;
             let mut claims = list["Starling"]["Claims"].as_array().into_iter().flatten();
             let claim = claims
-                .find(|it| it["Volume"] == "data")
+                .find(|it| it["Volume"] == self.name)
                 .context("no claim")?;
             let standby = &claim["Standbys"]["Members"][0];
             let age = standby["Age"].as_u64().map(Duration::from_nanos);
             ensure!(
-                standby["Reachable"] == true && age.is_some_and(|it| it < limit),
+                standby["Reachable"] == true
+                    && (standby["InStep"] == true) == self.is_sync
+                    && age.is_some_and(|it| it < limit),
                 "{claim}"
             );
             Ok(())
@@ -117,6 +136,23 @@ impl<'a> Writer<'a> {
             run.count(SCHEDULED);
         }
         Ok(primary)
+    }
+
+    /// A task that lacks an acknowledged row, or writes beside another, uses a number again.
+    fn check_unique(&mut self) -> Result<()> {
+        let rows = self.acknowledged()?;
+        let from = std::mem::replace(&mut self.checked, rows.len() - 1);
+        let repeated = rows.windows(2).find(|it| it[0].number == it[1].number);
+        ensure!(repeated.is_none(), "a commit was lost: {repeated:?}");
+        for pair in rows[from..]
+            .windows(2)
+            .filter(|it| it[0].host != it[1].host)
+        {
+            self.run
+                .say(&format!("{} failed over to {}", self.name, pair[1].host));
+            self.run.count(SYNC_FAILOVERS);
+        }
+        Ok(())
     }
 
     fn check_order(&mut self) -> Result<()> {
@@ -141,8 +177,8 @@ impl<'a> Writer<'a> {
             );
             let lost = (pair[0].number + 1).saturating_sub(pair[1].number);
             self.run.say(&format!(
-                "the volume failed over to {}, rows lost: {lost}",
-                pair[1].host
+                "{} failed over to {}, rows lost: {lost}",
+                self.name, pair[1].host
             ));
             self.run.count(FAILOVERS);
         }
@@ -152,8 +188,11 @@ impl<'a> Writer<'a> {
     /// Cuts the primary off until the standby has taken over. All other faults are shorter than a lease.
     pub(crate) fn fail_over(&mut self) -> Result<()> {
         let primary = self.check()?;
-        self.run
-            .say(&format!("{} (primary): partition", primary.name()));
+        self.run.say(&format!(
+            "{} (primary of {}): partition",
+            primary.name(),
+            self.name
+        ));
         primary.part()?;
         let moved = self.next_row("the standby takes over", |row| row.host != primary.name());
         primary.rejoin()?;
@@ -165,11 +204,12 @@ impl<'a> Writer<'a> {
         let run = self.run;
         let manager = run.cluster.host("m1");
         let last = self.next_row("the writer writes", |_| true)?;
-        for line in [
-            "volume backup create data",
-            "volume backup check --read-data data",
-            "volume backup restore data --force --as restored --node m1",
+        for command in [
+            "create",
+            "check --read-data",
+            "restore --force --as restored --node m1",
         ] {
+            let line = &format!("volume backup {command} {}", self.name);
             // A rotation of the CA or an election may interrupt a command.
             eventually(line, DEADLINE, || {
                 std::thread::sleep(LOOK_EVERY);
@@ -184,7 +224,8 @@ impl<'a> Writer<'a> {
     fn has_new_backup(&mut self) -> Result<bool> {
         let time = eventually("the leader reports the last backup", DEADLINE, || {
             let metric = "starling_volume_backup_last_success_timestamp_seconds";
-            Scrape::of(self.run.cluster.leader_now()?)?.value(metric, r#"volume="data""#)
+            Scrape::of(self.run.cluster.leader_now()?)?
+                .value(metric, &format!("volume={:?}", self.name))
         })?;
         Ok(time > std::mem::replace(&mut self.backed_up, time))
     }
@@ -194,12 +235,13 @@ impl<'a> Writer<'a> {
         eventually(what, DEADLINE, || {
             std::thread::sleep(LOOK_EVERY);
             let last = self.acknowledged()?.split_off(before).pop();
-            last.filter(&is_wanted).context("no such row")
+            last.filter(&is_wanted)
+                .with_context(|| format!("{} has no such row", self.name))
         })
     }
 
     fn acknowledged(&self) -> Result<Vec<Row>> {
-        let text = fs::read_to_string(self.run.cluster.dir().join("shared/acknowledged"))?;
+        let text = fs::read_to_string(self.run.cluster.dir().join(self.name))?;
         let lines = text
             .split_inclusive('\n')
             .filter_map(|it| it.strip_suffix('\n'));
@@ -210,7 +252,12 @@ impl<'a> Writer<'a> {
                 number: number.parse()?,
             })
         };
-        lines.map(row).collect()
+        let mut rows = lines.map(row).collect::<Result<Vec<_>>>()?;
+        if self.is_sync {
+            // A stopped daemon may pass a standby's confirmation on after the failover.
+            rows.sort_by_key(|it| it.number);
+        }
+        Ok(rows)
     }
 }
 
