@@ -21,13 +21,8 @@ pub(super) fn resolve(
     if routes != spec.routes {
         Arc::make_mut(&mut spec).routes = routes;
     }
-    // A container gets or leaves its volumes' servers only at its start.
-    let is_sync = |spec: &ServiceSpec| spec.labels.volumes().is_sync();
-    if let Some(old) = old.filter(|old| is_sync(&old.spec) != is_sync(&spec))
-        && old.spec.task.force_update == spec.task.force_update
-    {
-        Arc::make_mut(&mut Arc::make_mut(&mut spec).task).force_update =
-            old.spec.task.force_update.wrapping_add(1);
+    if let Some(old) = old {
+        super::volume_backups::restart_for_sync(&old.spec, &mut spec);
     }
     // Tasks that are not on the ingress network are replaced anyway.
     let is_on_ingress = |old: &&Service| {

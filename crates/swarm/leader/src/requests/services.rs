@@ -144,10 +144,11 @@ pub(super) fn rollback_code(
 pub(super) fn go_back(
     context: &mut RequestContext<'_>,
     service: &Service,
-    spec: Arc<ServiceSpec>,
+    mut spec: Arc<ServiceSpec>,
     cause: RevisionCause,
     message: String,
 ) -> Planned {
+    super::volume_backups::restart_for_sync(&service.spec, &mut spec);
     let (id, version) = (service.id.clone(), service.meta.version);
     validate::not_held_back(&spec, Some(&service.spec))?;
     if !spec.routes.is_empty() && spec.task.uses_host_network() {

@@ -8,7 +8,18 @@ use model::control::Written;
 use model::volume::backup::{IMAGES_REPOSITORY, Target, VolumeBackupChange};
 use model::volume::labels::is_volume_label;
 use model::{Change, Feature, ServiceSpec, validate};
+use std::sync::Arc;
 use store::Store;
+
+/// Replaces the tasks when `sync` is added or removed, because a container gets or leaves its volumes' servers only at its
+/// start. A scheduled job would take that as a request for a run.
+pub(super) fn restart_for_sync(old: &ServiceSpec, spec: &mut Arc<ServiceSpec>) {
+    let differs = old.labels.volumes().is_sync() != spec.labels.volumes().is_sync();
+    if differs && spec.schedule.is_none() && old.task.force_update == spec.task.force_update {
+        Arc::make_mut(&mut Arc::make_mut(spec).task).force_update =
+            old.task.force_update.wrapping_add(1);
+    }
+}
 
 /// Checks the labels of a spec. Those of the `stored` specs stay allowed.
 pub(super) fn check_labels(

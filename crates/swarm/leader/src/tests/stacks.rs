@@ -489,3 +489,22 @@ fn a_rollback_restores_the_source_which_older_managers_never_get() {
         );
     }
 }
+
+#[test]
+fn a_rollback_to_sync_replaces_the_tasks_and_sync_runs_no_scheduled_job() {
+    let mut h = start_current();
+    let specs = |label: &str| {
+        [app("db", "1"), nightly("1")].map(|spec| {
+            let mut spec = mounting(spec, "data");
+            spec.labels.insert("starling.standby".into(), label.into());
+            spec
+        })
+    };
+    let tasks =
+        |h: &Harness| ["db", "nightly"].map(|it| h.store.tasks_of_service(&id(h, it)).count());
+    deploy(&mut h, &specs("sync=commit"), &[]);
+    deploy(&mut h, &specs("every=1m"), &[]);
+    assert_eq!(tasks(&h), [2, 0]);
+    roll_back(&mut h, 1);
+    assert_eq!(tasks(&h), [3, 0]);
+}
