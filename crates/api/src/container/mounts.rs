@@ -106,6 +106,7 @@ fn volume(name: &str, options: VolumeOptions) -> Result<MountKind, ApiError> {
         name: name.into(),
         anonymous: false,
         served: false,
+        needs_server: false,
         no_copy: options.no_copy,
         labels: options.labels,
         driver: driver.name,

@@ -27,9 +27,10 @@ impl Engine {
         }
     }
 
-    /// The data directory of the named volume.
+    /// Where programs of the host reach the named volume.
     pub fn volume_path(&self, name: &str) -> PathBuf {
-        self.0.paths.volumes().join(name).join("_data")
+        self.served_at(name)
+            .unwrap_or_else(|| self.0.paths.volumes().join(name).join("_data"))
     }
 
     /// The parent of a container's cgroup.

@@ -32,6 +32,29 @@ fn resolved(path: &Path) -> PathBuf {
 }
 
 impl ContainerConfig {
+    /// The volume in whose directory the source of a bind mount is, also by a link such as `/var/lib/docker/volumes`.
+    pub(crate) fn bound_volume(&self, mount: &MountConfig, volumes: &Path) -> Option<String> {
+        let MountKind::Bind { source, .. } = &mount.kind else {
+            return None;
+        };
+        let below = |source: &Path, volumes: &Path| {
+            Some(
+                source
+                    .strip_prefix(volumes)
+                    .ok()?
+                    .iter()
+                    .next()?
+                    .to_str()?
+                    .to_owned(),
+            )
+        };
+        // Any other source may be on a share that hangs.
+        match self.data_root_binds.contains(&mount.target) {
+            true => below(&resolved(source), &resolved(volumes)).or_else(|| below(source, volumes)),
+            false => below(source, volumes),
+        }
+    }
+
     /// Whether this mount is `rslave` although it names no propagation.
     pub fn is_slave_by_default(&self, mount: &MountConfig) -> bool {
         let MountKind::Bind {

@@ -153,11 +153,14 @@ pub fn container_config(
         ..ContainerConfig::default()
     };
     defaults.fill(&mut config);
-    if model::VolumeLabels::of(&task.service_labels).is_sync() {
+    if let Ok(Some(policy)) = model::VolumeLabels::of(&task.service_labels).standbys
+        && policy.is_sync
+    {
         for mount in &mut config.mounts {
             if let engine::MountKind::Volume(volume) = &mut mount.kind {
-                volume.served = defaults.remap.is_none()
-                    && task.claims.iter().any(|it| it.volume == volume.name);
+                let is_claimed = task.claims.iter().any(|it| it.volume == volume.name);
+                volume.served = is_claimed && defaults.remap.is_none();
+                volume.needs_server = is_claimed && policy.needs_standby && !mount.read_only;
             }
         }
     }

@@ -84,6 +84,7 @@ fn volume(
         name,
         anonymous: false,
         served: false,
+        needs_server: false,
         no_copy: options.no_copy,
         labels: texts(&options.labels, text)?,
         driver: driver.name,
@@ -178,6 +179,7 @@ mod tests {
         let expanded: Labels = [("slot".to_owned(), "3".to_owned())].into();
         let expected = VolumeMount {
             served: false,
+            needs_server: false,
             name: "data-3".into(),
             no_copy: true,
             labels: expanded.clone(),

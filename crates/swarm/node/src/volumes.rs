@@ -25,7 +25,7 @@ fn refused(error: VolumeError) -> Error {
 }
 
 /// Docker prints maps that are empty as `null`.
-fn shown(volume: &engine::Volume) -> Volume {
+fn shown(engine: &engine::Engine, volume: &engine::Volume) -> Volume {
     let map = |map: &std::collections::BTreeMap<String, String>| {
         (!map.is_empty()).then(|| map.clone().into_iter().collect())
     };
@@ -34,7 +34,12 @@ fn shown(volume: &engine::Volume) -> Volume {
         created_at: Timestamp::from_unix_nanos(created).to_string(),
         driver: LOCAL_DRIVER.into(),
         labels: map(&volume.labels),
-        mountpoint: volume.mountpoint.display().to_string(),
+        mountpoint: engine
+            .served_at(&volume.name)
+            .as_ref()
+            .unwrap_or(&volume.mountpoint)
+            .display()
+            .to_string(),
         name: volume.name.clone(),
         options: map(&volume.options),
         scope: "local".into(),
@@ -46,7 +51,7 @@ fn shown(volume: &engine::Volume) -> Volume {
 impl Volumes for EngineVolumes {
     async fn list(&self) -> Result<Vec<ListedVolume>, Error> {
         let listed = |view: VolumeView| ListedVolume {
-            volume: shown(&view.volume),
+            volume: shown(&self.0, &view.volume),
             in_use: !view.users.is_empty(),
         };
         Ok(self.0.volumes().into_iter().map(listed).collect())
@@ -54,9 +59,7 @@ impl Volumes for EngineVolumes {
 
     async fn inspect(&self, name: &str) -> Result<Volume, Error> {
         let found = self.0.volume(name);
-        let mut volume = found.map_err(refused)?.volume;
-        volume.mountpoint = self.0.served_at(name).unwrap_or(volume.mountpoint);
-        Ok(shown(&volume))
+        Ok(shown(&self.0, &found.map_err(refused)?.volume))
     }
 
     async fn create(&self, request: VolumeCreateRequest) -> Result<Volume, Error> {
@@ -67,7 +70,8 @@ impl Volumes for EngineVolumes {
             labels: request.labels.into_iter().collect(),
         };
         let made = self.0.create_volume(request).await;
-        made.map(|view| shown(&view.volume)).map_err(refused)
+        made.map(|view| shown(&self.0, &view.volume))
+            .map_err(refused)
     }
 
     async fn remove(&self, name: &str, force: bool) -> Result<(), Error> {
@@ -97,7 +101,7 @@ impl Volumes for EngineVolumes {
         let (claims, engine) = (Claims::ask(&self.1).await, self.0.clone());
         let (keep, kept) = std::sync::mpsc::channel();
         let wanted = move |volume: &engine::Volume| {
-            if !wanted(&shown(volume)) {
+            if !wanted(&shown(&engine, volume)) {
                 return false;
             }
             let Some(why) = claims.reason_to_keep(&engine, volume) else {

@@ -102,6 +102,9 @@ pub struct VolumeMount {
     /// Use the volume's server, because it is to get synchronous standbys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub served: bool,
+    /// Fail without that server, because no commit may be on one disk alone.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_server: bool,
     /// The labels to use if the volume is created.
     pub labels: BTreeMap<String, String>,
     /// The driver to use if the volume is created; `local` when empty.

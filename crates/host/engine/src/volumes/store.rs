@@ -9,6 +9,7 @@ mod vacate;
 
 pub(super) use last_round::LastRound;
 pub(super) use moves::Leaving;
+pub(super) use served::SERVED;
 pub(crate) use served::Servers;
 
 use super::standby::Standbys;
@@ -473,9 +474,7 @@ impl Store {
         // From now on its content is the container's.
         let directory = self.paths.volumes().join(&mount.name);
         end_filling(&directory).map_err(io_error(&directory))?;
-        let content = self
-            .content(&entry, mount.served)
-            .map_err(io_error(&directory))?;
+        let content = self.content_for(&entry, mount)?;
         last_round::forget(&directory);
         lock(&entry.mounted_for).insert(container.into());
         drop(busy);

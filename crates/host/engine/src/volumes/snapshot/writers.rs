@@ -23,10 +23,7 @@ impl Engine {
         let writable = record.config.mounts.iter().filter(|mount| !mount.read_only);
         BTreeSet::from_iter(writable.filter_map(|mount| match &mount.kind {
             MountKind::Volume(volume) => Some(volume.name.clone()),
-            MountKind::Bind { source, .. } => {
-                let name = source.strip_prefix(&volumes).ok()?.iter().next()?;
-                name.to_str().map(str::to_owned)
-            }
+            MountKind::Bind { .. } => record.config.bound_volume(mount, &volumes),
             MountKind::Tmpfs { .. } | MountKind::Image(_) => None,
         }))
     }

@@ -273,6 +273,10 @@ impl Engine {
                     store.install_tree(&tree, &retired, None)?;
                     installed = Err(seal::refusal(&retired.name));
                 } else {
+                    // Its first user may be a service without the label.
+                    if record.is_streamed && self.defaults().remap.is_none() {
+                        File::create(tree.join(crate::volumes::store::SERVED))?;
+                    }
                     store.install_tree(&tree, &volume, Some(mark))?;
                 }
             }

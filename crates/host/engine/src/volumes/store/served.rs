@@ -7,8 +7,9 @@
 //! Either all users of a volume have its server or none has, because the two would share neither caches nor locks. A server
 //! belongs to one name and one content, so it gets no order once the volume is retired or replaced.
 
-use super::{Entry, Store, lock};
-use crate::config::MountKind;
+use super::{Entry, Store, io_error, lock};
+use crate::VolumeError;
+use crate::config::VolumeMount;
 use crate::engine::Engine;
 use crate::record::ContainerRecord;
 use futures_util::future::BoxFuture;
@@ -22,7 +23,9 @@ use std::sync::Mutex;
 use volume_fs::Server;
 use volume_fs::outbox::{List, Order, Replication};
 
-pub(super) const SERVED: &str = "served";
+pub(crate) const SERVED: &str = "served";
+const STARTED_WITHOUT: &str = "its containers were started without sync: stop all of them at once, for example by scaling their services to 0";
+const REMAPPED: &str = "sync does not work with userns-remap: remove one of the two";
 
 /// The servers of this host.
 pub(crate) struct Servers {
@@ -33,9 +36,20 @@ pub(crate) struct Servers {
 
 impl Servers {
     pub(crate) fn new(exec_root: &Path) -> Servers {
+        let directory = exec_root.join("volumes");
+        // An exec root on a disk keeps their directories through a reboot, and what is written there would reach no volume.
+        for server in entries(&directory)
+            .flat_map(|it| entries(&it.path()))
+            .map(|it| Server(it.path()))
+        {
+            if matches!(rooted::is_mount_point(&server.mountpoint()), Ok(false))
+                && let Err(error) = server.stop()
+            {
+                tracing::warn!(%error, "cannot remove the directory of a volume's former server");
+            }
+        }
         Servers {
-            directory: exec_root.join("volumes"),
-
+            directory,
             obstacles: Mutex::default(),
         }
     }
@@ -142,6 +156,29 @@ impl Store {
         Ok(server.mountpoint())
     }
 
+    /// The same for a container's mount.
+    pub(super) fn content_for(
+        &self,
+        entry: &Entry,
+        mount: &VolumeMount,
+    ) -> Result<PathBuf, VolumeError> {
+        let (name, direct) = (&mount.name, &entry.volume.mountpoint);
+        let content = self
+            .content(entry, mount.served)
+            .map_err(io_error(direct))?;
+        if mount.needs_server && content == *direct && entry.volume.options.is_empty() {
+            let why = if mount.served {
+                STARTED_WITHOUT
+            } else {
+                REMAPPED
+            };
+            return Err(VolumeError::Invalid(format!(
+                "volume {name} has alone=wait, but {why}"
+            )));
+        }
+        Ok(content)
+    }
+
     fn set_marker(&self, name: &str, is_set: bool) -> io::Result<()> {
         let (_turn, marker) = (lock(&self.servers.obstacles), self.marker(name));
         match (marker.try_exists()?, is_set) {
@@ -150,9 +187,7 @@ impl Store {
                 File::create(&marker)?;
                 disk::sync_parent(&marker).or_else(|error| fs::remove_file(&marker).and(Err(error)))
             }
-            (false, true) => Err(io::Error::other(
-                "its containers were started without sync: stop all of them at once, for example by scaling their services to 0",
-            )),
+            (false, true) => Err(io::Error::other(STARTED_WITHOUT)),
             _ => Ok(()),
         }
     }
@@ -177,31 +212,19 @@ impl Store {
 
     /// The volumes whose directories a container binds by their paths, for writing.
     fn bound_by(&self, record: &ContainerRecord) -> Vec<String> {
-        let writable = record.config.mounts.iter().filter(|it| !it.read_only);
-        Vec::from_iter(writable.filter_map(|mount| {
-            match &mount.kind {
-                MountKind::Bind { source, .. } => Some(
-                    source
-                        .strip_prefix(self.paths.volumes())
-                        .ok()?
-                        .iter()
-                        .next()?
-                        .to_str()?
-                        .into(),
-                ),
-                _ => None,
-            }
-        }))
+        let (config, volumes) = (&record.config, self.paths.volumes());
+        let writable = config.mounts.iter().filter(|it| !it.read_only);
+        Vec::from_iter(writable.filter_map(|mount| config.bound_volume(mount, &volumes)))
     }
 
     /// Refuses a container that would write past a server.
-    pub(crate) fn check_binds(&self, record: &ContainerRecord) -> Result<(), crate::VolumeError> {
+    pub(crate) fn check_binds(&self, record: &ContainerRecord) -> Result<(), VolumeError> {
         match self
             .bound_by(record)
             .into_iter()
             .find(|name| self.marker(name).exists())
         {
-            Some(name) => Err(crate::VolumeError::Invalid(format!(
+            Some(name) => Err(VolumeError::Invalid(format!(
                 "the standbys of volume {name} would miss writes to its directory: mount it by its name"
             ))),
             None => Ok(()),
@@ -248,9 +271,7 @@ impl Engine {
         if is_sync && !store.marker(name).try_exists()? {
             store.check_filled(name)?;
             if self.defaults().remap.is_some() {
-                return Err(io::Error::other(
-                    "sync does not work with userns-remap: remove one of the two",
-                ));
+                return Err(io::Error::other(REMAPPED));
             }
             if self.writers_of(&[name.into()]).iter().any(|it| {
                 store
@@ -278,18 +299,8 @@ impl Engine {
         // First, because a server that is only starting has no users.
         let users = lock(&entry.mounted_for).clone();
         let status = store.server_of(&volume)?.exchange(order.map(order_of));
-        for container in users
-            .iter()
-            .filter(|_| matches!(status, Ok(None)))
-            .filter_map(|id| self.0.get(id))
-        {
-            tracing::error!(
-                volume,
-                container = container.id,
-                "a volume's server has ended, so its container is killed"
-            );
-            let engine = self.clone();
-            isolation::plain::spawn(async move { engine.kill_hard(&container).await.is_ok() });
+        if matches!(status, Ok(None)) {
+            self.kill_users(&volume, &users);
         }
         let request = status.ok().flatten().and_then(|it| it.request).map(
             |List {
@@ -309,6 +320,18 @@ impl Engine {
         Some(Served { volume, request })
     }
 
+    fn kill_users(&self, volume: &str, users: &BTreeSet<String>) {
+        for container in users.iter().filter_map(|id| self.0.get(id)) {
+            tracing::error!(
+                volume,
+                container = container.id,
+                "a volume's server has ended, so its container is killed"
+            );
+            let engine = self.clone();
+            isolation::plain::spawn(async move { engine.kill_hard(&container).await.is_ok() });
+        }
+    }
+
     /// Ends the servers for which a container that does not die may be waiting. A reader ends none that works. This blocks.
     pub(crate) fn abort_servers(&self, container: &crate::container::Container) {
         let written = self.written_by(container);
@@ -323,7 +346,7 @@ impl Engine {
         }
     }
 
-    /// Ends all servers, for a host that has left its swarm. This blocks.
+    /// Ends all servers and their containers, for a host that has left its swarm. This blocks.
     ///
     /// # Errors
     /// On an I/O error.
@@ -333,9 +356,16 @@ impl Engine {
             .list()
             .iter()
             .try_for_each(|it| store.set_marker(&it.volume.name, false))?;
+        let mut served = lock(&store.index).entries.clone();
+        served.retain(|name, _| store.server_of(name).is_some());
         entries(&store.servers.directory)
             .flat_map(|it| entries(&it.path()))
-            .try_for_each(|it| Server(it.path()).stop())
+            .try_for_each(|it| Server(it.path()).stop())?;
+        for (name, entry) in served {
+            let users = lock(&entry.mounted_for).clone();
+            self.kill_users(&name, &users);
+        }
+        Ok(())
     }
 
     /// Where programs of the host must write to a volume, if that is not its directory.

@@ -12,8 +12,10 @@ impl Engine {
     /// Tells in advance whether [`Engine::make_vacant`] would be refused.
     ///
     /// # Errors
-    /// When this host has a volume of that name that cannot be retired now.
+    /// When this host has a volume of that name that cannot be retired now, or a standby copy of it whose record cannot be
+    /// read, which would keep any other from being installed.
     pub fn check_can_vacate(&self, name: &str) -> io::Result<()> {
+        self.0.volumes.standbys.reservations(name)?;
         let entry = lock(&self.0.volumes.index).entries.get(name).cloned();
         match entry {
             Some(entry) => self.mark_to_retire(&entry, false).map(drop),
