@@ -176,7 +176,7 @@ kinds! {
         "the standby has a fresh copy, or is replaced";
     StandbyShortage "standby-shortage" "volumes" "A volume has fewer standbys than its label asks for"
         "there are enough standbys";
-    StandbyNotInStep "standby-not-in-step" "volumes" "A volume asks for synchronous standbys, and none is in step"
+    StandbyNotInStep "standby-not-in-step" "volumes" "A volume asks for synchronous standbys, and none is in step, or its writers wait for one that is failing"
         "a standby has caught up";
     VolumeFailedOver "volume-failed-over" "volumes" "A volume has failed over, and its last writes are only in the old copy"
         "the retired copy is removed";

@@ -32,6 +32,16 @@ pub(crate) fn of_claim(
         let text = format!("no standby of {volume} is in step, so");
         let remedy = "wait until one has caught up, and remove the cause of any other problem of its standbys";
         all.push(match policy.needs_standby {
+            // No server has asked for a list yet.
+            true if claim
+                .standbys
+                .as_ref()
+                .is_some_and(|it| it.list().server.is_empty()) =>
+            {
+                let text =
+                    format!("{text} its writers wait, except any that were started without sync");
+                Kind::StandbyNotInStep.error(volume, text, remedy)
+            }
             true => {
                 Kind::StandbyNotInStep.error(volume, format!("{text} its writers wait"), remedy)
             }
@@ -41,6 +51,21 @@ pub(crate) fn of_claim(
                 remedy,
             ),
         });
+    } else if policy.needs_standby
+        && !is_lost
+        && status
+            .copies
+            .iter()
+            .all(|it| !it.is_in_step || !it.error.is_empty())
+    {
+        // The last one stays in step, because nothing is committed without it.
+        let text =
+            format!("each standby of {volume} that is in step is failing, so its writers may wait");
+        all.push(Kind::StandbyNotInStep.error(
+            volume,
+            text,
+            "repair a standby, or remove alone=wait",
+        ));
     }
     if !status.shortage.is_empty() {
         let text = format!(
@@ -188,6 +213,39 @@ mod tests {
             assert!(
                 it.text.contains(text) && (it.severity == Severity::Error) == severe,
                 "{it:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_failing_standby_is_severe_if_writers_need_it() {
+        for (needs_standby, error, is_severe) in [
+            (true, "full", true),
+            (true, "", false),
+            (false, "full", false),
+        ] {
+            let mut claim = Claim::clone(swarm().claim("data").unwrap());
+            let policy = &mut claim.standbys.get_or_insert_default().policy;
+            (policy.is_sync, policy.needs_standby) = (true, needs_standby);
+            let status = Status {
+                volumes: vec!["data".into()],
+                copies: vec![CopyStatus {
+                    is_in_step: true,
+                    member: member(),
+                    is_reachable: true,
+                    age: AGE,
+                    bytes: 0,
+                    is_overdue: false,
+                    error: error.into(),
+                }],
+                shortage: String::new(),
+                obstacle: String::new(),
+            };
+            let found = of_claim(&claim, Some(&status), false, Timestamp(0));
+            assert_eq!(
+                found.iter().any(|it| it.severity == Severity::Error),
+                is_severe,
+                "{found:?}"
             );
         }
     }

@@ -103,6 +103,15 @@ fn outcome(group: &[VolumeClaim], it: &VolumeFailover) -> String {
     let volumes = Vec::from_iter(group.iter().map(|it| it.volume.as_str())).join(", ");
     let first = group.first().map_or("VOLUME", |claim| &claim.volume);
     let (from, to, age) = (&it.from, &it.to, age(it.age.unwrap_or_default()));
+    let is_sync = |claim: &VolumeClaim| {
+        claim
+            .standbys
+            .as_ref()
+            .is_some_and(|it| !it.sync.is_empty())
+    };
+    if it.age == Some(0) && group.iter().all(is_sync) {
+        return format!("failed over {volumes} from {from} to {to}, with all commits");
+    }
     format!(
         "failed over {volumes} from {from} to {to}; the copy was {age} old\n\
          the old copy, with any later writes, is kept on {from}: see 'starling volume copies {first}'"

@@ -130,9 +130,11 @@ export interface StandbyMember {
   Host: string;
   /** Nanoseconds; absent without a complete copy. */
   Age?: number;
+  InStep?: boolean;
 }
 
 export interface VolumeStandbys {
+  Sync?: string;
   Members: StandbyMember[];
   Failover?: { To: string; Phase: string };
 }

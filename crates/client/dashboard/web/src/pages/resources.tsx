@@ -10,7 +10,7 @@ import { byName, capital } from "../model/format.ts";
 import { counted, toneOf } from "../model/problems.ts";
 import { href } from "../model/route.ts";
 import { pairs } from "../model/search.ts";
-import { copiedAgo } from "../model/standbys.ts";
+import { copyState } from "../model/standbys.ts";
 import type { Status } from "../model/tasks.ts";
 import { useGet, useList, useTicks } from "../state/hooks.ts";
 import { generations } from "../state/cluster.ts";
@@ -106,7 +106,7 @@ const Standbys = ({ claim }: { claim: Claim }) => (
   <>
     {claim.Standbys?.Members.map((it) => (
       <div>
-        <a href={href(["nodes", it.NodeID])}>{it.Host}</a>, {copiedAgo(it)}
+        <a href={href(["nodes", it.NodeID])}>{it.Host}</a>, {copyState(it, claim.Standbys?.Sync)}
       </div>
     ))}
     {!claim.Standbys?.Members.length && <span class="muted">none</span>}

@@ -36,10 +36,12 @@ const PROBLEMS: [(&str, &str, Kind); 4] = [
 type StandbyReading = fn(&Standbys, &Status) -> u64;
 
 #[rustfmt::skip]
-const STANDBY_READINGS: [(&str, &str, StandbyReading); 4] = [
+const STANDBY_READINGS: [(&str, &str, StandbyReading); 5] = [
     ("starling_volume_standbys_wanted", "The standbys that a volume's labels ask for", |it, _| it.policy.copies.into()),
     ("starling_volume_standbys_complete", "A volume's reachable standbys that have a complete copy",
         |_, heard| heard.copies.iter().filter(|it| it.is_reachable && it.age.is_some()).count() as u64),
+    ("starling_volume_standbys_in_step", "A volume's synchronous standbys that have all commits",
+        |_, heard| heard.copies.iter().filter(|it| it.is_in_step).count() as u64),
     ("starling_volume_standbys_overdue", "A volume's standbys that are too old or silent, or whose first round has failed",
         |_, heard| heard.copies.iter().filter(|it| it.is_overdue).count() as u64),
     ("starling_volume_last_failover_timestamp_seconds", "When a volume's last failover succeeded, or 0",
@@ -141,8 +143,8 @@ mod tests {
             age: Some(seconds(1)),
             error: String::new(),
         });
-        let copy = |host, is_reachable, age: Option<u64>, is_overdue| CopyStatus {
-            is_in_step: false,
+        let copy = |host, is_reachable, age: Option<u64>, is_overdue: bool| CopyStatus {
+            is_in_step: !is_overdue,
             member: member(host),
             is_reachable,
             age: age.map(seconds),
@@ -183,6 +185,7 @@ mod tests {
             ("backup_last_run_failed", "0", "1"),
             ("standbys_wanted", "3", "0"),
             ("standbys_complete", "1", "0"),
+            ("standbys_in_step", "1", "0"),
             ("standbys_overdue", "2", "0"),
             ("standby_age_seconds", "9 600", ""),
             ("failover_blocked", "1", "0"),
