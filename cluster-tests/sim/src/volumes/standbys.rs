@@ -68,6 +68,7 @@ impl Host {
                 reserved_for: copy.and_then(|it| it.reserved_for.clone()),
                 silence: Duration::ZERO,
                 is_blocked: obstacle.is_some(),
+                is_failing: false,
                 error: obstacle.clone().unwrap_or_default(),
             }
         }));

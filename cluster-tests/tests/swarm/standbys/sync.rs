@@ -185,6 +185,34 @@ fn a_lost_host_loses_no_commit_and_only_a_standby_in_step_takes_over() -> Result
 }
 
 #[test]
+fn alone_wait_refuses_a_volume_in_plain_use_and_leaving_ends_its_other_users() -> Result<()> {
+    let db = Database::start("sqlite-full", "--label starling.standby=every=1m")?;
+    let primary = db.0.primary("data")?;
+    sh(
+        primary,
+        &format!("starling run -d --name other -v data:/data {IMAGE} sleep 1000"),
+    )?;
+    db.0.cli("service update -d --update-failure-action continue --label-add starling.standby=sync=commit,alone=wait db")?;
+    db.shows("service ps --no-trunc db", "has alone=wait, but")?;
+    sh(primary, "starling kill other")?;
+    db.commits_on(primary)?;
+    sh(primary, "starling start other; starling swarm leave")?;
+    eventually("the other container is killed", DEADLINE, || {
+        says(
+            primary,
+            "starling inspect -f {{.State.Status}} other",
+            "exited",
+        )
+    })?;
+    says(
+        primary,
+        "starling start other; starling exec other ls /data && echo readable",
+        "readable",
+    )?;
+    db.0.take_down()
+}
+
+#[test]
 fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()> {
     let (story, db) = (
         Story::begin("a volume with synchronous standbys"),
@@ -207,12 +235,27 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
         }
         Ok(())
     })?;
+    story.step("a standby whose record is damaged catches up again", || {
+        second.kill_daemon()?;
+        sh(second, "echo damaged | tee data/standbys/*/standby.json")?;
+        second.start()?;
+        eventually("it has a new record", DEADLINE, || {
+            sh(second, "grep taken_at data/standbys/*/standby.json")
+        })?;
+        db.in_step().map(drop)
+    })?;
     story.step("it restarts if its server dies", || {
         db.restarts(&|| servers(first).last().context("no server")?.id.kill())
     })?;
     story.step("other writers use the server, and backups have their files", || {
         sh(first, "echo copied >file; starling cp file $(starling ps -q):/data; echo direct >$(starling volume inspect -f {{.Mountpoint}} data)/host")?;
-        refuses(first, &format!("starling run --rm -v $PWD/data/volumes/data/_data:/d {IMAGE} true"), "mount it by its name")?;
+        sh(first, "ln -s data/volumes link")?;
+        for volumes in ["data/volumes", "link"] {
+            refuses(first, &format!("starling run --rm -v $PWD/{volumes}/data/_data:/d {IMAGE} true"), "mount it by its name")?;
+        }
+        for query in ["volume ls --format {{.Mountpoint}}", "inspect -f '{{range .Mounts}}{{println .Source}}{{end}}' $(starling ps -q)"] {
+            sh(first, &format!("starling {query} | grep -Fx $(starling volume inspect -f {{{{.Mountpoint}}}} data)"))?;
+        }
         says(manager, "starling volume export data | tar -t", "host")?;
         says(manager, "mkdir backups; echo correct horse battery >pass; starling volume backup target set $PWD/backups --passphrase-file pass
              starling volume backup create data; starling volume backup cat data file", "copied")

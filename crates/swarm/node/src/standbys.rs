@@ -216,6 +216,7 @@ impl Standbys {
                     (obstacles.get(&id).cloned()).or_else(|| kept.get(&id).map(Keeping::error)),
                 ),
                 is_blocked: obstacles.contains_key(&id),
+                is_failing: kept.get(&id).is_some_and(Keeping::is_failing),
                 silence: kept.get(&id).map(Keeping::silence).unwrap_or_default(),
                 id,
                 snapshot,

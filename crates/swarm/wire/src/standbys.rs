@@ -32,7 +32,7 @@ messages! {
     Failover = objects::Failover { id, from, to: MEMBER, is_forced, since, age, error }
     Report = pb::StandbyReport { intact, leased, copies, faults, complete, unconfirmed, served }
     Fault = pb::PrimaryFault { term, error }
-    CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked, silence }
+    CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked, silence, is_failing }
     Snapshot = pb::StandbySnapshot { term, age, bytes = size }
     Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire, superseded, serve }
     Primary = pb::PrimaryOrder { term, volumes, standbys, every, max_pause, needs_lease, is_granted, is_sync }

@@ -221,6 +221,7 @@ impl Run {
             silence: host.clock - host.heard,
             error: String::new(),
             is_blocked: false,
+            is_failing: false,
         });
         let served = host.server.iter_mut().map(|server| Served {
             volume: VOLUME.into(),

@@ -250,3 +250,50 @@ fn two_standbys_survive_the_loss_of_two_hosts() -> Result<()> {
     }
     db.0.take_down()
 }
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn a_standby_that_stays_full_is_replaced_for_writers_that_wait() -> Result<()> {
+    let flags = format!("--label {LABEL},alone=wait");
+    let db = Database::on(Swarm::start(1, 3)?, "sqlite-full", &flags)?;
+    let (primary, full) = db.in_step()?;
+    let (filler, began) = (db.0.fill(full)?, Instant::now());
+    db.0.claim("data", "it is replaced", &|it| {
+        it["Standbys"]["Members"][0]["Host"] != full.name()
+    })?;
+    db.commits_on(primary)?;
+    println!("a full standby was replaced after {:.0?}", began.elapsed());
+    fs::remove_file(filler)?;
+    let (_, standby) = db.in_step()?;
+    db.cut(&[primary], Duration::ZERO)?;
+    db.commits_on(standby)?;
+    db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn a_forced_new_cluster_promotes_no_standby_from_a_list_that_may_be_stale() -> Result<()> {
+    let db = Database::on(
+        Swarm::start(3, 2)?,
+        "sqlite-full",
+        &format!("--label {LABEL}"),
+    )?;
+    let (primary, standby) = db.in_step()?;
+    let [left, second, third] = ["m1", "m2", "m3"].map(|it| db.0.cluster.host(it));
+    db.shows("volume ls", "in step")?;
+    [left, standby].into_iter().try_for_each(Host::cut)?;
+    db.commits_on(primary)?;
+    [second, third, primary]
+        .into_iter()
+        .try_for_each(Host::crash)?;
+    [left, standby].into_iter().try_for_each(Host::heal)?;
+    db.shows("swarm init --force-new-cluster", "is now the only manager")?;
+    db.shows(
+        "swarm doctor",
+        &format!("{} is not in step", standby.name()),
+    )?;
+    primary.start()?;
+    db.commits_on(primary)?;
+    db.shows("volume ls", "in step")?;
+    db.0.take_down()
+}

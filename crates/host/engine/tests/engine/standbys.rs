@@ -387,3 +387,23 @@ async fn a_dropped_round_or_a_missed_deadline_costs_no_new_mirror() {
         (16 << 20) + 4
     );
 }
+
+#[tokio::test]
+async fn only_a_damaged_record_of_a_whole_synchronous_copy_is_dropped() {
+    let host = Host::new().await;
+    let (socket, _) = UnixStream::pair().unwrap();
+    host.engine()
+        .receive_stream("s", &names(), "data", &socket, &|| ())
+        .unwrap();
+    let record = host.path("data/standbys/s/standby.json");
+    let is_kept = |content: &[u8]| {
+        fs::write(&record, content).unwrap();
+        host.engine().drop_damaged_record("s", &names()).unwrap();
+        record.exists()
+    };
+    assert!(is_kept(&fs::read(&record).unwrap()) && is_kept(br#"{"format":3}"#));
+    assert!(!is_kept(b"") && !is_kept(b"\xff") && !is_kept(br#"{"format":2}"#));
+    fs::remove_dir(host.path("data/standbys/s/trees/logs")).unwrap();
+    assert!(is_kept(b""), "it may be partly installed");
+    assert_fails(host.engine().check_can_vacate("data"), "is damaged");
+}

@@ -52,6 +52,7 @@ fn copy(id: &StandbyId) -> CopyReport {
         since_grant: SECOND * 600,
         error: String::new(),
         is_blocked: false,
+        is_failing: false,
         silence: Duration::ZERO,
     }
 }

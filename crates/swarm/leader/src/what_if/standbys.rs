@@ -55,6 +55,7 @@ impl Hosts<'_> {
                 since_grant: Duration::ZERO,
                 error: String::new(),
                 is_blocked: false,
+                is_failing: false,
                 silence: Duration::ZERO,
             },
         };

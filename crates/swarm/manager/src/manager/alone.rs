@@ -55,7 +55,7 @@ fn sole_manager(view: &Store, me: &NodeId) -> Vec<Change> {
             ..node.spec.clone()
         },
     };
-    let mut changes = Vec::new();
+    let mut changes = leader::volumes::standbys::empty_lists(view);
     for node in view.nodes() {
         if node.id == *me {
             // It may have been about to be demoted.

@@ -41,6 +41,7 @@ struct Keeper {
     error: watch::Sender<String>,
     /// Reading the copy back has found damage.
     damaged: Notify,
+    streams: Arc<Streams>,
 }
 
 /// Ends the thread that works for a transfer, when dropped.
@@ -61,12 +62,12 @@ impl Keeping {
             order: order.subscribe(),
             error: failed,
             damaged: Notify::new(),
+            streams: Streams::new(),
         };
-        let streams = Streams::new();
-        let followed = Arc::clone(&streams);
+        let streams = Arc::clone(&keeper.streams);
         let task = isolation::plain::spawn(async move {
             tokio::join!(
-                followed.follow(&keeper.moves, keeper.order.clone()),
+                keeper.streams.follow(&keeper.moves, keeper.order.clone()),
                 keeper.keep_working(),
                 keeper.keep_images(),
                 keeper.keep_reading()
@@ -88,6 +89,10 @@ impl Keeping {
         self.streams
             .error()
             .unwrap_or_else(|| self.error.borrow().clone())
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.streams.is_failing()
     }
 
     /// See [`model::volume::standby::CopyReport::silence`].
@@ -272,6 +277,7 @@ impl Keeper {
             let began = boot_time();
             let canceling = Canceling(Arc::default());
             self.round(order, &canceling.0).await?;
+            self.streams.note_complete();
             last_rounds.note_fetched(copy, began);
             Ok(())
         };
@@ -397,6 +403,14 @@ impl Keeper {
             .map_err(|why| unreachable(format!("cannot get a snapshot from the primary: {why}")))?;
         let (socket, mut relay) = relay(connection)?;
         let is_sync = order.is_sync;
+        // The primary has accepted a round outside a move, so no reservation counts.
+        if is_sync && moving.is_none() {
+            let (id, volumes) = (id.clone(), volumes.clone());
+            with_engine(&self.moves.engine, move |engine| {
+                engine.drop_damaged_record(&id, &volumes)
+            })
+            .await?;
+        }
         let receive = move |engine: &Engine| match is_sync {
             true => engine.receive_streamed_round(&id, &socket, &shared),
             false => engine.receive_round(&id, &volumes, socket, shared),

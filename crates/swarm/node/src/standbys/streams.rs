@@ -17,12 +17,16 @@ use wire::pb::peers::RoundRequest;
 const CONNECT_AGAIN: Duration = Duration::from_millis(250);
 /// The longest pause after a failure of this host. It doubles up to this, since each attempt reads the whole volume.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
+/// The failures of this host in a row after which another should get the copy. With their pauses, they take half a minute.
+const LASTING_FAILURES: u32 = 7;
 
 pub(super) struct Streams {
     /// The [`boot_time`] of the primary's last sign of life.
     heard: Mutex<Duration>,
     /// Why volumes have no stream.
     errors: Mutex<BTreeMap<String, String>>,
+    /// How often this host has failed to apply each volume's stream since the copy was last complete.
+    failures: Mutex<BTreeMap<String, u32>>,
 }
 
 impl Streams {
@@ -30,6 +34,7 @@ impl Streams {
         Arc::new(Streams {
             heard: Mutex::new(boot_time()),
             errors: Mutex::default(),
+            failures: Mutex::default(),
         })
     }
 
@@ -39,6 +44,24 @@ impl Streams {
 
     pub(super) fn error(&self) -> Option<String> {
         lock(&self.errors).values().next().cloned()
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        lock(&self.failures)
+            .values()
+            .any(|it| *it >= LASTING_FAILURES)
+    }
+
+    pub(super) fn note_complete(&self) {
+        lock(&self.failures).clear();
+    }
+
+    /// Returns the pause before the next attempt.
+    fn note_failure(&self, name: &str) -> Duration {
+        let mut failures = lock(&self.failures);
+        let count = failures.entry(name.into()).or_default();
+        *count = count.saturating_add(1);
+        LONGEST_RETRY.min(CONNECT_AGAIN * 2_u32.saturating_pow(*count))
     }
 
     /// Returns at once for a copy that gets rounds.
@@ -65,17 +88,16 @@ impl Streams {
     }
 
     async fn keep_connected(self: &Arc<Self>, moves: &Moves, order: &Standby, name: &str) {
-        let mut pause = CONNECT_AGAIN;
         loop {
             let request = RoundRequest {
                 copy: order.primary.copy.to_string(),
                 stream_of: Some(name.into()),
                 ..RoundRequest::default()
             };
-            let (error, longest) = match moves.peers.open_round(&order.primary, request).await {
+            let (error, pause) = match moves.peers.open_round(&order.primary, request).await {
                 Ok(connection) => match self.receive(moves, order, name, connection).await {
                     Ok(()) => (None, CONNECT_AGAIN),
-                    Err(error) => (Some(error.to_string()), LONGEST_RETRY),
+                    Err(error) => (Some(error.to_string()), self.note_failure(name)),
                 },
                 Err(why) => (
                     Some(format!("cannot get the changes from the primary: {why}")),
@@ -89,7 +111,6 @@ impl Streams {
             {
                 tracing::warn!(volume = name, error, "a standby has no stream of changes");
             }
-            pause = longest.min(pause * 2);
             sleep(pause).await;
         }
     }

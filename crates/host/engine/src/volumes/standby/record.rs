@@ -126,7 +126,22 @@ pub(super) fn read_checked(path: &Path) -> io::Result<Vec<u8>> {
         .ok_or_else(|| damaged(path))
 }
 
+/// Whether a record that is not valid names a later format.
+fn is_newer(directory: &Path, format: u32) -> io::Result<bool> {
+    let row = serde_json::from_slice::<serde_json::Value>(&std::fs::read(directory.join(RECORD))?);
+    Ok(row.is_ok_and(|it| it["format"].as_u64() > Some(format.into())))
+}
+
 impl Record {
+    pub(super) fn is_damaged(directory: &Path) -> io::Result<bool> {
+        match Record::read(directory) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                Ok(!is_newer(directory, STREAMED_FORMAT)?)
+            }
+            read => read.map(|_| false),
+        }
+    }
+
     pub(super) fn read(directory: &Path) -> io::Result<Option<Record>> {
         let path = directory.join(RECORD);
         let parse = |text: String| {
@@ -153,15 +168,11 @@ impl Record {
             }
             read => return read,
         };
-        if let Some(error) = error {
-            let row = serde_json::from_slice::<serde_json::Value>(&std::fs::read(
-                directory.join(RECORD),
-            )?);
-            let is_newer = row.is_ok_and(|it| it["format"].as_u64() > Some(FORMAT.into()));
-            // A reserved copy may be the volume already.
-            if is_newer || directory.join(TREES).try_exists()? {
-                return Err(error);
-            }
+        // A reserved copy may be the volume already.
+        if let Some(error) = error
+            && (is_newer(directory, FORMAT)? || directory.join(TREES).try_exists()?)
+        {
+            return Err(error);
         }
         let mut round = 0;
         for entry in std::fs::read_dir(directory)? {

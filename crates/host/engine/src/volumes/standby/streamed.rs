@@ -149,6 +149,29 @@ impl Engine {
         received.map_err(mirror::explain)
     }
 
+    /// Removes the record of a copy of these volumes if it is damaged, with any reservation. The next streams write a new
+    /// one and catch up, which compares all files.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn drop_damaged_record(&self, id: &str, volumes: &[String]) -> io::Result<()> {
+        let standbys = &self.0.volumes.standbys;
+        standbys.change(id, |directory, _| {
+            // A missing tree may have become a volume, whose group needs the others as they are.
+            if !Record::is_damaged(directory)?
+                || !volumes.iter().all(|it| tree(directory, it).is_dir())
+            {
+                return Ok(());
+            }
+            tracing::warn!(
+                id,
+                "the record of a standby copy is damaged, so it catches up again"
+            );
+            standbys.end_streams(directory)?;
+            Record::remove(directory)
+        })
+    }
+
     /// Serves one [`Engine::receive_streamed_round`], and succeeds once the standby has committed it.
     ///
     /// # Errors

@@ -4,6 +4,7 @@
 //! The claim lists those standbys. The list changes only at the server's request, and not during a failover, and a reserved
 //! standby confirms nothing. So a listed one has every commit when it is promoted, and its old primary can answer no other,
 //! whatever the clocks say. Such a failover waits for no lease. A round copies nothing: it only waits for the streams.
+//! A manager that may have missed a change of the list, after a restore or a forced new cluster, begins with an empty one.
 
 use super::{Member, Policy, Standbys};
 use crate::StandbyId;

@@ -120,3 +120,46 @@ fn a_list_changes_neither_by_a_late_request_nor_during_a_failover() {
     assert_eq!(s.fail_over("c", false), "");
     assert!(!is_taken(&s, s.state().list()));
 }
+
+#[test]
+fn a_failing_standby_stays_until_its_replacement_is_in_step() {
+    let mut s = with_sync(SYNC);
+    ask(&mut s, "a");
+    s.h.write(vec![Change::CreateNode(Box::new(node("d")))]);
+    s.h.upgraded.insert("d".into());
+    s.h.connect(&"d".into());
+    s.edit = |_, _, report| {
+        report.copies.iter_mut().for_each(|it| it.is_failing = true);
+        true
+    };
+    s.pass(30);
+    assert_eq!(s.nodes(), "acb", "only one other node is tried");
+    s.edit = |node, _, report| {
+        report
+            .copies
+            .iter_mut()
+            .for_each(|it| it.is_failing = node == "c");
+        true
+    };
+    s.pass(30);
+    assert_eq!(s.nodes(), "acb");
+    ask(&mut s, "a");
+    s.pass(2);
+    assert_eq!(s.nodes(), "ab");
+}
+
+#[test]
+fn a_manager_that_continues_alone_trusts_no_list() {
+    for has_begun in [false, true] {
+        let mut s = with_sync("sync=commit");
+        ask(&mut s, "a");
+        s.lose("a", 60);
+        assert!(!has_begun || s.fail_over("c", false).is_empty());
+        s.h.write(crate::volumes::standbys::empty_lists(&s.h.store));
+        s.pass(5);
+        assert!(s.fail_over("c", false).contains("--force"));
+        assert_eq!(s.fail_over("c", true), "");
+        s.pass(5);
+        assert!(!s.claim().retired[0].is_handed_over, "it would be deleted");
+    }
+}

@@ -3,7 +3,7 @@
 use super::Coordinator;
 use super::groups::Group;
 use model::node::Away;
-use model::volume::standby::{Member, SILENCE, Serve, Served, StandbyChange, Standbys};
+use model::volume::standby::{InStep, Member, SILENCE, Serve, Served, StandbyChange, Standbys};
 use model::{Change, Claim, NodeId};
 use std::time::Duration;
 use store::Store;
@@ -19,6 +19,30 @@ pub(crate) fn is_listed(view: &Store, state: &Standbys, member: &Member) -> bool
             .volumes
             .iter()
             .all(|volume| of(volume).is_some_and(|it| it.lists(member)))
+}
+
+/// The changes for a manager that continues without the majority, which may have let a primary go on alone. No standby
+/// then counts as in step until its server asks again.
+pub fn empty_lists(view: &Store) -> Vec<Change> {
+    let mut changes = Vec::new();
+    for claim in view.claims() {
+        let Some(Serve { volume, list, .. }) =
+            order(claim).filter(|it| !it.list.standbys.is_empty())
+        else {
+            continue;
+        };
+        let fail = claim.failing_over().map(|it| StandbyChange::Fail {
+            id: it.id.clone(),
+            error: "the swarm has lost most of its managers".into(),
+        });
+        changes.extend(fail.filter(|it| !changes.contains(it)));
+        let request = InStep {
+            standbys: Vec::new(),
+            ..list
+        };
+        changes.push(StandbyChange::List { volume, request });
+    }
+    changes.into_iter().map(Change::Standbys).collect()
 }
 
 /// The order for a claim with synchronous standbys.

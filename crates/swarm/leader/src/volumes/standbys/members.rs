@@ -234,17 +234,23 @@ impl Coordinator {
                         && !report.error.is_empty())
             })
         };
+        let is_failing = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_failing);
         kept.retain(|it| !round.needs_replacing(wanted, it) && !is_blocked(it));
+        let failing = Vec::from_iter(kept.extract_if(.., |it| is_failing(it)));
         kept.sort_by_key(|it| !has_copy(it));
         kept.truncate(copies);
         let is_complete = kept.len() == copies && kept.iter().all(has_copy);
         if is_intact && (is_complete || state.members.len() >= MAX_MEMBERS) {
-            let others = state.members.extract_if(.., |it| !kept.contains(it));
+            let others = state.members.extract_if(.., |it| {
+                !kept.contains(it) && (is_complete || !failing.contains(it))
+            });
             state.dropped.splice(..0, others);
             state.dropped.truncate(MAX_DROPPED);
         }
         let room = MAX_MEMBERS.saturating_sub(state.members.len());
-        for _ in 0..room.min(copies - kept.len()) {
+        // Each attempt reads the whole volume, so one that fits nowhere must not be sent to every node.
+        let attempts = (2 * copies).saturating_sub(kept.len() + failing.len());
+        for _ in 0..room.min(attempts).min(copies - kept.len()) {
             match round.choose(wanted, &state.members) {
                 Ok(member) => state.members.push(member),
                 Err(why) => return why,

@@ -11,6 +11,7 @@ mod members;
 mod orders;
 mod primary;
 
+pub use in_step::empty_lists;
 pub(crate) use in_step::is_listed;
 pub(crate) use members::{misfit, unsuited};
 pub(crate) use orders::versions;
