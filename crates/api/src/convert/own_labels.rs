@@ -145,7 +145,7 @@ pub(crate) fn check_service(
 /// The labels that have Starling's prefix, by what carries them.
 fn labels_of(spec: &ServiceSpec) -> [(Labelled, Labels); 3] {
     fn own<'a>(labels: impl Iterator<Item = (&'a String, &'a String)>) -> Labels {
-        let own = labels.filter(|it| it.0.starts_with("starling."));
+        let own = labels.filter(|it| it.0.to_ascii_lowercase().starts_with("starling."));
         own.map(|(key, value)| (key.clone(), value.clone()))
             .collect()
     }
@@ -207,6 +207,7 @@ mod tests {
         let warnings = |key| check_service(&service(Labelled::Service, key), None).unwrap();
         assert!(warnings("starling.stopdelay")[0].contains(STOP_DELAY_LABEL));
         assert!(warnings("starling.stack.platform").is_empty());
+        assert!(warnings("Starling.Standby")[0].contains("starling.standby"));
     }
 
     #[test]
