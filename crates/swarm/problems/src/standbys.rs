@@ -111,6 +111,7 @@ fn of_copy(volume: &str, copy: &CopyStatus) -> Option<Problem> {
         ),
     };
     let age = match copy.age {
+        _ if copy.is_in_step => "it has all commits so far".into(),
         Some(age) => format!("its copy is {} old", human_duration(age).to_lowercase()),
         None => "it has reported no complete copy".into(),
     };

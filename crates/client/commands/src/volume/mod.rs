@@ -94,7 +94,7 @@ pub enum VolumeCommand {
         after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
     )]
     Move(MoveArgs),
-    /// Promote a standby copy of a claimed volume; the writes since that copy are lost
+    /// Promote a standby copy of a claimed volume; unless it is in step, the writes since that copy are lost
     #[command(
         after_help = "Run this on a manager, when the volume's host is down. While it is up, use\n'volume move', which loses nothing. The old copy is kept as a retired volume.\n\nExamples:\n  starling volume failover data\n  starling volume failover --force data w2"
     )]

@@ -81,8 +81,9 @@ impl Inventory {
         let entry = |copy: &VolumeCopy| of_copy(copy, claim, now);
         let mut entries = Vec::from_iter(copies.iter().map(entry));
         let standbys = claim.and_then(|claim| claim.standbys.as_ref());
+        let is_sync = standbys.is_some_and(|it| !it.sync.is_empty());
         let members = standbys.into_iter().flat_map(|it| &it.members);
-        entries.extend(members.map(|member| of_standby(member, now)));
+        entries.extend(members.map(|member| of_standby(member, is_sync, now)));
         name_all(&mut entries, volume);
         let mut inventory = Inventory {
             volume: volume.into(),
@@ -101,6 +102,16 @@ impl Inventory {
 
     pub(super) fn current(&self) -> Option<&Entry> {
         self.entries.iter().find(|it| it.kind == Kind::Current)
+    }
+
+    /// Whether the entry is a standby that has all commits.
+    pub(super) fn is_in_step(&self, entry: &Entry) -> bool {
+        let mut members = self
+            .claim()
+            .into_iter()
+            .flat_map(|it| &it.standbys)
+            .flat_map(|it| &it.members);
+        entry.kind == Kind::Standby && members.any(|it| it.node_id == entry.node && it.in_step)
     }
 
     /// The last backup that the claim records.
@@ -190,7 +201,7 @@ fn of_copy(copy: &VolumeCopy, claim: Option<&VolumeClaim>, now: Timestamp) -> En
     }
 }
 
-fn of_standby(member: &StandbyMember, now: Timestamp) -> Entry {
+fn of_standby(member: &StandbyMember, is_sync: bool, now: Timestamp) -> Entry {
     let taken = |age: i64| Timestamp::from_unix_nanos(now.unix_nanos().saturating_sub(age));
     Entry {
         id: String::new(),
@@ -202,6 +213,8 @@ fn of_standby(member: &StandbyMember, now: Timestamp) -> Entry {
         size: member.age.map(|_| member.bytes),
         note: match member.age {
             None => "has reported no complete copy",
+            Some(_) if member.in_step => "in step: has all commits",
+            Some(_) if is_sync => "not in step",
             Some(_) if member.overdue => "overdue",
             Some(_) => "",
         },

@@ -100,10 +100,14 @@ pub(super) fn operation(inventory: &Inventory, entry: &Entry, force: bool) -> Re
     };
     let (host, is_failover) = (&claim.host, operation == Operation::FailOver);
     let has_lease = is_failover && standbys.is_some_and(|it| it.automatic);
-    if is_lost(claim) && !force && !has_lease {
+    let is_in_step = inventory.is_in_step(entry);
+    if is_lost(claim) && !force && !has_lease && !is_in_step {
         refuse(format!(
             "{host} may only be cut off, and still be writing to volume {volume}: make sure that it is off, and use --force"
         ))
+    } else if is_failover && !force && !is_in_step && standbys.is_some_and(|it| !it.sync.is_empty())
+    {
+        refuse("it is not in step, so it may lack commits: --force accepts that".into())
     } else if !is_lost(claim) && is_failover && !force {
         refuse(format!(
             "{host} cannot serve volume {volume} now, but may recover with all writes: --force gives up those since this copy"
@@ -212,6 +216,7 @@ impl UsePlan<'_> {
         });
         match (&self.operation, when) {
             (Operation::Move, _) => "nothing".into(),
+            _ if self.inventory.is_in_step(self.entry) => "no commit".into(),
             (Operation::FailOver | Operation::Restore { .. }, Some(when)) => {
                 format!("the writes since {when}")
             }

@@ -200,3 +200,25 @@ fn the_plan_names_the_loss_the_stops_and_the_other_volumes() {
     assert!(lines[5].contains("wal, which is on w4"), "{lines:?}");
     assert!(!describe("down", "w3:ab12").concat().contains("Stopped"));
 }
+
+#[test]
+fn only_a_synchronous_standby_that_is_not_in_step_needs_force() {
+    for (is_automatic, is_in_step) in [(false, false), (false, true), (true, false), (true, true)] {
+        let inventory = inventory("down", |listed| {
+            let standbys = &mut listed["Claims"][0]["Standbys"];
+            standbys["Sync"] = "commit".into();
+            standbys["Automatic"] = is_automatic.into();
+            standbys["Members"][0]["InStep"] = is_in_step.into();
+        });
+        assert_eq!(
+            operation(&inventory, "w2:standby", false).is_ok(),
+            is_in_step
+        );
+        assert_eq!(inventory.entries[1].note == "not in step", !is_in_step);
+        assert_eq!(
+            operation(&inventory, "w2:standby", true),
+            Ok(Operation::FailOver)
+        );
+        refuses(&inventory, "w2", false, "make sure that it is off");
+    }
+}
