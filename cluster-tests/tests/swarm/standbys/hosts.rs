@@ -54,10 +54,11 @@ impl Disk {
     }
 
     fn attach(host: &Host, preparation: &str) -> Result<()> {
-        // Direct I/O avoids a second page cache. The device is detached at the last unmount.
+        // Direct I/O avoids a second page cache. The device is detached at the last unmount. XFS would refuse a repaired
+        // disk, whose old mount has the same UUID.
         let script = format!(
             "{preparation}; device=$(losetup --find --show --direct-io=on disk)
-            trap 'losetup --detach $device' EXIT; mount $device data"
+            trap 'losetup --detach $device' EXIT; mount -t xfs -o nouuid $device data || mount $device data"
         );
         let output = Command::new("sh")
             .args(["-ec", &script])
@@ -138,7 +139,7 @@ impl Swarm {
 
     /// Mounts the file system of a host that is off again.
     pub(super) fn repair_disk(&self, host: &Host) -> Result<()> {
-        // Other hosts have inherited the old mount, and XFS refuses a second one with the same UUID.
+        // Other hosts have inherited the old mount, which takes disk space.
         for other in self.cluster.hosts().filter(|it| it.is_up()) {
             let data = host.dir().join("data");
             other.exec(&["umount", "--lazy", &data.to_string_lossy()])?;

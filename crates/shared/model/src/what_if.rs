@@ -108,6 +108,7 @@ impl Effect {
         match (self.kind, nanos.map(notation::units::format_duration)) {
             (EffectKind::Quorum, _) => "the managers lose their quorum".into(),
             (EffectKind::Replicas, _) => format!("service {name} runs with fewer tasks"),
+            (EffectKind::Volume, _) if nanos == Some(0) => format!("volume {name} loses no commit"),
             (EffectKind::Volume, Some(time)) => {
                 format!("volume {name} loses up to {time} of writes")
             }

@@ -5,8 +5,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::Host;
 use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::{Host, IMAGE};
 use cluster_tests::random::Random;
 use test_support::DEADLINE;
 
@@ -253,17 +253,25 @@ fn two_standbys_survive_the_loss_of_two_hosts() -> Result<()> {
 
 #[test]
 #[ignore = "scripts/slow sync-faults"]
-fn a_standby_that_stays_full_is_replaced_for_writers_that_wait() -> Result<()> {
+fn a_standby_that_keeps_failing_is_replaced_for_writers_that_wait() -> Result<()> {
     let flags = format!("--label {LABEL},alone=wait");
     let db = Database::on(Swarm::start(1, 3)?, "sqlite-full", &flags)?;
-    let (primary, full) = db.in_step()?;
-    let (filler, began) = (db.0.fill(full)?, Instant::now());
+    let ((primary, failing), began) = (db.in_step()?, Instant::now());
+    // A full disk would make the whole node unfit, which has its own rule.
+    failing.kill_daemon()?;
+    sh(failing, "chattr -R +i data/standbys")?;
+    failing.start()?;
+    db.shows("swarm doctor", "its writers may wait")?;
     db.0.claim("data", "it is replaced", &|it| {
-        it["Standbys"]["Members"][0]["Host"] != full.name()
+        it["Standbys"]["Members"][0]["Host"] != failing.name()
     })?;
     db.commits_on(primary)?;
-    println!("a full standby was replaced after {:.0?}", began.elapsed());
-    fs::remove_file(filler)?;
+    println!(
+        "a failing standby was replaced after {:.0?}",
+        began.elapsed()
+    );
+    // It is the only node for the next standby.
+    sh(failing, "chattr -R -i data/standbys")?;
     let (_, standby) = db.in_step()?;
     db.cut(&[primary], Duration::ZERO)?;
     db.commits_on(standby)?;
@@ -295,5 +303,41 @@ fn a_forced_new_cluster_promotes_no_standby_from_a_list_that_may_be_stale() -> R
     primary.start()?;
     db.commits_on(primary)?;
     db.shows("volume ls", "in step")?;
+    db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn ten_volumes_of_a_lost_host_get_new_standbys_at_once() -> Result<()> {
+    let label = format!("--label {LABEL},alone=wait");
+    let db = Database::on(Swarm::start(1, 3)?, "sqlite-full", &label)?;
+    let (primary, _) = db.in_step()?;
+    let others = Vec::from_iter((1..10).map(|it| format!("other{it}")));
+    let place = format!("node.hostname=={}", primary.name());
+    for name in &others {
+        let flags = format!("--mount src={name},dst=/data --constraint {place} {label} {IMAGE}");
+        db.0.create(name, &flags, "while sleep 1; do sync /data; done")?;
+        db.0.primary(name)?;
+        db.0.cli(&format!("service update -d --constraint-rm {place} {name}"))?;
+    }
+    let are_in_step = |is_on_primary: bool| {
+        others.iter().try_for_each(|name| {
+            db.0.claim(name, "it is in step", &|it| {
+                (it["Host"] == primary.name()) == is_on_primary
+                    && it["Standbys"]["Members"][0]["InStep"] == true
+            })
+            .map(drop)
+        })
+    };
+    are_in_step(true)?;
+    let began = Instant::now();
+    primary.cut()?;
+    are_in_step(false)?;
+    db.commits(&|line| !line.contains(&format!(" {} ", primary.name())))?;
+    println!(
+        "ten volumes were in step again after {:.1?}",
+        began.elapsed()
+    );
+    ensure!(db.lost()?.is_empty());
     db.0.take_down()
 }

@@ -198,6 +198,21 @@ fn add_volumes(
             Err(why) => forecast.obstacles.push(why),
         }
     }
+    for claim in view
+        .claims()
+        .filter(|claim| claim.node == node.id || claim.standby_on(&node.id).is_some())
+    {
+        let waits = claim
+            .standbys
+            .as_ref()
+            .is_some_and(|it| it.policy.needs_standby && it.members.len() == 1);
+        if waits && view.tasks_using(claim).any(|task| task.is_wanted()) {
+            forecast.pauses.push(format!(
+                "writes to volume {} wait for it, because of alone=wait with one standby",
+                claim.volume
+            ));
+        }
+    }
     for claim in claims().filter(|claim| !moved.contains(&claim.volume)) {
         if let Some(task) = view.tasks_using(claim).find(|task| task.is_wanted()) {
             forecast.pauses.push(format!(

@@ -203,11 +203,17 @@ impl Loss<'_> {
                 .node(&member.node)
                 .is_none_or(|node| node.status.state == NodeState::Down)
         };
+        // A new member needs a whole copy first, which takes an unknown time.
+        let is_new = |member: &Member| {
+            let before = self.before.view.claim(&claim.volume);
+            before.is_none_or(|it| it.standby_on(&member.node).is_none())
+        };
         claim.standbys.iter().any(|state| {
             let needs_leader =
                 (state.needs_lease() || state.policy.is_sync) && state.members.iter().any(is_down);
             (needs_leader && !self.has_quorum)
-                || (state.policy.needs_standby && state.members.iter().all(is_down))
+                || (state.policy.needs_standby
+                    && state.members.iter().all(|it| is_down(it) || is_new(it)))
         })
     }
 }

@@ -52,7 +52,7 @@ pub struct CopyReport {
     pub is_blocked: bool,
     /// For a synchronous copy, the time since any of its streams had a sign of life.
     pub silence: Duration,
-    /// For a synchronous copy, whether its own host keeps failing to apply the changes, as on a full disk.
+    /// For a synchronous copy, whether its own host keeps failing to apply the changes.
     pub is_failing: bool,
 }
 

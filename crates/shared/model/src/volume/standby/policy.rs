@@ -45,7 +45,10 @@ impl Policy {
         if snapshot.stop {
             return Err("a standby has what a crash would leave, which mode=stop rules out: remove one of the two".into());
         }
-        let mut all = options(text, "copies=1,every=1m,failover=auto,max-loss=5m")?;
+        let mut all = options(
+            text,
+            "copies=1,every=1m,failover=auto,max-loss=5m or sync=commit",
+        )?;
         let (is_sync, each_write) = match all.remove("sync") {
             None => (false, false),
             Some("commit") => (true, false),

@@ -6,7 +6,7 @@ use model::volume::standby::{InStep, Served};
 const SYNC: &str = "sync=commit,failover=auto";
 
 /// The first standby is on `c`, because `b` has the copy from the rounds.
-fn with_sync(label: &str) -> Swarm {
+pub(super) fn with_sync(label: &str) -> Swarm {
     let mut s = Swarm::with(AUTO);
     assert!(
         s.h.update(&s.db, labelled(db(1), label)).is_err(),
@@ -20,7 +20,7 @@ fn with_sync(label: &str) -> Swarm {
 }
 
 /// `node` asks that the last member be listed. Returns its orders.
-fn ask(s: &mut Swarm, node: &str) -> Orders {
+pub(super) fn ask(s: &mut Swarm, node: &str) -> Orders {
     let standbys = Vec::from_iter(s.state().members.last().map(|it| it.id.clone()));
     let served = vec![Served {
         volume: "data".into(),
@@ -162,4 +162,37 @@ fn a_manager_that_continues_alone_trusts_no_list() {
         s.pass(5);
         assert!(!s.claim().retired[0].is_handed_over, "it would be deleted");
     }
+}
+
+#[test]
+fn a_primary_that_is_not_down_yet_does_not_become_the_next_standby() {
+    let mut s = with_sync(SYNC);
+    ask(&mut s, "a");
+    s.edit = |node, orders, report| node != "a" && silence(node, orders, report);
+    s.pass(10);
+    assert_eq!(s.nodes(), "cb");
+}
+
+#[test]
+fn a_lost_standby_is_replaced_at_once_if_writers_wait_or_it_has_no_copy() {
+    for (option, age, nodes) in [
+        ("", Some(SECOND), "ac"),
+        (",alone=wait", Some(SECOND), "acb"),
+        ("", None, "acb"),
+    ] {
+        let mut s = with_sync(&format!("{SYNC}{option}"));
+        s.age = age;
+        ask(&mut s, "a");
+        s.lose("c", 40);
+        assert_eq!(s.nodes(), nodes, "{option} {age:?}");
+    }
+}
+
+#[test]
+fn a_standby_that_is_drained_while_it_is_down_is_replaced() {
+    let mut s = Swarm::with(AUTO);
+    s.lose("b", 40);
+    s.h.set_availability("b", model::Availability::Drain);
+    s.pass(5);
+    assert_eq!(s.nodes(), "ac");
 }

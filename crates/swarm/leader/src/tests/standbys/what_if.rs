@@ -357,3 +357,17 @@ fn a_write_is_worse_only_by_what_it_changes() {
         "it is in none of its stacks"
     );
 }
+
+#[test]
+fn writers_that_need_a_new_standby_stop_for_an_unknown_time() {
+    for (option, is_bounded) in [("", true), (",alone=wait", false)] {
+        let mut s = in_step::with_sync(&format!("sync=commit,failover=auto{option}"));
+        in_step::ask(&mut s, "a");
+        s.promote(&["a", "b", "c"]);
+        assert_eq!(s.first_effect("db").bound.is_some(), is_bounded);
+        assert_eq!(
+            s.first_effect("data").summary(),
+            "volume data loses no commit"
+        );
+    }
+}

@@ -15,6 +15,8 @@ use store::Store;
 
 /// How long a standby may be away before another node gets a copy. It outlasts a reboot.
 const REPLACE_AFTER: Duration = Duration::from_secs(300);
+/// The same for one whose return is not worth waiting for, unless it is down sooner. It outlasts a daemon's restart.
+const REPLACE_SOON: Duration = Duration::from_secs(10);
 /// The members of a group, with those that are being replaced: twice the most that a policy asks for.
 const MAX_MEMBERS: usize = 8;
 /// The dropped members that are remembered. The copy of an earlier one is retired instead of deleted.
@@ -87,21 +89,27 @@ impl<'a> Round<'a> {
             .or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
     }
 
-    fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member) -> bool {
-        self.view
-            .node(&member.node)
-            .is_none_or(|node| match node.status.state {
-                // The drain for a reboot ends soon, and a new member would need a whole copy.
-                NodeState::Ready => {
-                    !self.view.is_being_rebooted(&node.id) && self.misfit(wanted, node).is_some()
-                }
-                _ => self.wall.since(node.status.since) >= REPLACE_AFTER,
-            })
+    /// `is_urgent` says that writers wait for it, or that it has no copy to return with.
+    fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member, is_urgent: bool) -> bool {
+        let Some(node) = self.view.node(&member.node) else {
+            return true;
+        };
+        let away = self.wall.since(node.status.since);
+        // The drain for a reboot ends soon, and a new member would need a whole copy.
+        let may_stay = self.view.is_being_rebooted(&node.id);
+        match node.status.state {
+            NodeState::Ready => !may_stay && self.misfit(wanted, node).is_some(),
+            state if !may_stay && (is_urgent || unavailability(node).is_some()) => {
+                state == NodeState::Down || away >= REPLACE_SOON
+            }
+            _ => away >= REPLACE_AFTER,
+        }
     }
 
     /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks. Workers come first,
     /// because they still grant leases when the managers are lost. A primary that a reboot has replaced precedes all,
-    /// because it has nearly all of the data.
+    /// because it has nearly all of the data. One that a synchronous standby has just replaced is last, because it may be
+    /// lost although it is not down yet.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view
@@ -112,11 +120,17 @@ impl<'a> Round<'a> {
         }
         let is_free = |id: &NodeId| id != primary && members.iter().all(|it| it.node != *id);
         let mut nodes = Vec::from_iter(view.nodes().filter(|it| is_free(&it.id)));
-        let former = wanted.claims[0].retired.last().map(|copy| &copy.node);
+        let retired = wanted.claims[0].retired.last();
+        let failover = active(wanted.claims[0]).and_then(|it| it.failover.as_ref());
+        let recent =
+            failover.filter(|it| wanted.is_sync() && self.wall.since(it.since) < REPLACE_AFTER);
+        let failed = retired.filter(|copy| recent.is_some_and(|it| it.id == copy.id));
+        let former = retired.map(|copy| &copy.node);
         let former = former.filter(|node| view.is_being_rebooted(node));
         nodes.sort_by_cached_key(|it| {
             (
                 former != Some(&it.id),
+                failed.is_some_and(|copy| copy.node == it.id),
                 it.manager.is_some(),
                 self.load.get(&it.id).copied(),
                 view.node_usage(&it.id).active,
@@ -235,7 +249,14 @@ impl Coordinator {
             })
         };
         let is_failing = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_failing);
-        kept.retain(|it| !round.needs_replacing(wanted, it) && !is_blocked(it));
+        let is_urgent = |member: &Member| {
+            let is_empty = || {
+                self.report_of(member, now)
+                    .is_none_or(|it| it.snapshot.is_none())
+            };
+            state.policy.needs_standby || (state.policy.is_sync && is_empty())
+        };
+        kept.retain(|it| !round.needs_replacing(wanted, it, is_urgent(it)) && !is_blocked(it));
         let failing = Vec::from_iter(kept.extract_if(.., |it| is_failing(it)));
         kept.sort_by_key(|it| !has_copy(it));
         kept.truncate(copies);

@@ -268,3 +268,22 @@ fn a_paused_node_and_a_manager_that_may_yet_reboot_rule_it_out() {
     site.host("c").obeyed = "earlier".into();
     site.refuses("b", "host-c has yet to complete an earlier reboot");
 }
+
+#[test]
+fn writers_that_wait_for_their_only_standby_are_a_pause() {
+    for (copies, expected) in [(1, 2), (2, 0)] {
+        let mut site = Site::new();
+        site.s.deploy(labelled(
+            db(1),
+            &format!("sync=commit,alone=wait,copies={copies}"),
+        ));
+        let pauses = site
+            .forecasts(&[], false)
+            .into_iter()
+            .flat_map(|it| it.pauses);
+        assert_eq!(
+            pauses.filter(|it| it.contains("alone=wait")).count(),
+            expected
+        );
+    }
+}
