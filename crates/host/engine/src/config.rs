@@ -130,6 +130,9 @@ pub struct ContainerConfig {
     pub mounts: Vec<MountConfig>,
     /// The targets of the binds whose source contains the data root or lies within it. The engine sets this at creation.
     pub data_root_binds: BTreeSet<PathBuf>,
+    /// By target, the volumes into whose directories the sources of bind mounts led at its creation, also through links.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub bound_volumes: BTreeMap<PathBuf, String>,
     /// The root file system is read-only.
     pub read_only: bool,
     /// Prevents processes from gaining privileges through exec.

@@ -148,9 +148,16 @@ impl Engine {
             return Ok(());
         }
         let data_root = self.0.config.data_root.clone();
-        let find = move || crate::propagation::data_root_binds(&binds, &data_root);
+        let volumes = self.0.paths.volumes();
+        let find = move || {
+            (
+                crate::propagation::data_root_binds(&binds, &data_root),
+                crate::propagation::bound_volumes(&binds, &volumes),
+            )
+        };
         let found = isolation::plain::spawn_blocking(find).await;
-        config.data_root_binds = found.map_err(|error| CreateError::Record(error.to_string()))?;
+        (config.data_root_binds, config.bound_volumes) =
+            found.map_err(|error| CreateError::Record(error.to_string()))?;
         for warning in config.propagation_warnings() {
             tracing::warn!(container = config.name, "{warning}");
         }

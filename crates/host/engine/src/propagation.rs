@@ -5,7 +5,7 @@
 //! unmounted.
 
 use crate::config::{ContainerConfig, MountConfig, MountKind, ReadOnlyRecursion};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The targets of the binds whose source contains the data root or lies within it. Blocks.
@@ -20,6 +20,23 @@ pub(crate) fn data_root_binds(mounts: &[MountConfig], data_root: &Path) -> BTree
     };
     let found = mounts.iter().filter(overlaps);
     found.map(|mount| mount.target.clone()).collect()
+}
+
+/// See [`ContainerConfig::bound_volumes`]. This blocks.
+pub(crate) fn bound_volumes(mounts: &[MountConfig], volumes: &Path) -> BTreeMap<PathBuf, String> {
+    let volumes = resolved(volumes);
+    BTreeMap::from_iter(mounts.iter().filter_map(|mount| match &mount.kind {
+        MountKind::Bind { source, .. } => Some((
+            mount.target.clone(),
+            name_below(&resolved(source), &volumes)?,
+        )),
+        _ => None,
+    }))
+}
+
+fn name_below(path: &Path, directory: &Path) -> Option<String> {
+    let name = path.strip_prefix(directory).ok()?.iter().next()?;
+    name.to_str().map(str::to_owned)
 }
 
 /// Resolves the symlinks in the part of a path that exists.
@@ -37,22 +54,11 @@ impl ContainerConfig {
         let MountKind::Bind { source, .. } = &mount.kind else {
             return None;
         };
-        let below = |source: &Path, volumes: &Path| {
-            Some(
-                source
-                    .strip_prefix(volumes)
-                    .ok()?
-                    .iter()
-                    .next()?
-                    .to_str()?
-                    .to_owned(),
-            )
-        };
-        // Any other source may be on a share that hangs.
-        match self.data_root_binds.contains(&mount.target) {
-            true => below(&resolved(source), &resolved(volumes)).or_else(|| below(source, volumes)),
-            false => below(source, volumes),
-        }
+        // Resolving it now could hang on a share.
+        self.bound_volumes
+            .get(&mount.target)
+            .cloned()
+            .or_else(|| name_below(source, volumes))
     }
 
     /// Whether this mount is `rslave` although it names no propagation.

@@ -32,5 +32,5 @@ mod volume;
 mod wire;
 
 pub use control::{Server, Status};
-pub use process::{COMMAND, main};
+pub use process::{COMMAND, main, open_device};
 pub use replica::Replica;

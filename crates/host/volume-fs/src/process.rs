@@ -141,13 +141,21 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn mount(at: &Path, root: &Handle) -> io::Result<File> {
+/// Opens FUSE's device.
+///
+/// # Errors
+/// When this host cannot run a server.
+pub fn open_device() -> io::Result<File> {
     let device = File::options().read(true).write(true).open("/dev/fuse");
-    let device = device.map_err(|error| {
+    device.map_err(|error| {
         io::Error::other(format!(
             "cannot open /dev/fuse ({error}): run 'modprobe fuse' on this host"
         ))
-    })?;
+    })
+}
+
+fn mount(at: &Path, root: &Handle) -> io::Result<File> {
+    let device = open_device()?;
     let options = format!(
         "fd={},rootmode=40000,user_id=0,group_id=0,allow_other,default_permissions",
         device.as_raw_fd()

@@ -389,7 +389,7 @@ async fn a_dropped_round_or_a_missed_deadline_costs_no_new_mirror() {
 }
 
 #[tokio::test]
-async fn only_a_damaged_record_of_a_whole_synchronous_copy_is_dropped() {
+async fn only_a_damaged_record_of_a_whole_synchronous_copy_is_replaced_and_its_files_stay() {
     let host = Host::new().await;
     let (socket, _) = UnixStream::pair().unwrap();
     host.engine()
@@ -398,12 +398,24 @@ async fn only_a_damaged_record_of_a_whole_synchronous_copy_is_dropped() {
     let record = host.path("data/standbys/s/standby.json");
     let is_kept = |content: &[u8]| {
         fs::write(&record, content).unwrap();
-        host.engine().drop_damaged_record("s", &names()).unwrap();
-        record.exists()
+        host.engine().replace_damaged_record("s", &names()).unwrap();
+        fs::read(&record).unwrap() == content
     };
     assert!(is_kept(&fs::read(&record).unwrap()) && is_kept(br#"{"format":3}"#));
     assert!(!is_kept(b"") && !is_kept(b"\xff") && !is_kept(br#"{"format":2}"#));
     fs::remove_dir(host.path("data/standbys/s/trees/logs")).unwrap();
     assert!(is_kept(b""), "it may be partly installed");
     assert_fails(host.engine().check_can_vacate("data"), "is damaged");
+    for name in names() {
+        fs::create_dir_all(host.path(&format!("data/standbys/s/trees/{name}/_data/kept"))).unwrap();
+    }
+    assert!(!is_kept(b""));
+    host.engine().retire_standby("s").unwrap();
+    let retired = host.engine().volumes().into_iter();
+    assert_eq!(
+        retired
+            .filter(|it| it.volume.mountpoint.join("kept").exists())
+            .count(),
+        2
+    );
 }

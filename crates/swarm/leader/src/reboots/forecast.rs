@@ -202,10 +202,9 @@ fn add_volumes(
         .claims()
         .filter(|claim| claim.node == node.id || claim.standby_on(&node.id).is_some())
     {
-        let waits = claim
-            .standbys
-            .as_ref()
-            .is_some_and(|it| it.policy.needs_standby && it.members.len() == 1);
+        let waits = claim.standbys.as_ref().is_some_and(|it| {
+            it.policy.needs_standby && (it.policy.copies == 1 || it.members.len() == 1)
+        });
         if waits && view.tasks_using(claim).any(|task| task.is_wanted()) {
             forecast.pauses.push(format!(
                 "writes to volume {} wait for it, because of alone=wait with one standby",

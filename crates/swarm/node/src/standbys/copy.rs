@@ -407,7 +407,7 @@ impl Keeper {
         if is_sync && moving.is_none() {
             let (id, volumes) = (id.clone(), volumes.clone());
             with_engine(&self.moves.engine, move |engine| {
-                engine.drop_damaged_record(&id, &volumes)
+                engine.replace_damaged_record(&id, &volumes)
             })
             .await?;
         }

@@ -287,7 +287,7 @@ impl Engine {
         installed
     }
 
-    /// Turns each volume of a copy, even of a damaged one, into a retired volume. A copy without a complete snapshot is deleted.
+    /// Turns each volume of a copy, even of a damaged one, into a retired volume. A copy that was never complete is deleted.
     ///
     /// # Errors
     /// When its record or listing is damaged, a name is taken, or on an I/O error. It can be repeated.
@@ -295,12 +295,17 @@ impl Engine {
         let store = &self.0.volumes;
         store.standbys.change(id, |directory, progress| {
             *progress = None;
-            let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some())
-            else {
+            store.standbys.end_streams(directory)?;
+            // A synchronous copy whose record was replaced has its data, but no snapshot.
+            let has_data = |it: &Record| {
+                it.snapshot.is_some()
+                    || it.reserved_for.is_some()
+                    || (it.is_streamed && super::streamed::check_trees(directory, it).is_ok())
+            };
+            let Some(mut record) = Record::read(directory)?.filter(has_data) else {
                 return store.standbys.discard(directory);
             };
-            store.standbys.end_streams(directory)?;
-            if record.reserved_for.replace(RETIRING.into()).is_none() {
+            if record.reserved_for.replace(RETIRING.into()).is_none() && record.snapshot.is_some() {
                 build(directory, &record, true)?;
             }
             record.write(directory)?;

@@ -56,6 +56,17 @@ pub(super) fn check_trees(directory: &Path, record: &Record) -> io::Result<()> {
     is_whole.then_some(()).ok_or_else(promote::incomplete)
 }
 
+fn new_record(volumes: &[String]) -> Record {
+    Record {
+        volumes: volumes
+            .iter()
+            .map(|it| (it.clone(), Default::default()))
+            .collect(),
+        is_streamed: true,
+        ..Record::default()
+    }
+}
+
 fn check_open(record: Record) -> io::Result<Record> {
     match record.is_streamed && record.reserved_for.is_none() {
         true => Ok(record),
@@ -78,7 +89,7 @@ impl Engine {
     /// Applies that stream to the copy of the group `volumes`, until the connection ends. Calls `heard` at each sign of life.
     ///
     /// # Errors
-    /// When the copy is reserved, or cannot be written.
+    /// When the copy is reserved or cannot be written, or this host has no FUSE.
     pub fn receive_stream(
         &self,
         id: &str,
@@ -87,6 +98,8 @@ impl Engine {
         socket: &UnixStream,
         heard: &(dyn Fn() + Sync),
     ) -> io::Result<()> {
+        // This host could not serve the volume after a failover.
+        volume_fs::open_device()?;
         let (standbys, mut found) = (&self.0.volumes.standbys, None);
         volumes
             .iter()
@@ -104,16 +117,7 @@ impl Engine {
                 volumes
                     .iter()
                     .try_for_each(|it| disk::create_private_dir(&tree(directory, it)))?;
-                let volumes = volumes
-                    .iter()
-                    .map(|it| (it.clone(), Default::default()))
-                    .collect();
-                Record {
-                    volumes,
-                    is_streamed: true,
-                    ..Record::default()
-                }
-                .write(directory)?;
+                new_record(volumes).write(directory)?;
             }
             disk::create_private_dir(&tree(directory, name))?;
             let (mut streams, key, own) = (
@@ -149,12 +153,12 @@ impl Engine {
         received.map_err(mirror::explain)
     }
 
-    /// Removes the record of a copy of these volumes if it is damaged, with any reservation. The next streams write a new
-    /// one and catch up, which compares all files.
+    /// If the record of a copy of these volumes is damaged, writes one without a snapshot or a reservation. The next streams
+    /// catch up, which compares all files.
     ///
     /// # Errors
     /// On an I/O error.
-    pub fn drop_damaged_record(&self, id: &str, volumes: &[String]) -> io::Result<()> {
+    pub fn replace_damaged_record(&self, id: &str, volumes: &[String]) -> io::Result<()> {
         let standbys = &self.0.volumes.standbys;
         standbys.change(id, |directory, _| {
             // A missing tree may have become a volume, whose group needs the others as they are.
@@ -168,7 +172,7 @@ impl Engine {
                 "the record of a standby copy is damaged, so it catches up again"
             );
             standbys.end_streams(directory)?;
-            Record::remove(directory)
+            new_record(volumes).write(directory)
         })
     }
 
