@@ -15,13 +15,22 @@ pub enum Release {
     V0_4,
     /// 0.5.0.
     V0_5,
+    /// 0.6.0.
+    V0_6,
 }
 
 impl Release {
     /// All of them, oldest first.
-    pub const ALL: [Release; 5] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
+    pub const ALL: [Release; 6] = [
+        Self::V0_1,
+        Self::V0_2,
+        Self::V0_3,
+        Self::V0_4,
+        Self::V0_5,
+        Self::V0_6,
+    ];
     /// This version.
-    pub const CURRENT: Release = Release::V0_5;
+    pub const CURRENT: Release = Release::V0_6;
     /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
     pub const OLDEST_IN_SWARM: Release = Release::V0_1;
 
@@ -33,6 +42,7 @@ impl Release {
             Release::V0_3 => 4,
             Release::V0_4 => 5,
             Release::V0_5 => 6,
+            Release::V0_6 => 7,
         }
     }
 
@@ -85,7 +95,7 @@ macro_rules! features {
     };
 }
 
-// Add rows only at the end: a row's position is its bit in `Features`, which is sent and stored.
+// Add rows only at the end: up to 0.5.0, a row's position is sent and stored.
 features! {
     PublishedPorts:   "published ports",                      V0_2, AllNodes | OwnNode;
     Networks:         "networks",                             V0_2, Managers | AllNodes | OwnNode;
@@ -145,9 +155,18 @@ features! {
     Encryption:       "'swarm update --encrypt'",             V0_5, Managers | AllNodes;
     Releases:         "releases of stacks",                   V0_5, Managers | OwnNode;
     SyncStandbys:     "synchronous standbys",                 V0_5, Managers | OwnNode;
+    FailoverOptions:  "failover-after, and max-loss with sync", V0_6, Managers | AllNodes;
+    UnsyncedWrites:   "the record of writes that were not synced", V0_6, Managers;
 }
 
-const _: () = assert!(Feature::ALL.len() <= u64::BITS as usize);
+// The set in memory is not stored, so it can be widened at any time.
+const _: () = assert!(Feature::ALL.len() <= u128::BITS as usize);
+
+/// The last release whose features each have a bit in [`Features::to_word`].
+const LAST_WITH_BITS: Release = Release::V0_5;
+/// The number of those bits.
+const ROW_BITS: u32 = Feature::SyncStandbys as u32 + 1;
+const ROW_MASK: u64 = (1 << ROW_BITS) - 1;
 
 impl Feature {
     /// The first log format that has it.
@@ -160,29 +179,63 @@ impl Feature {
         format >= self.format()
     }
 
-    const fn bit(self) -> u64 {
+    const fn bit(self) -> u128 {
         1 << (self as u32)
     }
 }
 
-/// A set of features, one bit for each. The bits of later releases are kept, so that all managers store the same.
+/// A set of features.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Features(pub u64);
+pub struct Features {
+    /// One bit for each row of the table.
+    rows: u128,
+    /// By how many releases its node is ahead of this version. It is kept, so that all managers store the same.
+    releases_ahead: u8,
+}
 
 impl Features {
+    /// The form in which a node's features are sent and stored. The low 58 bits are the rows up to 0.5.0. The other six
+    /// count the later releases whose features the node has. Managers of 0.4.0 and 0.5.0 keep them without knowing that.
+    pub fn to_word(self) -> u64 {
+        let later = Release::ALL.into_iter().filter(|it| *it > LAST_WITH_BITS);
+        let known = later.take_while(|it| self.has_all(it.features())).count();
+        (known as u64 + u64::from(self.releases_ahead)) << ROW_BITS | (self.rows as u64 & ROW_MASK)
+    }
+
+    /// Reads the result of [`Features::to_word`].
+    pub fn from_word(word: u64) -> Features {
+        let mut features = Features {
+            rows: (word & ROW_MASK).into(),
+            releases_ahead: (word >> ROW_BITS) as u8,
+        };
+        let later = Release::ALL.into_iter().filter(|it| *it > LAST_WITH_BITS);
+        for release in later.take(features.releases_ahead.into()) {
+            features.rows |= release.features().rows & !u128::from(ROW_MASK);
+            features.releases_ahead -= 1;
+        }
+        features
+    }
+
     /// Whether `feature` is in the set.
     pub fn has(self, feature: Feature) -> bool {
-        self.0 & feature.bit() != 0
+        self.rows & feature.bit() != 0
     }
 
     /// Whether all of `others` are in the set.
     pub fn has_all(self, others: Features) -> bool {
-        self.0 & others.0 == others.0
+        self.rows & others.rows == others.rows
     }
 
     /// The set, with `feature` added if `is_used`.
     pub fn with(self, feature: Feature, is_used: bool) -> Features {
-        Features(self.0 | if is_used { feature.bit() } else { 0 })
+        let rows = self.rows | if is_used { feature.bit() } else { 0 };
+        Features { rows, ..self }
+    }
+
+    /// The set, with `others` added.
+    pub fn and(self, others: Features) -> Features {
+        let rows = self.rows | others.rows;
+        Features { rows, ..self }
     }
 
     /// Those that this version knows, in the order of the table.
@@ -198,7 +251,8 @@ impl Features {
 
 impl FromIterator<Feature> for Features {
     fn from_iter<I: IntoIterator<Item = Feature>>(features: I) -> Features {
-        Features(features.into_iter().fold(0, |bits, it| bits | it.bit()))
+        let add = |set: Features, it| set.with(it, true);
+        features.into_iter().fold(Features::default(), add)
     }
 }
 

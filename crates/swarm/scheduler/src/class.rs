@@ -53,7 +53,7 @@ pub(crate) fn write_traits(node: &Node, keys: &[LabelKey], text: &mut String) {
     let description = node.description.as_ref();
     let platform = |part: fn(&Platform) -> &String| description.map_or("", |d| part(&d.platform));
     // Writing to a string cannot fail.
-    let _ = write!(text, "{:x};", node.features().0);
+    let _ = write!(text, "{:?};", node.features());
     let mut add = |part: &str| push_part(text, part);
     add(match node.role {
         Role::Manager => "m",

@@ -159,7 +159,7 @@ impl<'a> Demand<'a> {
         Demand {
             asked: spec.reservations(),
             generic: spec.generic_reservations(),
-            features: Features(needed_features(spec, endpoint).0 | rules.features.0),
+            features: needed_features(spec, endpoint).and(rules.features),
             rules,
             platforms: spec.platforms(),
             needs_privileges: needs_privileges(spec),

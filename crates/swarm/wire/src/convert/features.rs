@@ -1,4 +1,4 @@
-//! The features of a node. Releases up to 0.3.0 have four flags for them; later features are bits of one field.
+//! The features of a node. Releases up to 0.3.0 have four flags for them; later features are in one field.
 
 use crate::pb::objects as pb;
 use model::feature::Release;
@@ -14,7 +14,7 @@ pub(super) fn write_features(features: Features) -> pb::NodeDescription {
         has_monitor_socket: features.has(Feature::MonitorSocket),
         confines_volumes: features.has(Feature::ConfinedVolumes),
         has_claims: features.has(Feature::Claims),
-        features: features.0 & !LAST_WITH_FLAGS.features().0,
+        features: features.to_word() & !LAST_WITH_FLAGS.features().to_word(),
         ..pb::NodeDescription::default()
     }
 }
@@ -28,5 +28,5 @@ pub(super) fn read_features(description: &pb::NodeDescription) -> Features {
         _ => description.has_claims,
     };
     let flagged: Features = with_flags.iter().filter(is_set).collect();
-    Features(flagged.0 | (description.features & !with_flags.0))
+    Features::from_word(description.features & !with_flags.to_word()).and(flagged)
 }

@@ -64,6 +64,8 @@ fn evidence(feature: Feature) -> &'static str {
         RouteOptions => "Route.forward_auth ",
         Releases => "StackRevision.source ",
         SyncStandbys => "Standbys.in_step ",
+        FailoverOptions => "StandbyPolicy.failover_after ",
+        UnsyncedWrites => "PromoteStandby.may_lack_writes ",
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",
@@ -91,15 +93,20 @@ fn each_feature_begins_with_the_format_that_its_row_names() {
 
 #[test]
 fn each_release_announces_its_features_in_the_fields_that_it_has() {
-    let later = 1 << 63;
     let of_0_4 = 1 << 22 | 1 << 26 | 1 << 27 | 1 << 28 | 1 << 29 | 1 << 30;
-    let known = Release::V0_4.features();
+    // What the binary of 0.5.0 sends.
+    let rows_of_0_5 = [36, 39, 40, 47, 48, 51, 52, 53, 55, 56, 57];
+    let of_0_5 = rows_of_0_5.iter().fold(of_0_4, |bits, row| bits | 1 << row);
+    let unknown = Features::from_word(Release::V0_5.features().to_word() | 63 << 58);
+    assert!(unknown.has_all(Release::CURRENT.features()));
     for (features, flags, bits) in [
         (Release::V0_1.features(), [false; 4], 0),
         (Release::V0_2.features(), [true, false, false, false], 0),
         (Release::V0_3.features(), [true; 4], 0),
         (Release::V0_4.features(), [true; 4], of_0_4),
-        (Features(known.0 | later), [true; 4], of_0_4 | later),
+        (Release::V0_5.features(), [true; 4], of_0_5),
+        (Release::V0_6.features(), [true; 4], of_0_5 | 1 << 58),
+        (unknown, [true; 4], of_0_5 | 63 << 58),
     ] {
         let description = NodeDescription {
             features,
