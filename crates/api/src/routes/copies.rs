@@ -12,7 +12,6 @@ use model::volume::copies::{Doubt, Usage, VolumeCopy};
 use model::{Claim, Feature, Mark, Node, NodeState};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// All copies, each with its node.
 pub(super) fn all(nodes: &[FoundNode]) -> impl Iterator<Item = (&Node, &VolumeCopy)> {
@@ -76,8 +75,8 @@ fn relation(claim: &Claim, node: &Node, copy: &VolumeCopy) -> &'static str {
     };
     // Only the last move and the last failover are recorded, so nothing is known of the steps before the last one.
     let was_moved = claim.moved.as_ref().is_some_and(|it| it.id == left.id);
-    let had_last_round = failover.id == left.id && failover.age == Some(Duration::ZERO);
-    match left.id.as_str() == claim.mark.as_str() && (was_moved || had_last_round) {
+    let had_all_writes = failover.id == left.id && left.is_handed_over;
+    match left.id.as_str() == claim.mark.as_str() && (was_moved || had_all_writes) {
         true => "older",
         false => "",
     }

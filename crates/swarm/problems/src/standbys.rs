@@ -7,6 +7,7 @@ use model::volume::standby::{CopyStatus, Status};
 use model::{Claim, Timestamp};
 use notation::units::human_duration;
 use std::time::Duration;
+use store::Store;
 
 /// How long a failover is more than a note, so that the team is told of the lost writes.
 const FAILOVER_WARNING: Duration = Duration::from_secs(3600);
@@ -19,6 +20,7 @@ pub(crate) fn of_claim(
     now: Timestamp,
 ) -> Vec<Problem> {
     let (volume, mut all) = (&claim.volume, Vec::from_iter(of_failover(claim, now)));
+    all.extend(of_earlier_copies(claim));
     let Some(status) = heard else {
         return all;
     };
@@ -124,19 +126,62 @@ fn of_copy(volume: &str, copy: &CopyStatus) -> Option<Problem> {
     ))
 }
 
+/// A group keeps its rounds while a task uses one of its volumes without a server, whatever the label says.
+pub(crate) fn of_deferred_sync(view: &Store, claim: &Claim) -> Option<Problem> {
+    let state = claim.standbys.as_ref()?;
+    if state.policy.is_sync || state.members.is_empty() {
+        return None;
+    }
+    let mut services = view
+        .tasks_using(claim)
+        .filter_map(|task| view.service(&task.service));
+    let service = &services
+        .find(|it| it.spec.labels.volumes().is_sync())?
+        .spec
+        .name;
+    let volume = &claim.volume;
+    let text = format!(
+        "service {service} asks for sync, but volume {volume} still gets rounds, because it is in use without its server"
+    );
+    let remedy = "stop all its containers at once, for example by scaling their services to 0; on a host with userns-remap, remove sync";
+    Some(Kind::StandbyNotInStep.warning(volume, text, remedy))
+}
+
+/// The old copies from before the last failover, each of which takes as much room as the volume.
+fn of_earlier_copies(claim: &Claim) -> Option<Problem> {
+    let last = claim.standbys.as_ref()?.failover.as_ref()?;
+    let earlier = claim.retired.iter().filter(|old| old.id != last.id);
+    let earlier = earlier.filter(|old| claim.moved.as_ref().is_none_or(|it| it.id != old.id));
+    let volume = &claim.volume;
+    let names = Vec::from_iter(earlier.map(|old| format!("{} on {}", old.name(volume), old.host)));
+    let text = format!(
+        "volume {volume} has old copies from before its last failover: {}",
+        names.join(", ")
+    );
+    let remedy = format!(
+        "see 'starling volume copies {volume}', and remove each with 'starling volume rm --node NODE NAME'"
+    );
+    (!names.is_empty())
+        .then(|| Kind::VolumeFailedOver.note(&format!("{volume}/earlier"), text, remedy))
+}
+
 /// The last failover, while the copy with the lost writes exists.
 fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
     let it = claim.standbys.as_ref()?.failover.as_ref()?;
     let old = claim.retired.iter().find(|old| old.id == it.id)?;
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
-    let removal = format!("run 'starling volume rm --node {host} {name}'");
+    let mut removal = format!("run 'starling volume rm --node {host} {name}'");
     if it.age? == Duration::ZERO {
         let how = match claim.standbys.as_ref()?.policy.is_sync {
             true => format!("all commits from {host}"),
             false => format!("all writes when {host} shut down"),
         };
-        let text =
+        let mut text =
             format!("volume {volume} has failed over with {how}, which keeps its copy as {name}");
+        if !old.is_handed_over {
+            text += ", with any writes that were not synced";
+            removal.insert_str(0, "recover what you need, then ");
+        }
         return Some(since(
             it.since,
             Kind::VolumeFailedOver.note(volume, text, removal),
@@ -274,6 +319,31 @@ mod tests {
         assert!(of_failover(&claim, Timestamp(0)).unwrap().counts());
         let note = of_failover(&claim, Timestamp(0) + FAILOVER_WARNING).unwrap();
         assert!(!note.counts());
+        assert!(note.text.ends_with("data.retired-f on w1"), "{note:?}");
+        assert!(of_earlier_copies(&claim).is_none());
+
+        let state = claim.standbys.as_mut().unwrap();
+        state.policy.is_sync = true;
+        state.failover.as_mut().unwrap().age = Some(Duration::ZERO);
+        for has_all_writes in [false, true] {
+            claim.retired[0].is_handed_over = has_all_writes;
+            let note = of_failover(&claim, Timestamp(0)).unwrap();
+            assert_eq!(
+                note.text.contains("not synced"),
+                !has_all_writes,
+                "{note:?}"
+            );
+        }
+
+        claim
+            .standbys
+            .as_mut()
+            .unwrap()
+            .failover
+            .as_mut()
+            .unwrap()
+            .id = "g".into();
+        let note = of_earlier_copies(&claim).unwrap();
         assert!(note.text.ends_with("data.retired-f on w1"), "{note:?}");
     }
 }

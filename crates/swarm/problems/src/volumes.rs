@@ -70,6 +70,7 @@ pub(crate) fn of_swarm(
             now,
         );
         own.extend(lost);
+        own.extend(standbys::of_deferred_sync(view, claim));
         // Without a target, nothing would ever end an old failure.
         if state.active_target().is_some() && claim.state != ClaimState::New {
             own.extend(of_backups(view, claim, now));

@@ -24,7 +24,9 @@ const LIST: Required = Required("the standbys in step");
 
 messages! {
     Standbys = objects::Standbys { volumes, policy: OrDefault, term, members, dropped, failover, in_step }
-    Policy = objects::StandbyPolicy { copies, every, is_automatic, max_loss, max_pause, is_sync, each_write, needs_standby }
+    Policy = objects::StandbyPolicy {
+        copies, every, is_automatic, max_loss, max_pause, is_sync, each_write, needs_standby, failover_after, accepts_loss,
+    }
     InStep = objects::InStep { term, version, server, standbys }
     Served = pb::ServedVolume { volume, request }
     Serve = pb::ServeOrder { volume, policy: Required("the policy of a server"), members, incomplete, list: LIST }
@@ -55,7 +57,7 @@ oneof! {
         Set = Set(objects::SetStandbys) { volume, mark, standbys: Required("the standbys of a claim") }
         List = List(objects::ListStandbys) { volume, request: LIST }
         Begin = Begin(objects::BeginFailover) { id, standby, is_forced }
-        Promote = Promote(objects::PromoteStandby) { id, age }
+        Promote = Promote(objects::PromoteStandby) { id, age, may_lack_writes }
         Fail = Fail(objects::FailFailover) { id, error }
     }
 }

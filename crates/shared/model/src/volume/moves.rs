@@ -152,7 +152,7 @@ pub struct Leftover {
     pub host: String,
     /// The claim's mark before the move.
     pub mark: String,
-    /// Whether a last round has given a standby all its writes. Only such a copy is deleted without an operator.
+    /// Whether a standby has got all its writes, by a last round or with `sync=write`. No other copy is deleted without an operator.
     pub is_handed_over: bool,
 }
 

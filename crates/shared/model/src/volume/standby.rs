@@ -39,7 +39,7 @@ pub struct Standbys {
     pub volumes: Vec<String>,
     /// What the labels ask for.
     pub policy: Policy,
-    /// Changes with the primary and, for rounds, with [`Policy::is_automatic`]. The primary stores it in each snapshot, which so
+    /// Changes with the primary and with [`Policy::promotes_older_copies`]. The primary stores it in each snapshot, which so
     /// shows what the primary knew. A restore changes it too.
     pub term: String,
     /// The standbys.
@@ -160,6 +160,8 @@ pub enum StandbyChange {
         id: MoveId,
         /// See [`Failover::age`].
         age: Duration,
+        /// Whether a copy with all commits may lack writes that were not synced.
+        may_lack_writes: bool,
     },
     /// Ends a failover, and leaves the claims where they are.
     Fail {

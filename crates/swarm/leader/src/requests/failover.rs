@@ -35,9 +35,17 @@ pub(super) fn begin(
     let primary = view.node(&claim.node);
     let primary = primary.map_or(NodeState::Down, |node| node.status.state);
     let seems_well = primary == NodeState::Ready && !is_impaired;
-    if seems_well && (!force || view.tasks_using(claim).next().is_some()) {
+    // A standby in step has all commits, so no symptom is needed: a disk that hangs may show none.
+    let is_in_step = is_listed(view, state, member);
+    if seems_well && (!force || (!is_in_step && view.tasks_using(claim).next().is_some())) {
+        let otherwise = match is_in_step {
+            true => {
+                "If its disk hangs or its copy is damaged, --force loses only writes that were not synced"
+            }
+            false => "If its copy is damaged, stop the service and use --force",
+        };
         return precondition(format!(
-            "{from} is not down: 'starling volume move {volume} {to}' loses no writes. If its copy is damaged, stop the service and use --force"
+            "{from} is not down: 'starling volume move {volume} {to}' loses no writes. {otherwise}"
         ));
     }
     if !force && primary != NodeState::Down {
@@ -49,7 +57,7 @@ pub(super) fn begin(
             "{from} is not down, and may recover with all writes: --force gives up those since the copy on {to}{risk}"
         ));
     }
-    if !force && !state.needs_lease() && !is_listed(view, state, member) {
+    if !force && !state.needs_lease() && !is_in_step {
         return precondition(format!(
             "{from} may only be cut off, and still be writing to volume {volume}: make sure that it is off, and use --force"
         ));

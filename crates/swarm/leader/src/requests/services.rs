@@ -18,7 +18,7 @@ const MAX_INJECTED_BYTES: usize = 64 << 20;
 
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
-    volume_backups::check_labels(context.view, &spec, &[])?;
+    volume_backups::check_labels(context, &spec, &[])?;
     is_within_limits(context.view, &spec, &[])?;
     schedule_is_valid(&spec)?;
     let spec = routes::resolve(context, None, spec);
@@ -56,7 +56,7 @@ pub(super) fn update(
         return not_found("service", id.as_str());
     };
     validate::service(&spec)?;
-    volume_backups::check_labels(context.view, &spec, &[&service.spec])?;
+    volume_backups::check_labels(context, &spec, &[&service.spec])?;
     is_within_limits(context.view, &spec, &service.last_specs())?;
     schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;

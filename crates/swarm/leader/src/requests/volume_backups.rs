@@ -23,13 +23,19 @@ pub(super) fn restart_for_sync(old: &ServiceSpec, spec: &mut Arc<ServiceSpec>) {
 
 /// Checks the labels of a spec. Those of the `stored` specs stay allowed.
 pub(super) fn check_labels(
-    view: &Store,
+    context: &RequestContext<'_>,
     spec: &ServiceSpec,
     stored: &[&ServiceSpec],
 ) -> Result<(), Rejected> {
     validate::backup_labels(spec, stored)?;
+    let view = context.view;
+    let mut standbys = spec.labels.volumes().standbys.iter().flatten();
     let mut ours = spec.labels.iter().filter(|(key, _)| is_volume_label(key));
     match ours.any(|(key, value)| stored.iter().all(|it| it.labels.get(key) != Some(value))) {
+        true if standbys.any(|it| it.has_failover_options()) => {
+            ensure_managers_have(view, Feature::FailoverOptions)?;
+            super::networks::ensure_all_nodes_have(context, Feature::FailoverOptions)
+        }
         true if spec.labels.volumes().is_sync() => {
             ensure_managers_have(view, Feature::SyncStandbys)
         }

@@ -4,6 +4,7 @@ mod disposal;
 mod in_step;
 mod labels;
 mod outages;
+mod patience;
 mod reboots;
 mod remedies;
 mod what_if;
@@ -32,6 +33,7 @@ struct Swarm {
     /// The age of all snapshots, if there are any.
     age: Option<Duration>,
     is_intact: bool,
+    has_server: bool,
     /// The nodes on which another volume is in the way, and those that cannot reserve their copies.
     blocked: &'static str,
     damaged: &'static str,
@@ -75,6 +77,7 @@ impl Swarm {
             orders: BTreeMap::new(),
             age: Some(SECOND),
             is_intact: true,
+            has_server: false,
             blocked: "",
             damaged: "",
             edit: |_, _, _| true,
@@ -127,6 +130,10 @@ impl Swarm {
         Report {
             intact: intact.map(|it| it.term).collect(),
             leased: vec!["data".into()],
+            served: Vec::from_iter(self.has_server.then(|| model::volume::standby::Served {
+                volume: "data".into(),
+                request: None,
+            })),
             copies: copies.chain(dropped.map(|it| copy(&it.id))).collect(),
             ..Report::default()
         }
@@ -254,7 +261,11 @@ fn a_primary_that_returns_before_the_promotion_keeps_its_volume_and_its_task() {
     }));
     s.h.reconnect("a");
     s.h.settle();
-    assert!(s.h.is_refused(Change::Standbys(StandbyChange::Promote { id, age: SECOND })));
+    assert!(s.h.is_refused(Change::Standbys(StandbyChange::Promote {
+        id,
+        age: SECOND,
+        may_lack_writes: false
+    })));
     assert!(!s.exchange("a", Report::default()).primaries[0].is_granted);
     s.pass(2);
     assert!(s.orders["a"].primaries[0].is_granted);

@@ -7,6 +7,7 @@ use crate::{addresses, liveness};
 use model::volume::standby::lease::{EXPIRY, RENEWAL};
 use model::volume::standby::{FAILOVER_READING, SHUTDOWN_WAIT, SILENCE, SYNC_REPORTS, Status};
 use model::{Change, Node};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
 
@@ -94,13 +95,17 @@ pub(super) fn simulate<'a>(before: &'a Swarm<'a>, node: &'a Node) -> Option<Loss
                 hosts.report(view, facts.now);
             }
             // Time changes the decision only at the end of these waits. The standby then checks its copy, and reports.
-            let expiry = facts.now + detection.max(election + EXPIRY) + RENEWAL + FAILOVER_READING;
-            let is_sync = view.claims().any(|claim| {
-                claim.node == node.id && claim.standbys.iter().any(|it| it.policy.is_sync)
-            });
-            let in_step =
-                is_sync.then(|| facts.now + detection.max(election + SILENCE) + SYNC_REPORTS);
-            for at in in_step.into_iter().chain([expiry, expiry + SHUTDOWN_WAIT]) {
+            let claims = view.claims().filter(|claim| claim.node == node.id);
+            let mut times = BTreeSet::new();
+            for policy in claims.flat_map(|claim| &claim.standbys).map(|it| it.policy) {
+                let after = |wait: Duration| {
+                    facts.now + detection.max(election + wait.max(policy.failover_after))
+                };
+                let expiry = after(EXPIRY) + RENEWAL + FAILOVER_READING;
+                times.extend(policy.is_sync.then(|| after(SILENCE) + SYNC_REPORTS));
+                times.extend([expiry, expiry + SHUTDOWN_WAIT]);
+            }
+            for at in times {
                 world.run_until(at)?;
                 standbys.extend(hosts.settle(&mut world));
             }

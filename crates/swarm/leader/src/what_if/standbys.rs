@@ -84,14 +84,13 @@ impl Hosts<'_> {
                 .or_default()
                 .intact
                 .push(state.term.clone());
-            if self.heard.is_none()
-                && state.policy.is_sync
-                && !state.members.iter().all(|it| state.lists(it))
-            {
+            if self.heard.is_none() {
+                let lacks_one =
+                    state.policy.is_sync && !state.members.iter().all(|it| state.lists(it));
                 let standbys = state.members.iter().map(|it| it.id.clone()).collect();
                 let served = Served {
                     volume: claim.volume.clone(),
-                    request: Some(InStep {
+                    request: lacks_one.then(|| InStep {
                         standbys,
                         ..state.list()
                     }),
@@ -130,6 +129,7 @@ impl Hosts<'_> {
     /// Applies the coordinator's decisions until it has none, and returns its status.
     pub(super) fn settle(&mut self, world: &mut Simulation<'_>) -> Vec<Status> {
         let in_office = self.in_office(world.now);
+        self.coordinator.skip_to(in_office);
         for _ in 0..MAX_DECISIONS {
             self.report(world.state, world.now);
             let decided =

@@ -54,7 +54,11 @@ impl Run<'_> {
                 standby,
                 is_forced,
             } => self.begin_failover(id, standby, *is_forced),
-            StandbyChange::Promote { id, age } => self.promote(id, *age),
+            StandbyChange::Promote {
+                id,
+                age,
+                may_lack_writes,
+            } => self.promote(id, *age, age.is_zero() && !may_lack_writes),
             StandbyChange::Fail { id, error } => {
                 for (claim, mut failover) in self.failing_over(id)? {
                     failover.error.clone_from(error);
@@ -107,7 +111,7 @@ impl Run<'_> {
         Ok(claims)
     }
 
-    fn promote(&mut self, id: &MoveId, age: Duration) -> Result<(), Refusal> {
+    fn promote(&mut self, id: &MoveId, age: Duration, has_all_writes: bool) -> Result<(), Refusal> {
         for (mut claim, mut failover) in self.failing_over(id)? {
             let primary = self.tables.nodes.get(&claim.node);
             let is_down = primary.is_none_or(|it| it.status.state == NodeState::Down);
@@ -117,7 +121,7 @@ impl Run<'_> {
             )?;
             claim.fail_backup("a standby has taken over", self.at);
             let standby = (&failover.to.node, failover.to.host.as_str());
-            self.switch_claim(&mut claim, id, &failover.from, standby, age.is_zero())?;
+            self.switch_claim(&mut claim, id, &failover.from, standby, has_all_writes)?;
             failover.age = Some(age);
             self.end_failover(claim, failover);
         }

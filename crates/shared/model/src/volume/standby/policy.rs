@@ -18,6 +18,8 @@ const LARGEST_LOSS: Duration = Duration::from_secs(366 * 86_400);
 /// The default of `max-loss` is this time or this many intervals, whichever is longer, so that a round may fail.
 const DEFAULT_LOSS: Duration = Duration::from_secs(300);
 const DEFAULT_LOST_ROUNDS: u32 = 3;
+/// The values of `failover-after`. Beyond the wait for a reboot, `failover=manual` serves better.
+const FAILOVER_AFTER: RangeInclusive<Duration> = super::SILENCE..=super::SHUTDOWN_WAIT;
 
 /// What the labels of a group's services ask for. The default has no copies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -38,6 +40,10 @@ pub struct Policy {
     pub each_write: bool,
     /// Whether they also wait while no standby is in step.
     pub needs_standby: bool,
+    /// How long a primary must be silent or faulty before an automatic failover. Zero leaves only the usual waits.
+    pub failover_after: Duration,
+    /// Whether `max_loss` also applies to a synchronous standby that is not in step.
+    pub accepts_loss: bool,
 }
 
 impl Policy {
@@ -65,10 +71,12 @@ impl Policy {
             Some("wait") => true,
             Some(other) => return Err(format!("alone is {other:?}: write continue or wait")),
         };
-        if is_sync && (all.contains_key("every") || all.contains_key("max-loss")) {
-            return Err(
-                "with sync, a standby gets each change at once: remove every and max-loss".into(),
-            );
+        if is_sync && all.contains_key("every") {
+            return Err("with sync, a standby gets each change at once: remove every".into());
+        }
+        let accepts_loss = is_sync && all.contains_key("max-loss");
+        if accepts_loss && needs_standby {
+            return Err("with alone=wait, no commit may be lost: remove it, or max-loss".into());
         }
         let text = all.remove("copies").unwrap_or("1");
         let Some(copies) = text.parse().ok().filter(|it| COPIES.contains(it)) else {
@@ -89,10 +97,22 @@ impl Policy {
             Some(text) => duration("max-loss", text, *EVERY.start()..=LARGEST_LOSS)?,
             None => DEFAULT_LOSS.max(every * DEFAULT_LOST_ROUNDS),
         };
+        let failover_after = match all.remove("failover-after") {
+            Some(_) if !is_automatic => {
+                return Err("failover-after needs failover=auto: add that".into());
+            }
+            Some(text) => duration("failover-after", text, FAILOVER_AFTER)?,
+            None => Duration::ZERO,
+        };
         if let Some(name) = all.keys().next() {
             return Err(format!(
-                "unknown option {name:?}: write copies, every, failover, max-loss, sync or alone"
+                "unknown option {name:?}: write copies, every, failover, max-loss, failover-after, sync or alone"
             ));
+        }
+        if is_sync && max_loss <= every {
+            return Err(
+                "the time of a synchronous copy is recorded once a minute: make max-loss longer than 1m".into(),
+            );
         }
         if max_loss <= every {
             return Err(
@@ -109,21 +129,39 @@ impl Policy {
             is_sync,
             each_write,
             needs_standby,
+            failover_after,
+            accepts_loss,
         })
+    }
+
+    /// Whether it has an option that 0.5.0 lacks. Such a node would ignore the whole label.
+    pub fn has_failover_options(&self) -> bool {
+        self.accepts_loss || !self.failover_after.is_zero()
+    }
+
+    /// Whether an automatic failover may promote a copy that lacks commits, which only the end of a lease makes safe.
+    pub fn promotes_older_copies(&self) -> bool {
+        self.is_automatic && (!self.is_sync || self.accepts_loss)
     }
 
     /// The policy of volumes that two services share: it loses no more than either allows.
     #[must_use]
     pub fn and(self, other: Policy) -> Policy {
+        let is_sync = self.is_sync || other.is_sync;
         Policy {
             copies: self.copies.max(other.copies),
             every: self.every.min(other.every),
             is_automatic: self.is_automatic && other.is_automatic,
             max_loss: self.max_loss.min(other.max_loss),
             max_pause: self.max_pause.min(other.max_pause),
-            is_sync: self.is_sync || other.is_sync,
+            is_sync,
             each_write: self.each_write || other.each_write,
             needs_standby: self.needs_standby || other.needs_standby,
+            failover_after: self.failover_after.max(other.failover_after),
+            accepts_loss: is_sync
+                && [self, other]
+                    .iter()
+                    .all(|it| it.accepts_loss || !it.is_sync),
         }
     }
 }
@@ -164,6 +202,21 @@ mod tests {
     }
 
     #[test]
+    fn a_standby_that_is_not_in_step_is_promoted_only_if_all_services_with_sync_allow_it() {
+        let [strict, lenient, rounds] = ["sync=commit", "sync=write,max-loss=2m", "copies=1"]
+            .map(|it| read(&format!("{it},failover=auto"), "mode=freeze").unwrap());
+        for (one, other, promotes) in [
+            (strict, lenient, false),
+            (strict, rounds, false),
+            (lenient, rounds, true),
+            (rounds, rounds, true),
+        ] {
+            assert_eq!(one.and(other).promotes_older_copies(), promotes);
+        }
+        assert!(!rounds.and(rounds).has_failover_options());
+    }
+
+    #[test]
     fn a_refusal_says_what_to_write() {
         for (text, advice) in [
             ("true", "such as copies=1"),
@@ -173,6 +226,14 @@ mod tests {
             ("failover=yes", "manual or auto"),
             ("max-loss=1m", "longer than every"),
             ("maxloss=5m", "failover, max-loss"),
+            ("failover-after=30s", "needs failover=auto"),
+            ("failover=auto,failover-after=1s", "from 3s to 10m"),
+            ("sync=commit,every=5s", "remove every"),
+            ("sync=commit,max-loss=30s", "longer than 1m"),
+            (
+                "sync=commit,alone=wait,max-loss=5m",
+                "no commit may be lost",
+            ),
         ] {
             let refusal = read(text, "mode=freeze").unwrap_err();
             assert!(refusal.contains(advice), "{refusal}");

@@ -3,7 +3,7 @@
 use super::*;
 use model::volume::standby::{InStep, Served};
 
-const SYNC: &str = "sync=commit,failover=auto";
+pub(super) const SYNC: &str = "sync=commit,failover=auto";
 
 /// The first standby is on `c`, because `b` has the copy from the rounds.
 pub(super) fn with_sync(label: &str) -> Swarm {
@@ -13,8 +13,9 @@ pub(super) fn with_sync(label: &str) -> Swarm {
         "an older manager remains"
     );
     s.h.write(vec![Change::RaiseFormat {
-        format: Feature::SyncStandbys.format(),
+        format: Feature::FailoverOptions.format(),
     }]);
+    s.has_server = true;
     s.deploy(labelled(db(1), label));
     s
 }
@@ -41,7 +42,7 @@ pub(super) fn ask(s: &mut Swarm, node: &str) -> Orders {
     orders
 }
 
-fn silence(_: &str, _: &Orders, report: &mut Report) -> bool {
+pub(super) fn silence(_: &str, _: &Orders, report: &mut Report) -> bool {
     report
         .copies
         .iter_mut()
@@ -77,6 +78,43 @@ fn a_restarted_standby_has_the_commits_but_perhaps_not_the_writes() {
         s.lose("a", 60);
         assert_eq!(s.claim().node.as_str(), primary);
     }
+}
+
+#[test]
+fn rounds_go_on_until_the_volume_has_its_server() {
+    let mut s = with_sync(AUTO);
+    let rounds = s.state().clone();
+    s.has_server = false;
+    s.pass(1);
+    s.deploy(labelled(db(1), SYNC));
+    s.pass(60);
+    assert_eq!(s.state(), &rounds);
+    assert!(s.status().copies[0].age.is_some());
+    s.has_server = true;
+    s.pass(2);
+    assert!(s.state().policy.is_sync);
+}
+
+#[test]
+fn only_sync_write_leaves_no_write_in_the_old_copy() {
+    for (mode, has_all_writes) in [("commit", false), ("write", true)] {
+        let mut s = with_sync(&SYNC.replace("commit", mode));
+        ask(&mut s, "a");
+        s.edit = silence;
+        s.lose("a", 10);
+        assert_eq!(s.claim().retired[0].is_handed_over, has_all_writes);
+    }
+}
+
+#[test]
+fn force_replaces_a_primary_without_symptoms_only_by_a_standby_in_step() {
+    let mut s = with_sync(SYNC);
+    assert!(s.fail_over("c", true).contains("is not down"));
+    ask(&mut s, "a");
+    assert!(s.fail_over("c", false).contains("If its disk hangs"));
+    assert_eq!(s.fail_over("c", true), "");
+    s.pass(3);
+    assert_eq!(s.claim().node.as_str(), "c");
 }
 
 #[test]

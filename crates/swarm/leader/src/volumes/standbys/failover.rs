@@ -3,7 +3,7 @@
 //! For a primary that is down or silent, none begins while the leader's own grant lasts, so a primary that is back by then
 //! loses nothing. The standby's grant and the detection of the failure run out during that wait, not after it. A primary
 //! that cannot use its volumes keeps its lease until a standby can take over. After a last round, or
-//! with a standby in step, nothing waits.
+//! with a standby in step, no lease is waited for. `failover-after` delays all but the failover after a last round.
 
 use super::groups::{Group, Wanted};
 use super::in_step::not_in_step;
@@ -14,7 +14,7 @@ use crate::recovery::dismiss;
 use model::volume::moves::Move;
 use model::volume::standby::lease::EXPIRY;
 use model::volume::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
-use model::{Change, Claim, Intent, MoveId, Task, TaskState, TaskStatus, Timestamp};
+use model::{Change, Claim, Feature, Intent, MoveId, Task, TaskState, TaskStatus, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -97,9 +97,12 @@ impl Coordinator {
             let report = self.current_report(view, member, now);
             report.is_some_and(|it| it.since_grant >= EXPIRY)
         };
+        let notes = self.groups.get(&group.state.term);
+        let since = notes.map_or(Duration::ZERO, |it| it.primary.unwell_since(condition));
         members().any(|it| self.has_last_round(view, group, it, now))
             || match condition {
                 Condition::Up => false,
+                _ if now < since + group.state.policy.failover_after => false,
                 Condition::Broken(_) => true,
                 _ if self.has_lost_stream(view, group, now) => true,
                 // It runs on while all standbys grant it leases.
@@ -171,14 +174,19 @@ impl Coordinator {
         if !group.state.is_fenced_by(&snapshot) {
             return Err(unfenced(group, member));
         }
-        if self.has_all(round.view, group, member, round.now) {
+        if self.has_last_round(round.view, group, member, round.now) {
             return Ok(Duration::ZERO);
         }
-        if group.state.policy.is_sync {
+        let is_in_step = self.is_in_step(round.view, group.state, member, round.now);
+        if !is_in_step && !group.state.policy.promotes_older_copies() {
             return Err(not_in_step(member));
         }
+        // A shutdown also saves the writes that were not synced, which a standby in step may lack.
         if let Some(why) = self.awaited_reboot(round, group, member) {
             return Err(why);
+        }
+        if is_in_step {
+            return Ok(Duration::ZERO);
         }
         // The primary was last known to be alive at the later of the two grants.
         let since_grant = self.since_grant(group, round.now);
@@ -221,7 +229,14 @@ impl Coordinator {
                 if !is_down(view, group.node()) {
                     changes.extend(tasks.values().map(|it| give_up(it, wall)));
                 }
-                changes.push(Change::Standbys(StandbyChange::Promote { id, age }));
+                let may_lack_writes = view.has(Feature::UnsyncedWrites)
+                    && !group.state.policy.each_write
+                    && !self.has_last_round(view, group, &it.to, now);
+                changes.push(Change::Standbys(StandbyChange::Promote {
+                    id,
+                    age,
+                    may_lack_writes,
+                }));
                 if !self.has_all(view, group, &it.to, now) {
                     // A synchronous copy is younger than its last round, by an unknown time.
                     let age = if group.state.policy.is_sync {
@@ -279,7 +294,10 @@ impl Coordinator {
         if self.has_last_round(view, group, &it.to, now) {
             return Ok(Some(Duration::ZERO));
         }
-        if group.state.policy.is_sync && !it.is_forced {
+        if !it.is_forced
+            && !group.state.policy.promotes_older_copies()
+            && group.state.policy.is_sync
+        {
             return Err(not_in_step(&it.to));
         }
         let since_grant = self.since_grant(group, now).min(report.since_grant);
@@ -301,7 +319,8 @@ impl Coordinator {
         // A disk that hangs causes no fault, but no round either.
         let snapshot = self.report_of(&failover.to, now).and_then(|it| it.snapshot);
         let is_overdue = snapshot.is_some_and(|it| it.age > group.state.policy.max_loss);
-        works && !(failover.is_forced && (!is_in_use || is_overdue))
+        let loses_no_commit = self.is_in_step(view, group.state, &failover.to, now);
+        works && !(failover.is_forced && (!is_in_use || is_overdue || loses_no_commit))
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Round<'a> {
 pub(crate) fn unsuited(node: &Node) -> Option<String> {
     let is_away = node.status.state != NodeState::Ready;
     let away = || is_away.then(|| format!("node {} is not ready", node.hostname()));
-    outdated(node, false)
+    outdated(node, None)
         .or_else(|| absence(node))
         .or_else(|| unavailability(node))
         .or_else(away)
@@ -52,11 +52,11 @@ pub(crate) fn misfit<'a>(
     scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
 }
 
-fn outdated(node: &Node, is_sync: bool) -> Option<String> {
-    let feature = if is_sync {
-        Feature::SyncStandbys
-    } else {
-        Feature::Standbys
+fn outdated(node: &Node, policy: Option<Policy>) -> Option<String> {
+    let feature = match policy {
+        Some(it) if it.has_failover_options() => Feature::FailoverOptions,
+        Some(it) if it.is_sync => Feature::SyncStandbys,
+        _ => Feature::Standbys,
     };
     (!node.has(feature)).then(|| Outdated::Node(node.hostname()).refusal(feature.name()))
 }
@@ -85,7 +85,7 @@ impl<'a> Round<'a> {
     /// Why `node` could not run the group's services now, if so.
     pub(super) fn misfit(&self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
         unsuited(node)
-            .or_else(|| outdated(node, wanted.is_sync()))
+            .or_else(|| outdated(node, wanted.policy))
             .or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
     }
 
@@ -114,7 +114,7 @@ impl<'a> Round<'a> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view
             .node(primary)
-            .and_then(|it| outdated(it, wanted.is_sync()))
+            .and_then(|it| outdated(it, wanted.policy))
         {
             return Err(why);
         }
@@ -159,6 +159,32 @@ impl<'a> Round<'a> {
 }
 
 impl Coordinator {
+    /// Keeps the rounds of a group that asks for `sync`, while a task uses one of its volumes without a server. No stream
+    /// could begin, so the group would have no standby at all.
+    pub(super) fn defer_sync(&self, view: &Store, wanted: &mut Wanted<'_>) {
+        let Some(Group { state, claims }) = wanted.recorded() else {
+            return;
+        };
+        let heard = self.groups.get(&state.term).map(|it| &it.primary);
+        let is_plain = |claim: &&Claim| {
+            view.tasks_using(claim).next().is_some()
+                && heard.is_none_or(|it| !it.serves(&claim.volume))
+        };
+        let has_rounds =
+            !state.policy.is_sync && state.policy.copies > 0 && !state.members.is_empty();
+        if let Some(policy) = &mut wanted.policy
+            && policy.is_sync
+            && has_rounds
+            && claims.iter().any(is_plain)
+        {
+            *policy = Policy {
+                copies: policy.copies,
+                is_automatic: policy.is_automatic && state.policy.is_automatic,
+                ..state.policy
+            };
+        }
+    }
+
     /// The changes that give the claims the policy and the members that they should have.
     pub(super) fn adjust(&mut self, round: &mut Round<'_>, wanted: &Wanted<'_>) -> Vec<Change> {
         let claims = &wanted.claims;
@@ -180,12 +206,7 @@ impl Coordinator {
             None => return Vec::new(),
         };
         // Standbys in step need no lease, and a new term would end their listing.
-        let of_term = |it: &Standbys| {
-            (
-                it.policy.is_automatic && !it.policy.is_sync,
-                it.members.is_empty(),
-            )
-        };
+        let of_term = |it: &Standbys| (it.policy.promotes_older_copies(), it.members.is_empty());
         let before = of_term(&new);
         new.policy = wanted.policy.unwrap_or(Policy {
             copies: 0,

@@ -46,6 +46,7 @@ pub(crate) struct Coordinator {
     deleted: BTreeSet<StandbyId>,
     /// The lists that servers have asked for since the last decision, by volume.
     requests: BTreeMap<String, InStep>,
+    reception: primary::Reception,
 }
 
 #[derive(Debug, Default)]
@@ -117,7 +118,8 @@ impl Coordinator {
         }
         let mounters = scheduler::all_mounters(view);
         let mut round = members::Round::new(view, &groups, now, wall, ids);
-        for wanted in groups::wanted(view, &mounters) {
+        for mut wanted in groups::wanted(view, &mounters) {
+            self.defer_sync(view, &mut wanted);
             let mut changes = self.adjust(&mut round, &wanted);
             if changes.is_empty()
                 && let Some(group) = wanted.recorded()
@@ -192,8 +194,14 @@ impl Coordinator {
         }
     }
 
+    /// For a simulation that skips time, in which reports would have arrived.
+    pub(crate) fn skip_to(&mut self, now: Duration) {
+        self.reception.assume_until(now);
+    }
+
     fn keep_only(&mut self, groups: &[Group<'_>]) {
         let mut old = std::mem::take(self);
+        self.reception = old.reception;
         for Group { state, .. } in groups {
             self.groups.extend(old.groups.remove_entry(&state.term));
             self.deleted.extend(

@@ -107,6 +107,7 @@ impl Coordinator {
         if is_recovering(view) {
             return None;
         }
+        self.reception.note_report(now);
         let copies = std::mem::take(&mut report.copies).into_iter();
         let mut copies = BTreeMap::from_iter(copies.map(|it| (it.id.clone(), it)));
         let (mut orders, intact) = (Orders::default(), BTreeSet::from_iter(&report.intact));

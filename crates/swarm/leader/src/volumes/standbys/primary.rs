@@ -5,13 +5,17 @@ use super::{Coordinator, is_down};
 use crate::volumes::moves::reason;
 use model::node::Away;
 use model::volume::standby::lease::EXPIRY;
-use model::volume::standby::{Member, Report, SILENCE};
+use model::volume::standby::{Member, Report, SILENCE, SYNC_REPORTS};
 use model::{NodeState, StandbyId};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
 
 /// How long a primary must report a fault. A volume is briefly missing while a move or an import puts it in place.
 const FAULT_PATIENCE: Duration = Duration::from_secs(5);
+
+/// A time without any report that shows a lost quorum, or a stall of the leader itself: a standby in step has missed one.
+const REPORT_GAP: Duration = SYNC_REPORTS.saturating_mul(2);
 
 /// Whether a primary can serve its volumes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +41,35 @@ pub(super) struct Heard {
     fault: Option<(Duration, String)>,
     /// Since when it reports a last round, and the standbys that have it.
     complete: Option<(Duration, Vec<StandbyId>)>,
+    /// The volumes that have servers.
+    served: BTreeSet<String>,
+}
+
+/// The time in which reports have reached the leader without a gap. Each needs a quorum, so before that, a primary's
+/// silence says nothing about the primary.
+#[derive(Debug, Default)]
+pub(super) struct Reception {
+    since: Duration,
+    last: Duration,
+}
+
+impl Reception {
+    pub(super) fn note_report(&mut self, now: Duration) {
+        self.since = self.since(now);
+        self.last = now;
+    }
+
+    pub(super) fn assume_until(&mut self, now: Duration) {
+        self.last = now;
+    }
+
+    fn since(&self, now: Duration) -> Duration {
+        if now > self.last + REPORT_GAP {
+            now
+        } else {
+            self.since
+        }
+    }
 }
 
 impl Heard {
@@ -50,6 +83,23 @@ impl Heard {
         self.at = Some(now);
         self.fault = fault.map(|it| (first(&self.fault, now), reason(&it.error)));
         self.complete = (!complete.is_empty()).then_some((first(&self.complete, now), complete));
+        let served = report.served.iter().map(|it| &it.volume);
+        self.served = served
+            .filter(|it| group.state.volumes.contains(it))
+            .cloned()
+            .collect();
+    }
+
+    pub(super) fn serves(&self, volume: &str) -> bool {
+        self.served.contains(volume)
+    }
+
+    /// The beginning of its fault or its silence.
+    pub(super) fn unwell_since(&self, condition: &Condition) -> Duration {
+        match (condition, &self.fault) {
+            (Condition::Broken(_), Some((since, _))) => *since,
+            _ => self.at.max(self.ready_since).unwrap_or_default(),
+        }
     }
 
     pub(super) fn has_reported(&self) -> bool {
@@ -84,11 +134,9 @@ impl Coordinator {
         group: &Group<'_>,
         now: Duration,
     ) -> Condition {
-        let patience = if self.has_lost_stream(view, group, now) {
-            SILENCE
-        } else {
-            EXPIRY
-        };
+        let is_heard_by_nobody =
+            self.has_lost_stream(view, group, now) && now >= self.reception.since(now) + SILENCE;
+        let patience = if is_heard_by_nobody { SILENCE } else { EXPIRY };
         let heard = &mut self.notes(group).primary;
         heard.ready_since = is_ready(view, group).then(|| heard.ready_since.unwrap_or(now));
         let last_sign = heard.at.max(heard.ready_since).unwrap_or_default();

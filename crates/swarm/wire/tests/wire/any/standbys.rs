@@ -25,8 +25,14 @@ fn in_step() -> BoxedStrategy<InStep> {
 }
 
 pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
-    let policy =
-        (any::<(u32, bool, [bool; 3])>(), nanos(), nanos(), nanos()).prop_map(|it| Policy {
+    let policy = (
+        any::<(u32, bool, [bool; 4])>(),
+        nanos(),
+        nanos(),
+        nanos(),
+        nanos(),
+    )
+        .prop_map(|it| Policy {
             copies: it.0.0,
             is_automatic: it.0.1,
             every: it.1,
@@ -35,6 +41,8 @@ pub fn of_claim() -> BoxedStrategy<Box<Standbys>> {
             is_sync: it.0.2[0],
             each_write: it.0.2[1],
             needs_standby: it.0.2[2],
+            failover_after: it.4,
+            accepts_loss: it.0.2[3],
         });
     let failover = (
         id(),
@@ -90,7 +98,13 @@ pub fn change() -> BoxedStrategy<StandbyChange> {
             is_forced
         }),
         (text(), in_step()).prop_map(|(volume, request)| StandbyChange::List { volume, request }),
-        (id(), nanos()).prop_map(|(id, age)| StandbyChange::Promote { id, age }),
+        (id(), nanos(), any::<bool>()).prop_map(|(id, age, may_lack_writes)| {
+            StandbyChange::Promote {
+                id,
+                age,
+                may_lack_writes,
+            }
+        }),
         (id(), text()).prop_map(|(id, error)| StandbyChange::Fail { id, error }),
     ]
     .boxed()

@@ -1,0 +1,110 @@
+//! How long an automatic failover waits, and for what.
+
+use super::in_step::{SYNC, ask, silence, with_sync};
+use super::*;
+
+fn in_step(options: &str) -> Swarm {
+    let mut s = with_sync(&format!("{SYNC}{options}"));
+    ask(&mut s, "a");
+    s
+}
+
+/// `a` stalls, but is not down yet.
+fn stalled(node: &str, orders: &Orders, report: &mut Report) -> bool {
+    node != "a" && silence(node, orders, report)
+}
+
+fn primary(s: &Swarm) -> &str {
+    s.claim().node.as_str()
+}
+
+#[test]
+fn failover_after_outlasts_a_stall_and_delays_the_loss_of_a_host() {
+    for mode in [SYNC, AUTO] {
+        let mut s = with_sync(&format!("{mode},failover-after=40s"));
+        ask(&mut s, "a");
+        s.edit = stalled;
+        s.pass(38);
+        s.edit = |_, _, _| true;
+        s.pass(5);
+        assert_eq!((primary(&s), &s.state().failover), ("a", &None), "{mode}");
+        s.edit = silence;
+        s.lose("a", 38);
+        assert_eq!(primary(&s), "a", "{mode}");
+        s.pass(6);
+        assert_ne!(primary(&s), "a", "{mode}");
+    }
+}
+
+#[test]
+fn the_options_of_failovers_wait_for_the_upgrade() {
+    let mut s = Swarm::with(AUTO);
+    s.h.write(vec![Change::RaiseFormat {
+        format: Feature::SyncStandbys.format(),
+    }]);
+    for option in ["failover-after=30s", "max-loss=5m"] {
+        let spec = labelled(db(1), &format!("{SYNC},{option}"));
+        let refusal = s.h.update(&s.db, spec).unwrap_err().to_string();
+        assert!(refusal.contains("upgrade"), "{refusal}");
+    }
+}
+
+#[test]
+fn a_time_without_a_quorum_is_no_silence_of_the_primary() {
+    let mut s = in_step("");
+    s.edit = |_, _, _| false;
+    s.pass(4);
+    // The standby is the first to reach the leader again.
+    s.edit = stalled;
+    s.pass(2);
+    assert_eq!(s.state().failover, None);
+    s.pass(4);
+    assert_eq!(
+        primary(&s),
+        "c",
+        "the silence counts from the quorum's return"
+    );
+}
+
+#[test]
+fn a_standby_in_step_waits_for_a_primary_that_may_have_shut_down() {
+    let mut s = in_step("");
+    // The managers and the standby have started again, and the primary has not.
+    s.coordinator = Coordinator::default();
+    s.now = Duration::ZERO;
+    s.edit = |node, orders, report| {
+        report.unconfirmed = report.copies.iter().map(|it| it.id.clone()).collect();
+        silence(node, orders, report)
+    };
+    s.lose("a", 590);
+    assert_eq!(primary(&s), "a");
+    assert!(s.status().obstacle.contains("may have shut down"));
+    s.pass(30);
+    assert_eq!(primary(&s), "c");
+}
+
+#[test]
+fn only_max_loss_promotes_a_standby_that_is_not_in_step_and_only_after_the_lease() {
+    for (option, age, promoted) in [
+        ("", 1, false),
+        (",max-loss=2m", 1, true),
+        (",max-loss=2m", 600, false),
+    ] {
+        let mut s = with_sync(&format!("{SYNC}{option}"));
+        s.age = Some(SECOND * age);
+        s.edit = silence;
+        s.lose("a", 15);
+        assert_eq!(primary(&s), "a");
+        s.pass(6);
+        assert_eq!(primary(&s) == "c", promoted, "{option} {age}");
+        assert!(s.claim().retired.iter().all(|it| !it.is_handed_over));
+    }
+}
+
+#[test]
+fn a_copy_from_before_max_loss_proves_no_lease() {
+    let mut s = with_sync("sync=commit");
+    let term = s.state().term.clone();
+    s.deploy(labelled(db(1), &format!("{SYNC},max-loss=2m")));
+    assert_ne!(s.state().term, term);
+}
