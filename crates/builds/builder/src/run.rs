@@ -54,7 +54,7 @@ impl Runner {
     /// Keeps `mounts` and `sockets` in `directory`. Blocks.
     pub(crate) fn open(engine: Engine, directory: &Path) -> Result<Self> {
         let (mounts, sockets) = (directory.join("mounts"), directory.join("sockets"));
-        if sockets.exists() {
+        if disk::exists(&sockets)? {
             rooted::remove_tree(&sockets)?;
         }
         // Steps can create setuid binaries in `mounts`, and the sockets sign with clients' keys.

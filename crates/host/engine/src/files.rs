@@ -47,13 +47,13 @@ pub(crate) fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
 
 /// Creates a world-readable directory and its missing parents.
 pub(crate) fn make_directories(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
+    if disk::is_dir(path)? {
         return Ok(());
     }
     path.parent().map(make_directories).transpose()?;
     match make_directory(path, PUBLIC) {
         // It was created concurrently.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && disk::is_dir(path)? => Ok(()),
         other => other,
     }
 }

@@ -158,9 +158,7 @@ impl Paths {
     /// A layer with the mount points that every container needs. Below the image's layers it hides nothing, and saves
     /// each container from copying `/etc` up and creating them. Without it, containers do that.
     pub(crate) fn mount_points(&self) -> Option<PathBuf> {
-        self.mount_points
-            .is_dir()
-            .then(|| self.mount_points.clone())
+        matches!(disk::is_dir(&self.mount_points), Ok(true)).then(|| self.mount_points.clone())
     }
 
     /// Moves a volume to the trash. Any mounts inside it move too, and prevent its deletion.
@@ -265,9 +263,9 @@ impl Paths {
         unless_missing(files::set_mode(&self.container(id), files::PRIVATE))
     }
 
-    /// Whether the container's root was ever mounted, which makes the kernel create this directory.
+    /// Whether the container's root may ever have been mounted, which makes the kernel create this directory.
     pub(crate) fn was_mounted(&self, id: &str) -> bool {
-        self.rootfs(id).join("work/work").exists()
+        !matches!(disk::exists(&self.rootfs(id).join("work/work")), Ok(false))
     }
 
     /// Syncs the directory entries of all current containers. Their content must be synced separately.

@@ -236,7 +236,7 @@ impl Images {
     pub fn empty_directory(&self) -> Result<PathBuf, StoreError> {
         let path = self.inner.store.root().join("empty");
         match crate::layers::make_root(&path) {
-            Err(error) if !path.is_dir() => Err(error),
+            Err(error) if !matches!(disk::is_dir(&path), Ok(true)) => Err(error),
             _ => Ok(path),
         }
     }

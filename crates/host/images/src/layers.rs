@@ -262,7 +262,9 @@ impl Store {
     pub(crate) fn whole_layer(&self, chain_id: &Digest) -> Result<Layer, String> {
         let layer = self.layer(chain_id).map_err(|error| error.to_string())?;
         let layer = layer.ok_or_else(|| format!("its layer {chain_id} is missing"))?;
-        if !self.diff_dir(chain_id).is_dir() {
+        if !disk::is_dir(&self.diff_dir(chain_id))
+            .map_err(|error| format!("cannot read its layer {chain_id}: {error}"))?
+        {
             return Err(format!("the files of its layer {chain_id} are missing"));
         }
         if !self.has_blob(&layer.blob) {

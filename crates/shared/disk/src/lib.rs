@@ -149,6 +149,40 @@ pub fn read_if_exists(path: &Path) -> io::Result<Option<String>> {
     }
 }
 
+/// What is at `path`, after following links. Only the kernel's word that nothing is there counts as absence.
+fn find(path: &Path) -> io::Result<Option<fs::Metadata>> {
+    match fs::metadata(path) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(None)
+        }
+        found => found.map(Some),
+    }
+}
+
+/// As [`Path::try_exists`], but nothing exists below a file.
+///
+/// # Errors
+/// If that cannot be determined.
+pub fn exists(path: &Path) -> io::Result<bool> {
+    Ok(find(path)?.is_some())
+}
+
+/// Whether `path` is a directory.
+///
+/// # Errors
+/// If that cannot be determined.
+pub fn is_dir(path: &Path) -> io::Result<bool> {
+    Ok(find(path)?.is_some_and(|it| it.is_dir()))
+}
+
+/// Whether `path` is a regular file.
+///
+/// # Errors
+/// If that cannot be determined.
+pub fn is_file(path: &Path) -> io::Result<bool> {
+    Ok(find(path)?.is_some_and(|it| it.is_file()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -166,6 +200,23 @@ mod tests {
         assert_eq!(fs::read_to_string(&other).unwrap(), "unrelated");
         let mode = fs::metadata(&path).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, PRIVATE);
+    }
+
+    #[test]
+    fn an_error_is_not_absence() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("file"), "").unwrap();
+        symlink("loop", dir.path().join("loop")).unwrap();
+        for (name, expected) in [
+            (".", [true, true, false].map(Some)),
+            ("file", [true, false, true].map(Some)),
+            ("missing", [Some(false); 3]),
+            ("file/below", [Some(false); 3]),
+            ("loop", [None; 3]),
+        ] {
+            let found = [exists, is_dir, is_file].map(|it| it(&dir.path().join(name)).ok());
+            assert_eq!(found, expected, "{name}");
+        }
     }
 
     #[test]

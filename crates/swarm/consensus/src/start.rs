@@ -49,6 +49,11 @@ pub(crate) async fn start(
         snapshots,
     } = opened;
 
+    let mark = config.dir.join(REMOVED_MARK);
+    let is_removed = disk::exists(&mark).map_err(|error| {
+        StartError::Engine(format!("cannot examine {}: {error}", mark.display()))
+    })?;
+    let halted = is_removed.then_some(Halt::Removed);
     let owner = Arc::clone(&machine);
     let machine = Machine::open(machine, Arc::clone(&snapshots))
         .await
@@ -71,11 +76,6 @@ pub(crate) async fn start(
     .await
     .map_err(|fatal| StartError::Engine(wal.failure().unwrap_or_else(|| fatal.to_string())))?;
 
-    let halted = config
-        .dir
-        .join(REMOVED_MARK)
-        .exists()
-        .then_some(Halt::Removed);
     let (read_waiters, waiting) = mpsc::unbounded_channel();
     let compaction = watch::Sender::new(config.compaction);
     let inner = Arc::new(Inner {

@@ -71,7 +71,9 @@ impl Rebooter {
         HostStatus {
             boot_id,
             is_allowed,
-            is_needed: REQUESTS.iter().any(|path| Path::new(path).exists()),
+            is_needed: REQUESTS
+                .iter()
+                .any(|path| matches!(disk::exists(Path::new(path)), Ok(true))),
             obeyed: attempt.run.clone(),
             error: attempt.error.clone(),
             ..HostStatus::default()

@@ -35,7 +35,7 @@ pub(crate) struct Scratch(Arc<Path>);
 impl Scratch {
     /// Opens the directory and removes what an earlier daemon left in it.
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
-        if path.exists()
+        if disk::exists(path)?
             && let Err(error) = rooted::remove_tree(path)
         {
             tracing::warn!(%error, "cannot remove the build contexts of an earlier run");

@@ -293,7 +293,7 @@ impl Lease {
         let _writing = isolation::lock(&self.writing);
         let data = self.path();
         let description = data.with_file_name(DESCRIPTION);
-        if !description.exists() || !data.is_dir() {
+        if !disk::exists(&description)? || !disk::is_dir(&data)? {
             self.caches.clear(&self.name)?;
             fs::create_dir_all(&data)?;
             let is_copy = request.from.id().is_some();

@@ -145,7 +145,7 @@ fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in entries {
         let path = entry?.path();
         let ending = path.extension().and_then(|ending| ending.to_str());
-        if matches!(ending, Some("json" | "yaml" | "yml")) && path.is_file() {
+        if matches!(ending, Some("json" | "yaml" | "yml")) && disk::is_file(&path)? {
             paths.push(path);
         }
     }

@@ -127,7 +127,8 @@ impl Engine {
     /// Unpauses a container that this daemon or an earlier one paused for a commit.
     pub(crate) async fn end_commit(&self, container: &Container) {
         let mark = self.0.paths.container(&container.id).join(PAUSED);
-        if !mark.exists() {
+        // In doubt, the container goes on: it could otherwise stay paused for ever.
+        if matches!(disk::exists(&mark), Ok(false)) {
             return;
         }
         match self.unpause(&container.id).await {

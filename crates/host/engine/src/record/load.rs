@@ -51,7 +51,9 @@ pub(crate) fn load(paths: &Paths, data_root: &Path) -> io::Result<Loaded> {
             }
             Err(_) if paths.is_unfinished(id) => drop(loaded.gone.insert(id.clone())),
             // The directory was empty and the container has no root.
-            Err(_) if !paths.rootfs(id).exists() && is_removed(&paths.container(id)) => {}
+            Err(_)
+                if matches!(disk::exists(&paths.rootfs(id)), Ok(false))
+                    && is_removed(&paths.container(id)) => {}
             Err(why) => drop(unreadable.insert(id.clone(), why)),
         }
     }
@@ -159,7 +161,7 @@ fn restore(
     has_copy: bool,
 ) -> io::Result<()> {
     let directory = paths.container(&record.id);
-    if !directory.exists() {
+    if !disk::exists(&directory)? {
         files::make_directory(&directory, files::PRIVATE)?;
         files::write(&directory, &record.config, &record.process.hostname)?;
     }

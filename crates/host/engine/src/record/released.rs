@@ -31,7 +31,7 @@ struct Row {
 pub(super) fn read(data_root: &Path) -> io::Result<BTreeMap<String, (ContainerRecord, State)>> {
     let directory = data_root.join(DATABASE);
     let mut found = BTreeMap::new();
-    if !directory.is_dir() {
+    if !disk::is_dir(&directory)? {
         return Ok(found);
     }
     // It was world-readable, and contains all containers' environment variables.
@@ -45,12 +45,12 @@ pub(super) fn read(data_root: &Path) -> io::Result<BTreeMap<String, (ContainerRe
 fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for directory in [directory.to_owned(), directory.join(BLOBS)] {
-        if !directory.is_dir() {
+        if !disk::is_dir(&directory)? {
             continue;
         }
         for entry in std::fs::read_dir(directory)? {
             let path = entry?.path();
-            if path.is_file() {
+            if disk::is_file(&path)? {
                 files.push(path);
             }
         }

@@ -116,7 +116,7 @@ impl Store {
         subpath::clear(&paths.mounts())?;
         paths.discard_import(None);
         store.discard_partials();
-        if paths.snapshots().exists() {
+        if disk::exists(&paths.snapshots())? {
             store.discard_partial(&paths.snapshots());
         }
         let mut index = Index {
@@ -124,7 +124,7 @@ impl Store {
             ..Index::default()
         };
         // Version 0.2.0 may have been run on Docker's data root. A volume without a record is Docker's then.
-        let shared_with_docker = paths.volumes().join(DOCKER_DATABASE).is_file();
+        let shared_with_docker = disk::is_file(&paths.volumes().join(DOCKER_DATABASE))?;
         for entry in std::fs::read_dir(paths.volumes())? {
             let directory = entry?.path();
             let volume = match read(&directory) {
@@ -133,7 +133,8 @@ impl Store {
                     let path = directory.display();
                     let name = directory.file_name().unwrap_or_default().to_string_lossy();
                     // Without any record, the next request for the volume defines it.
-                    if !directory.join(META).exists() && !directory.join(COPY).exists() {
+                    let is_absent = |file| matches!(disk::exists(&directory.join(file)), Ok(false));
+                    if is_absent(META) && is_absent(COPY) {
                         if !shared_with_docker
                             && (index.users.contains_key(&*name) || !remove_unfinished(&directory))
                         {
@@ -264,7 +265,10 @@ impl Store {
         // A volume that was added manually since startup keeps its record.
         let volume = match read(&directory) {
             Ok(found) => found,
-            Err(_) if directory.join(DOCKER_OPTIONS).exists() => {
+            Err(_)
+                if disk::exists(&directory.join(DOCKER_OPTIONS))
+                    .map_err(io_error(&directory))? =>
+            {
                 let text =
                     "this is a Docker volume whose options would be lost: choose another name";
                 return Err(io_error(&directory)(io::Error::other(text)));
@@ -431,7 +435,7 @@ impl Store {
             return copy(&|| Ok(()));
         }
         let mark = directory.join(FILLING);
-        if mark.exists() {
+        if disk::exists(&mark)? {
             clear(&volume.mountpoint)?;
         } else if std::fs::read_dir(&volume.mountpoint)?.next().is_some() {
             return Ok(());
@@ -440,7 +444,7 @@ impl Store {
         if copied.is_err() {
             clear(&volume.mountpoint)?;
         }
-        if mark.exists() {
+        if disk::exists(&mark)? {
             // The content must be on disk before the mark is removed: the container's record is synced next, which
             // might also persist the mark's removal.
             rustix::fs::syncfs(std::fs::File::open(&directory)?)?;
@@ -459,10 +463,11 @@ impl Store {
         place: (PathBuf, bool),
     ) -> Result<PathBuf, VolumeError> {
         let entry = lock(&self.index).entries.get(&mount.name).cloned();
+        let directory = self.paths.volumes().join(&mount.name);
         let entry = match entry {
             Some(entry) => entry,
             // Its record was lost, not its content.
-            None if self.paths.volumes().join(&mount.name).is_dir() => {
+            None if disk::is_dir(&directory).map_err(io_error(&directory))? => {
                 self.claim(mount, container)?.0
             }
             None => return Err(VolumeError::NotFound(mount.name.clone())),

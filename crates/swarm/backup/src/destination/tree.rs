@@ -141,7 +141,8 @@ impl Destination {
             Kind::Directory(root) => {
                 on_disk("list", root.clone(), |root| {
                     let mut names = entries(root)?;
-                    names.retain(|name| !root.join(name).is_file());
+                    // One that cannot be examined stays, and fails when it is opened.
+                    names.retain(|name| !matches!(disk::is_file(&root.join(name)), Ok(true)));
                     Ok(names)
                 })
                 .await
@@ -153,7 +154,7 @@ impl Destination {
 /// A file is absent only if the destination is there.
 fn if_exists<T>(root: &Path, result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => match root.is_dir() {
+        Err(error) if error.kind() == ErrorKind::NotFound => match disk::is_dir(root)? {
             true => Ok(None),
             false => Err(io::Error::other(format!(
                 "the directory {} is missing on this host: create or mount it",

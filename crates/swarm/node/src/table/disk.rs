@@ -53,11 +53,11 @@ pub(super) type Change = (Vec<u8>, Option<Vec<u8>>);
 impl Disk {
     /// Opens the database and reads all rows. Returns `None` if it does not exist, and fails on any inconsistency.
     pub(super) fn open(directory: &Path) -> anyhow::Result<Option<(Disk, Rows, Sum)>> {
-        if !directory.exists() {
+        if !disk::exists(directory)? {
             return Ok(None);
         }
         ensure!(
-            !mark(directory).exists(),
+            !disk::exists(&mark(directory))?,
             "the previous daemon exited while opening it"
         );
         let mut disk = Disk::open_marked(directory)?;
@@ -68,7 +68,7 @@ impl Disk {
     /// Replaces any existing database with an empty one.
     pub(super) fn recreate(directory: &Path) -> anyhow::Result<Disk> {
         ensure!(
-            !directory.is_file(),
+            !disk::is_file(directory)?,
             "{} is not a directory",
             directory.display()
         );
@@ -200,7 +200,7 @@ fn mark(directory: &Path) -> PathBuf {
 }
 
 fn remove_left_overs(directory: &Path) -> io::Result<()> {
-    if !directory.exists() {
+    if !disk::exists(directory)? {
         return Ok(());
     }
     for entry in std::fs::read_dir(directory)? {

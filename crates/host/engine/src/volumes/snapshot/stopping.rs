@@ -174,8 +174,15 @@ impl Engine {
     pub(crate) fn start_after_snapshots(&self) {
         let mut stopped = Stopped::default();
         for container in self.0.all() {
-            if !container.record().config.managed && self.marker_of(&container).exists() {
-                drop(stopped.add(self.clone(), container));
+            if container.record().config.managed {
+                continue;
+            }
+            match disk::exists(&self.marker_of(&container)) {
+                Ok(true) => drop(stopped.add(self.clone(), container)),
+                Ok(false) => {}
+                Err(error) => {
+                    tracing::warn!(container = container.id, %error, "cannot tell whether a snapshot has stopped the container");
+                }
             }
         }
     }
