@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::registries::{says, sh};
 use cluster_tests::hosts::service::{force_update, serves, serving, settled, summary};
 use cluster_tests::hosts::stored::{self, VOLUME, VOLUME_FILE};
 use cluster_tests::hosts::web::{Browser, route_ca};
@@ -49,7 +49,17 @@ fn the_used_data_root_of_0_3_0_opens_whole_and_its_other_files_work() -> Result<
 
 #[test]
 fn the_used_data_root_of_0_4_0_opens_whole_and_its_site_and_backups_work() -> Result<()> {
-    let cluster = open_used("0.4.0")?;
+    its_site_and_backups_work(open_used("0.4.0")?, "0.4.0")
+}
+
+#[test]
+fn the_used_data_root_of_0_5_0_opens_whole_and_its_provider_site_and_backups_work() -> Result<()> {
+    let cluster = open_used("0.5.0")?;
+    says(cluster.host("m1"), "starling provider ls", "cloud")?;
+    its_site_and_backups_work(cluster, "0.5.0")
+}
+
+fn its_site_and_backups_work(cluster: Cluster, version: &str) -> Result<()> {
     let host = cluster.host("m1");
     let browser = Browser {
         cluster: &cluster,
@@ -60,12 +70,12 @@ fn the_used_data_root_of_0_4_0_opens_whole_and_its_site_and_backups_work() -> Re
     ensure!(page.body.trim() == "served", "{page:?}");
 
     let files = ["volume-backups.tar.xz", "passphrase"];
-    let [target, passphrase] = files.map(|name| used_file("0.4.0", name));
+    let [target, passphrase] = files.map(|name| used_file(version, name));
     let set = format!("volume backup target set $PWD/backups --passphrase-file {passphrase}");
     sh(host, &format!("tar -xJf {target} && starling {set}"))?;
     host.cli_words("volume backup restore rows --as restored", &[])?;
     ensure!(fs::read(host.dir().join("data/volumes/restored/_data/row"))? == b"first\n");
-    its_other_files_work(host, "0.4.0")?;
+    its_other_files_work(host, version)?;
     cluster.take_down()
 }
 

@@ -42,8 +42,13 @@ fn from_0_3_0() -> Result<()> {
 }
 
 #[test]
-fn from_0_4_0_and_later() -> Result<()> {
-    for version in &stored::releases()[3..] {
+fn from_0_4_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.4.0")
+}
+
+#[test]
+fn from_0_5_0_and_later() -> Result<()> {
+    for version in &stored::releases()[4..] {
         no_write_is_lost_and_no_container_restarts(version)?;
     }
     Ok(())
@@ -77,6 +82,13 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
         })?;
     }
     let has_standbys = has_claims && version != "0.3.0";
+    let has_encryption = has_standbys && version != "0.4.0";
+    if has_encryption {
+        cluster
+            .host("m1")
+            .cli_words("swarm update --encrypt", &[])?;
+        is_encrypted(&cluster)?;
+    }
     let mut site = has_standbys
         .then(|| protected::Site::start(&cluster))
         .transpose()?;
@@ -108,6 +120,9 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
             }
             if has_networks {
                 traffic_flows(&cluster)?;
+            }
+            if has_encryption {
+                is_encrypted(&cluster)?;
             }
             if let Some(site) = &mut site {
                 site.is_served_and_protected()?;
@@ -253,6 +268,14 @@ fn publish(cluster: &Cluster) -> Result<()> {
         .with("/EndpointSpec", ports)
         .create(&api)?;
     traffic_flows(cluster)
+}
+
+fn is_encrypted(cluster: &Cluster) -> Result<()> {
+    eventually("the overlays are encrypted", DEADLINE, || {
+        let swarm = cluster.host("m1").api().get("/swarm")?;
+        ensure!(swarm["Starling"]["Encryption"] == "on", "{swarm}");
+        Ok(())
+    })
 }
 
 /// Every task answers at the published port of every host, and at the service's name in the task of every host.

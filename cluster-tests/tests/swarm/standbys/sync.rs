@@ -1,6 +1,7 @@
 //! Synchronous standbys, under the writers of `scripts/lib/commits.py`.
 
 mod faults;
+mod upgrade;
 
 use std::fs;
 use std::time::{Duration, Instant};
