@@ -9,7 +9,7 @@ pub(super) const SYNC: &str = "sync=commit,failover=auto";
 pub(super) fn with_sync(label: &str) -> Swarm {
     let mut s = Swarm::with(AUTO);
     assert!(
-        s.h.update(&s.db, labelled(db(1), label)).is_err(),
+        s.h.update(&s.db, labelled(db(1), SYNC)).is_err(),
         "an older manager remains"
     );
     s.h.write(vec![Change::RaiseFormat {

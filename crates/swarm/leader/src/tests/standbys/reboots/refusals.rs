@@ -273,6 +273,7 @@ fn a_paused_node_and_a_manager_that_may_yet_reboot_rule_it_out() {
 fn writers_that_wait_for_their_only_standby_are_a_pause() {
     for (copies, expected) in [(1, 2), (2, 0)] {
         let mut site = Site::new();
+        site.s.has_server = true;
         site.s.deploy(labelled(
             db(1),
             &format!("sync=commit,alone=wait,copies={copies}"),
