@@ -6,6 +6,7 @@ mod faults;
 mod hosts;
 mod measure;
 mod postgres;
+mod promises;
 mod remedies;
 mod sync;
 mod writer;

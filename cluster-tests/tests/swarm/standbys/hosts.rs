@@ -121,7 +121,7 @@ impl Swarm {
         self.cluster.take_down()
     }
 
-    fn check_disks(&self) -> Result<()> {
+    pub(super) fn check_disks(&self) -> Result<()> {
         ensure!(
             !self.disks.is_empty(),
             "the hosts share this machine's disk: run this test with scripts/slow"
