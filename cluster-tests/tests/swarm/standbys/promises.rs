@@ -8,7 +8,10 @@ mod site;
 mod ways;
 
 use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::eventually;
+use cluster_tests::hosts::registries::sh;
 use model::volume::standby::{Policy, STANDBY_LABEL};
+use test_support::DEADLINE;
 
 use super::REPOSITORY;
 
@@ -223,6 +226,20 @@ fn a_write_in_the_directory_of_a_synchronous_volume_does_not_vanish() -> Result<
 #[test]
 fn a_lost_primary_keeps_its_own_writes_when_it_becomes_a_standby() -> Result<()> {
     checks::run(Promise::OldCopy, Mode::Rounds, Way::Use)
+}
+
+#[test]
+fn the_old_copy_of_a_failover_goes_if_the_volume_has_all_its_data() -> Result<()> {
+    let site = site::Site::start(Mode::SyncCommit, Way::Failover)?;
+    site.is_copied()?;
+    let primary = site.workers()?.0;
+    site.takes_way()?;
+    site.changes_table()?;
+    site.recovers()?;
+    eventually("the old copy is gone", DEADLINE, || {
+        sh(primary, "! ls data/volumes | grep .")
+    })?;
+    site.swarm.take_down()
 }
 
 /// `STARLING_CELLS` is a regular expression for names such as `Repair SyncCommit Move`.

@@ -18,8 +18,10 @@ use futures_util::future::{BoxFuture, join_all};
 use model::StandbyId;
 use model::volume::orders::{Answer, Part, STANDBY_ANSWER_LIMIT};
 use model::volume::standby::lease::RENEWAL;
-use model::volume::standby::{CopyReport, Orders, Primary, Report, SYNC_REPORTS, Served, Snapshot};
-use std::collections::BTreeMap;
+use model::volume::standby::{
+    CopyReport, Orders, Primary, Report, SYNC_REPORTS, Served, Snapshot, Standby,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -281,8 +283,25 @@ impl Standbys {
         self.state.enforce_or_warn(&group.term).await;
     }
 
+    async fn compare_retired(&self, name: String, standbys: Vec<Standby>) {
+        let standby_of = move |volume: &str| {
+            let order = standbys
+                .iter()
+                .find(|it| it.volumes.iter().any(|name| name == volume));
+            order.map(|it| it.primary.copy.to_string())
+        };
+        let removed = with_engine(&self.moves.engine, move |it| {
+            it.remove_contained(&name, standby_of)
+        });
+        if let Err(error) = removed.await {
+            tracing::warn!(%error, "cannot compare a retired copy with its volume, so it stays");
+        }
+    }
+
     /// This may wait for a round, which no lease can. The next orders repeat whatever fails.
     async fn keep_disposing(&self, mut orders: watch::Receiver<Exchange>) {
+        // A comparison may read the whole volume, and the next would hardly end differently.
+        let mut compared = BTreeSet::new();
         while orders.changed().await.is_ok() {
             let (
                 report,
@@ -290,6 +309,8 @@ impl Standbys {
                     delete,
                     retire,
                     superseded,
+                    comparable,
+                    standbys,
                     ..
                 },
             ) = orders.borrow_and_update().clone();
@@ -300,6 +321,11 @@ impl Standbys {
                 .await
                 {
                     tracing::warn!(%error, "cannot remove a retired copy");
+                }
+            }
+            for name in comparable {
+                if compared.insert(name.clone()) {
+                    self.compare_retired(name, standbys.clone()).await;
                 }
             }
             for copy in report.copies {

@@ -36,7 +36,7 @@ messages! {
     Fault = pb::PrimaryFault { term, error }
     CopyReport = pb::CopyReport { id, snapshot, reserved_for, since_grant, error, is_blocked, silence, is_failing }
     Snapshot = pb::StandbySnapshot { term, age, bytes = size }
-    Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire, superseded, serve }
+    Orders = pb::StandbyOrders { primaries, standbys, release, revoke, delete, retire, superseded, comparable, serve }
     Primary = pb::PrimaryOrder { term, volumes, standbys, every, max_pause, needs_lease, is_granted, is_sync }
     Volume = pb::PrimaryVolume { name, mark }
     Peer = pb::Peer { copy, node, addr: Text("the address of a node") }

@@ -14,6 +14,7 @@
 
 pub(super) mod chunk;
 mod clone;
+mod contained;
 mod extents;
 mod frame;
 mod in_flight;
@@ -29,6 +30,7 @@ mod stack;
 pub(super) mod tests;
 
 pub(super) use clone::{Cloner, can_clone};
+pub(super) use contained::is_contained;
 pub(super) use frame::{Fields, Frame, invalid, put};
 pub(super) use index::{Basis, Index, Written};
 pub(super) use live::LiveTree;

@@ -183,6 +183,14 @@ pub(super) fn volume(directory: &Path, record: &Record, name: &str) -> Option<Vo
 
 /// All of these block, and wait for a round of the copy.
 impl Engine {
+    /// The root of a volume in the synchronous copy `id`.
+    pub(crate) fn open_streamed_tree(&self, id: &str, name: &str) -> io::Result<File> {
+        if !super::is_id(id) {
+            return Err(io::ErrorKind::InvalidInput.into());
+        }
+        File::open(tree(&self.0.paths.standbys().join(id), name).join("_data"))
+    }
+
     /// Durably makes a standby copy the sealed copy of `mark`, in place of an earlier reservation. It then takes no rounds.
     ///
     /// # Errors

@@ -1,22 +1,26 @@
-//! The proof that a volume has no write that its standby lacks.
+//! The two proofs that a retired copy has no write that the volume lacks: a last round, or a comparison with a standby.
 //!
 //! `<data root>/volumes/<name>/last-round` has the volume's fingerprint from before a last round. The file stays with the
-//! retired copy, and is removed when a container mounts that. Without it, a copy is never deleted by the swarm.
+//! retired copy, and is removed when a container mounts that. Without it, a copy is deleted only after a comparison.
 
 use super::lock;
 use crate::engine::Engine;
 use crate::volumes::VolumeMark;
 use crate::volumes::copies::RETIRED_LABEL;
-use crate::volumes::mirror::{Hash, fingerprint};
+use crate::volumes::mirror::{Hash, fingerprint, is_contained};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const LAST_ROUND: &str = "last-round";
+/// An empty file during a comparison, which a container's mount removes too.
+const COMPARING: &str = "comparing";
 
 /// If this fails, the fingerprint still shows any write.
 pub(super) fn forget(directory: &Path) {
-    let _ = fs::remove_file(directory.join(LAST_ROUND));
+    for proof in [LAST_ROUND, COMPARING] {
+        let _ = fs::remove_file(directory.join(proof));
+    }
 }
 
 /// A volume as it was before a last round. An error only leaves its retired copy to an operator, so none fails the round.
@@ -59,15 +63,13 @@ impl Engine {
     /// # Errors
     /// On an I/O error.
     pub fn remove_handed_over(&self, name: &str) -> io::Result<bool> {
-        let (store, directory) = (&self.0.volumes, self.0.volumes.directory(name)?);
+        let directory = self.0.volumes.directory(name)?;
         let proof = directory.join(LAST_ROUND);
         let recorded = match fs::read(&proof) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
             recorded => recorded?,
         };
-        let entry = lock(&store.index).unused(name);
-        let is_retired = entry.is_ok_and(|entry| entry.volume.labels.contains_key(RETIRED_LABEL));
-        if !is_retired || self.volume_mark(name)? != VolumeMark::Unmarked {
+        if self.retired_from(name)?.is_none() {
             return Ok(false);
         }
         if recorded != fingerprint(&File::open(directory.join("_data"))?)? {
@@ -78,6 +80,48 @@ impl Engine {
             forget(&directory);
             return Ok(false);
         }
+        self.remove_superseded(name, &proof)
+    }
+
+    /// Deletes a retired volume if it is unused, and the synchronous copy that `standby_of` names for its volume has all its
+    /// data. Returns whether it has. This blocks.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn remove_contained(
+        &self,
+        name: &str,
+        standby_of: impl Fn(&str) -> Option<String>,
+    ) -> io::Result<bool> {
+        let volume = self.retired_from(name)?;
+        let Some((id, volume)) = volume.and_then(|it| Some((standby_of(&it)?, it))) else {
+            return Ok(false);
+        };
+        let directory = self.0.volumes.directory(name)?;
+        let (old, later) = (
+            File::open(directory.join("_data"))?,
+            self.open_streamed_tree(&id, &volume)?,
+        );
+        let proof = directory.join(COMPARING);
+        File::create(&proof)?;
+        let before = fingerprint(&old)?;
+        if is_contained(&old, &later)? && before == fingerprint(&old)? {
+            return self.remove_superseded(name, &proof);
+        }
+        fs::remove_file(proof).map(|()| false)
+    }
+
+    /// The volume of which `name` is a retired copy, if it is one that nothing uses or claims.
+    fn retired_from(&self, name: &str) -> io::Result<Option<String>> {
+        let entry = lock(&self.0.volumes.index).unused(name).ok();
+        match entry.and_then(|it| it.volume.labels.get(RETIRED_LABEL).cloned()) {
+            Some(volume) if self.volume_mark(name)? == VolumeMark::Unmarked => Ok(Some(volume)),
+            _ => Ok(None),
+        }
+    }
+
+    fn remove_superseded(&self, name: &str, proof: &Path) -> io::Result<bool> {
+        let store = &self.0.volumes;
         let mut index = lock(&store.index);
         // A container may have come, or come and gone, while the files were compared.
         let (Ok(entry), true) = (index.unused(name), proof.try_exists()?) else {

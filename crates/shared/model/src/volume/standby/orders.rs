@@ -84,6 +84,8 @@ pub struct Orders {
     pub retire: Vec<StandbyId>,
     /// Its retired volumes that its standby copies supersede. It deletes those that are as their last round left them.
     pub superseded: Vec<String>,
+    /// Its retired volumes whose volumes it has as a standby in step. It deletes those whose data that copy has in full.
+    pub comparable: Vec<String>,
     /// Its volumes that need servers or have some.
     pub serve: Vec<super::Serve>,
 }

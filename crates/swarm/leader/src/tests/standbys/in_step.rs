@@ -107,6 +107,31 @@ fn only_sync_write_leaves_no_write_in_the_old_copy() {
 }
 
 #[test]
+fn a_former_primary_compares_its_old_copy_once_it_is_in_step_with_an_intact_primary() {
+    let mut s = with_sync(SYNC);
+    ask(&mut s, "a");
+    s.h.set_availability("b", model::Availability::Drain);
+    s.edit = silence;
+    s.lose("a", 10);
+    s.edit = |_, _, _| true;
+    s.h.reconnect("a");
+    s.pass(10);
+    assert_eq!(
+        (s.nodes().as_str(), s.orders["a"].comparable.len()),
+        ("ca", 0)
+    );
+    ask(&mut s, "c");
+    s.pass(2);
+    assert_eq!(
+        s.orders["a"].comparable,
+        [s.claim().retired[0].name("data")]
+    );
+    s.is_intact = false;
+    s.pass(2);
+    assert!(s.orders["a"].comparable.is_empty());
+}
+
+#[test]
 fn force_replaces_a_primary_without_symptoms_only_by_a_standby_in_step() {
     let mut s = with_sync(SYNC);
     assert!(s.fail_over("c", true).contains("is not down"));

@@ -39,6 +39,13 @@ pub(super) fn may_be_ahead(view: &Store, claims: &[&Claim], member: &Member) -> 
     is_awaited || is_ahead(view, claims, member)
 }
 
+/// Whether a task runs with the claimed copy. Until then, an operator may need the retired ones.
+fn is_settled(view: &Store, claim: &Claim) -> bool {
+    let mut tasks = view.tasks_using(claim);
+    tasks.any(|task| task.status.state == model::TaskState::Running)
+        && !view.is_in_doubt(&claim.volume)
+}
+
 impl Coordinator {
     /// Decides about the copies of a node that is not their member.
     pub(super) fn dispose(
@@ -101,17 +108,39 @@ impl Coordinator {
                 .retired
                 .iter()
                 .find(|copy| copy.id.as_str() == claim.mark.as_str())?;
-            // Until the service runs on the new primary, an operator may need this copy.
-            let runs = view
-                .tasks_using(claim)
-                .any(|task| task.status.state == model::TaskState::Running);
-            (runs
-                && copy.is_handed_over
-                && copy.node == member.node
-                && !view.is_in_doubt(&claim.volume))
-            .then(|| copy.name(&claim.volume))
+            (copy.is_handed_over && copy.node == member.node && is_settled(view, claim))
+                .then(|| copy.name(&claim.volume))
         };
         group.claims.iter().filter_map(name).collect()
+    }
+
+    /// The retired volumes that a member may compare with its copy, which then has what the primary has. That of the last
+    /// move to another node than a standby is the operator's way back.
+    pub(super) fn comparable(
+        &self,
+        view: &Store,
+        group: &Group<'_>,
+        member: &Member,
+        now: Duration,
+    ) -> Vec<String> {
+        if !self.is_in_step(view, group.state, member, now)
+            || !self.is_intact(view, group.node(), &group.state.term, now)
+        {
+            return Vec::new();
+        }
+        let mut names = Vec::new();
+        for claim in group
+            .claims
+            .iter()
+            .filter(|it| !it.retired.is_empty() && is_settled(view, it))
+        {
+            let own = claim.retired.iter().filter(|copy| copy.node == member.node);
+            let own = own.filter(|copy| {
+                copy.is_handed_over || claim.moved.as_ref().is_none_or(|it| it.id != copy.id)
+            });
+            names.extend(own.map(|copy| copy.name(&claim.volume)));
+        }
+        names
     }
 
     /// Whether a dropped copy has no write that the group needs it for.

@@ -149,6 +149,9 @@ impl Coordinator {
                 orders
                     .superseded
                     .extend(self.superseded(view, group, member, now));
+                orders
+                    .comparable
+                    .extend(self.comparable(view, group, member, now));
                 orders.standbys.push(Standby {
                     primary: peer(view, ports, &member.id, group.node()),
                     term: state.term.clone(),
