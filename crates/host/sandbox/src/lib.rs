@@ -65,4 +65,5 @@ pub use stopping::{ABSENCE_LIMIT, STOPPED_WITH_HOST, STOPPED_WITHOUT_DAEMON, Sto
 pub use storage::overlay_obstacle;
 pub use supervisor::supervisor_main;
 pub use supervisor_dirs::SHUTDOWN_MARK;
+pub use sys::make_read_only;
 pub use unprivileged::drop_privileges;

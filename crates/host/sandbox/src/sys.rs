@@ -159,6 +159,18 @@ pub(crate) fn mount_setattr(mount: BorrowedFd<'_>, change: MountAttributes) -> i
     Ok(())
 }
 
+/// Makes the mount whose root is `mount` read-only, but not the mounts on it. It need not be attached.
+///
+/// # Errors
+/// When a file is open for writing through it.
+pub fn make_read_only(mount: BorrowedFd<'_>) -> io::Result<()> {
+    let change = MountAttributes {
+        readonly: true,
+        ..MountAttributes::default()
+    };
+    mount_setattr(mount, change)
+}
+
 /// Nanoseconds since 1970.
 pub(crate) fn now() -> u64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);

@@ -4,6 +4,7 @@
 //! ```text
 //! <directory>/mount    the volume, as containers get it
 //! <directory>/socket   one call for each connection
+//! <directory>/cover    the ID of the mount that makes the served directory read-only
 //! ```
 
 use crate::link;
@@ -40,7 +41,7 @@ enum Call {
 }
 
 /// What a server says of itself.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Status {
     /// Its version of Starling.
     pub version: String,
@@ -48,6 +49,31 @@ pub struct Status {
     pub request: Option<Request>,
     /// Whether a writer has been waiting for seconds.
     pub is_stalled: bool,
+    /// Whether a writer has been waiting for longer than the removal of a standby takes.
+    #[serde(default)]
+    pub holds_writers: bool,
+    /// The changes that it has made to the directory. Absent in 0.5.0, as is the rest.
+    #[serde(default)]
+    pub changes: Option<u64>,
+    /// Whether a standby is far slower than its own disk.
+    #[serde(default)]
+    pub has_slow_standby: bool,
+    /// What its writers have waited for.
+    #[serde(default)]
+    pub waits: Option<Waits>,
+}
+
+/// Sums since a server's start.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Waits {
+    /// The syncs that its own disk has ended.
+    pub commits: u64,
+    /// The time that those took.
+    pub disk: Duration,
+    /// The further time that they and other changes have waited for standbys, or for the leader to remove one.
+    pub standby: Duration,
+    /// The syncs that were sent to the standbys.
+    pub round_trips: u64,
 }
 
 /// The lines that answer [`Call::Flush`]: `None` while it goes on.
@@ -162,6 +188,14 @@ impl Server {
         send(&socket, call).map(|()| socket)
     }
 
+    /// The process that answers the kernel, even if that hangs.
+    pub(crate) fn worker(&self) -> io::Result<rustix::process::Pid> {
+        let socket = self.call(&Call::Exchange(None))?;
+        // A server pauses after an answer that it could not send.
+        let _ = receive::<Status>(BufReader::new(&socket));
+        Ok(rustix::net::sockopt::socket_peercred(socket)?.pid)
+    }
+
     /// Passes on an order. Returns `None` if the server is not running.
     ///
     /// # Errors
@@ -231,20 +265,7 @@ fn answer(
     let (volume, unreadable) = (Arc::clone(volume), Arc::clone(unreadable));
     let thread = std::thread::Builder::new();
     let spawned = match call {
-        Call::Exchange(order) => {
-            let request = volume.update(|outbox, now| {
-                order.into_iter().for_each(|it| outbox.follow(it));
-                outbox.request(now)
-            });
-            return send(
-                &socket,
-                &Status {
-                    version: env!("CARGO_PKG_VERSION").into(),
-                    is_stalled: volume.is_stalled(),
-                    request,
-                },
-            );
-        }
+        Call::Exchange(order) => return send(&socket, &volume.exchange(order)),
         Call::Stream(standby) => thread.spawn(move || {
             send(&socket, &())?;
             link::serve(&volume, &standby, &socket, move |error| {

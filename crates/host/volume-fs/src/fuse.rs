@@ -4,19 +4,21 @@ mod requests;
 
 use crate::pool::Pool;
 use crate::tree::Tree;
-use crate::volume::{Editor, Volume};
+use crate::volume::{Editor, Volume, has_bit};
 use crate::wire::{Change, Id, NewFile};
 use fuser::{
     FileAttr, Generation, INodeNo, ReplyAttr, ReplyEmpty, ReplyEntry, ReplyWrite, Request, Session,
     SessionACL,
 };
+use nix::unistd::setfsuid;
 use rustix::fs::Mode;
 use rustix::io::{Errno, Result};
+use rustix::thread::CapabilitySet;
 use std::fs::File;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::time::{Duration, Instant};
 
 /// How long the kernel keeps names and attributes. It sees every change itself.
 const CACHED: Duration = Duration::from_secs(24 * 3600);
@@ -29,6 +31,8 @@ pub(crate) struct FileSystem {
     volume: Arc<Volume>,
     pool: Pool,
     syncs: AtomicUsize,
+    /// The thread that has last removed a file's capabilities, until it sets attributes.
+    capability_remover: AtomicU32,
 }
 
 fn code(error: Errno) -> fuser::Errno {
@@ -103,6 +107,22 @@ fn drop_set_ids(editor: &mut Editor<'_>, id: Id) -> Result<()> {
     }
 }
 
+/// Whether the sender's writes leave the setuid and setgid bits.
+fn keeps_set_ids(request: &Request) -> bool {
+    request.uid() == Some(0) && has_bit(request.pid(), &["CapEff:"], CapabilitySet::FSETID.bits())
+}
+
+/// Works with a user's right to the blocks that the disk reserves for root. The server's capabilities stay.
+fn as_user<T>(user: u32, work: impl FnOnce() -> T) -> T {
+    if user == 0 {
+        return work();
+    }
+    let before = setfsuid(user.into());
+    let result = work();
+    setfsuid(before);
+    result
+}
+
 impl FileSystem {
     pub(crate) fn session(volume: Arc<Volume>, device: File) -> io::Result<Session<FileSystem>> {
         let mut config = fuser::Config::default();
@@ -111,6 +131,7 @@ impl FileSystem {
             volume,
             pool: Pool::new()?,
             syncs: AtomicUsize::new(0),
+            capability_remover: AtomicU32::new(0),
         };
         Session::from_fd(own, device.into(), SessionACL::All, config)
     }
@@ -123,7 +144,7 @@ impl FileSystem {
         work: impl FnOnce(&mut Editor<'_>) -> Result<T>,
     ) {
         let mut editor = self.volume.edit();
-        let result = work(&mut editor);
+        let result = as_user(request.uid().unwrap_or(0), || work(&mut editor));
         let awaited = editor.finish();
         self.volume
             .after(awaited, request.pid(), move |_| reply.send(result));
@@ -153,10 +174,14 @@ impl FileSystem {
             Err(error) => return reply.send(Err(error)),
         };
         let (volume, thread) = (Arc::clone(&self.volume), request.pid());
+        let began = Instant::now();
         let job = move || match handle.sync(only_data) {
-            Ok(()) => volume.after(number, thread, |is_confirmed| {
-                reply.send(if is_confirmed { Ok(()) } else { Err(Errno::IO) })
-            }),
+            Ok(()) => {
+                volume.note_sync(began.elapsed());
+                volume.after(number, thread, |is_confirmed| {
+                    reply.send(if is_confirmed { Ok(()) } else { Err(Errno::IO) })
+                });
+            }
             failed => reply.send(failed),
         };
         match self.syncs.fetch_add(1, Relaxed) < DIRECT_SYNCS {

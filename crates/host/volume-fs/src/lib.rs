@@ -15,12 +15,14 @@
 //! Neither a volume nor a stream is trusted. Each name is opened alone, without following a symlink or entering a mount.
 //!
 //! The kernel caches names, attributes and pages without a time limit, and keeps the locks. So nothing else may write to the
-//! directory while it is served. Only writes through `mmap` stay in that cache, as they would in a disk's.
+//! directory while it is served, which [`Server::cover`] enforces. Only writes through `mmap` stay in that cache, as they would in a disk's.
 
 #![forbid(unsafe_code)]
 
 mod catch_up;
 mod control;
+mod cover;
+mod disk_watch;
 mod fuse;
 mod link;
 pub mod outbox;
@@ -28,9 +30,11 @@ mod pool;
 mod process;
 mod replica;
 mod tree;
+mod unsynced;
 mod volume;
 mod wire;
 
-pub use control::{Server, Status};
+pub use control::{Server, Status, Waits};
+pub use disk_watch::DiskWatch;
 pub use process::{COMMAND, main, open_device};
 pub use replica::Replica;

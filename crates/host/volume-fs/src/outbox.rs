@@ -10,6 +10,7 @@
 //!
 //! Times only decide when it asks. A server whose volume has gone to a standby never sees another version.
 
+mod pace;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -72,6 +73,8 @@ pub struct Outbox {
     last_number: u64,
     /// Until the first change, a listed standby lacks nothing, even without a stream.
     has_changes: bool,
+    own: pace::OwnPace,
+    paces: BTreeMap<String, pace::Pace>,
 }
 
 impl Outbox {
@@ -178,7 +181,8 @@ impl Outbox {
     }
 
     /// Whether a change waits for [its confirmation](Self::is_confirmed), as a sync always does. A disk would soon have it
-    /// even without a sync, so a listed standby must not fall far behind.
+    /// even without a sync, so a listed standby must not fall far behind. A silent one may be taking over, so changes then wait
+    /// until it answers or the leader has removed it.
     pub fn delays_changes(&self, now: Duration) -> bool {
         self.replication().is_some_and(|it| it.each_write)
             || !self.all_awaited(|queue| queue.keeps_up(now))

@@ -1,8 +1,10 @@
 //! A served volume: its files, its outbox, and the writers that wait for their answers.
 
 use crate::catch_up::Listing;
-use crate::outbox::{Kind, Outbox};
+use crate::control::{Status, Waits};
+use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
+use crate::unsynced::Unsynced;
 use crate::wire::{self, Change, Id, NewFile, Record};
 use isolation::lock;
 use rustix::io::Result;
@@ -16,6 +18,8 @@ const BATCH: usize = 128 << 10;
 const MAX_THROTTLE: Duration = Duration::from_millis(100);
 /// A writer that has waited this long may be what keeps another from being killed.
 const STALL: Duration = Duration::from_secs(5);
+/// A writer that has waited this long is unlikely to go on soon. The removal of a silent standby takes less.
+const HOLD: Duration = Duration::from_secs(3);
 /// SIGKILL in the masks of `/proc/PID/status`.
 const KILLED: u64 = 1 << 8;
 
@@ -41,6 +45,10 @@ pub(crate) struct Streams {
     waiters: Vec<Waiter>,
     /// The bytes that may be queued before the senders are woken.
     pub(crate) until_wake: usize,
+    unsynced: Unsynced,
+    changes: u64,
+    /// Without those that go on.
+    waits: Waits,
 }
 
 struct Waiter {
@@ -69,6 +77,9 @@ impl Volume {
                 outbox: Outbox::new(server),
                 waiters: Vec::new(),
                 until_wake: 0,
+                unsynced: Unsynced::default(),
+                changes: 0,
+                waits: Waits::default(),
             }),
             queued: Condvar::new(),
             answered: Condvar::new(),
@@ -105,6 +116,11 @@ impl Volume {
         let number = streams.outbox.push(only, kind, self.now(), |number| {
             wire::frame(&(number, record))
         });
+        if only.is_none() {
+            streams.unsynced.note(number, record);
+            streams.changes += u64::from(kind == Kind::Change);
+            streams.waits.round_trips += u64::from(kind == Kind::Sync);
+        }
         let wakes = urgency >= streams.until_wake;
         streams.until_wake = if wakes {
             BATCH
@@ -143,10 +159,15 @@ impl Volume {
     pub(crate) fn update<T>(&self, change: impl FnOnce(&mut Outbox, Duration) -> T) -> T {
         let mut streams = lock(&self.streams);
         let Streams {
-            outbox, waiters, ..
+            outbox,
+            waiters,
+            waits,
+            ..
         } = &mut *streams;
-        let result = change(outbox, self.now());
+        let now = self.now();
+        let result = change(outbox, now);
         let confirmed = Vec::from_iter(waiters.extract_if(.., |it| outbox.is_confirmed(it.number)));
+        waits.standby += waited(&confirmed, now);
         drop(streams);
         confirmed.into_iter().for_each(|it| (it.answer)(true));
         self.answered.notify_all();
@@ -163,11 +184,33 @@ impl Volume {
         );
     }
 
-    pub(crate) fn is_stalled(&self) -> bool {
-        lock(&self.streams)
-            .waiters
-            .first()
-            .is_some_and(|it| self.now() > it.since + STALL)
+    /// Takes the time of a sync on its own disk.
+    pub(crate) fn note_sync(&self, took: Duration) {
+        let mut streams = lock(&self.streams);
+        streams.outbox.note_own_sync(took);
+        streams.waits.commits += 1;
+        streams.waits.disk += took;
+    }
+
+    pub(crate) fn exchange(&self, order: Option<Order>) -> Status {
+        let (has_slow_standby, request) = self.update(|outbox, now| {
+            order.into_iter().for_each(|it| outbox.follow(it));
+            (outbox.judge_paces(now), outbox.request(now))
+        });
+        let (streams, now) = (lock(&self.streams), self.now());
+        let longest = (streams.waiters.first()).map_or(Duration::ZERO, |it| now - it.since);
+        Status {
+            version: env!("CARGO_PKG_VERSION").into(),
+            request,
+            is_stalled: longest > STALL,
+            holds_writers: longest > HOLD,
+            changes: Some(streams.changes),
+            has_slow_standby,
+            waits: Some(Waits {
+                standby: streams.waits.standby + waited(&streams.waiters, now),
+                ..streams.waits
+            }),
+        }
     }
 
     /// Lets killed writers exit. FUSE's interrupts are of no use for that: the kernel sends one only for the first signal,
@@ -179,24 +222,31 @@ impl Volume {
                 .iter()
                 .map(|it| (it.number, it.thread)),
         );
-        killed.retain(|(_, thread)| is_killed(*thread));
+        killed.retain(|(_, thread)| has_bit(*thread, &["SigPnd:", "ShdPnd:"], KILLED));
+        let mut streams = lock(&self.streams);
         let released = Vec::from_iter(
-            lock(&self.streams)
+            streams
                 .waiters
                 .extract_if(.., |it| killed.contains(&(it.number, it.thread))),
         );
+        streams.waits.standby += waited(&released, self.now());
+        drop(streams);
         released.into_iter().for_each(|it| (it.answer)(false));
     }
 }
 
-fn is_killed(thread: u32) -> bool {
+fn waited(waiters: &[Waiter], now: Duration) -> Duration {
+    waiters.iter().map(|it| now - it.since).sum()
+}
+
+/// Whether any of these masks in a thread's status has the bit.
+pub(crate) fn has_bit(thread: u32, fields: &[&str], bit: u64) -> bool {
     let status = std::fs::read(format!("/proc/{thread}/status")).unwrap_or_default();
     let status = String::from_utf8_lossy(&status);
-    let mut masks = status.lines().filter_map(|line| {
-        line.strip_prefix("SigPnd:")
-            .or(line.strip_prefix("ShdPnd:"))
-    });
-    masks.any(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & KILLED != 0))
+    let mut masks = status
+        .lines()
+        .filter_map(|line| fields.iter().find_map(|it| line.strip_prefix(it)));
+    masks.any(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & bit != 0))
 }
 
 impl Editor<'_> {
@@ -221,6 +271,14 @@ impl Editor<'_> {
         if is_sent {
             self.record(&Record::Change(id, change));
         }
+        let unlinked = match change {
+            Change::Remove(_) => Some(id),
+            Change::Rename { other, .. } => other,
+            _ => None,
+        };
+        if let Some(deleted) = unlinked.filter(|it| self.files.tree.is_deleted(*it)) {
+            lock(&self.volume.streams).unsynced.forget(deleted);
+        }
         Ok(())
     }
 
@@ -235,9 +293,14 @@ impl Editor<'_> {
         Ok(written)
     }
 
-    /// Makes the standbys sync a file. Returns it, and the record to wait for.
+    /// Makes the standbys sync a file, unless they are known to have done so. Returns it, and the record to wait for.
     pub(crate) fn sync(mut self, id: Id, only_data: bool) -> Result<(Arc<Handle>, Option<u64>)> {
-        if self.prepare(id, &[]) {
+        let streams = lock(&self.volume.streams);
+        // Waiting for an earlier record would not do: only a new one makes the server give up a standby that is away.
+        let earlier = streams.unsynced.covered_by(id, only_data);
+        let is_synced = earlier.is_some_and(|it| streams.outbox.is_confirmed(it));
+        drop(streams);
+        if !is_synced && self.prepare(id, &[]) {
             self.record(&Record::Sync { id, only_data });
         }
         Ok((self.files.tree.open(id)?, self.last_number))

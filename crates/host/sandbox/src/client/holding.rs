@@ -53,24 +53,29 @@ impl Supervisor {
 }
 
 impl Hold {
-    /// Returns `None` once all processes are frozen, or else why the hold ended before that.
+    /// Returns `None` once all processes are frozen, or else why the hold ended before that. A process that does not freeze
+    /// keeps no other from doing so.
     pub async fn freeze(&self) -> Result<Option<HoldEnd>, ClientError> {
-        for part in &self.parts {
-            loop {
+        loop {
+            let mut is_still = true;
+            for part in &self.parts {
                 let request = Request::Hold {
                     hold: part.hold,
                     ids: part.ids.clone(),
                     limit_ms: u64::try_from(self.limit.as_millis()).unwrap_or(u64::MAX),
                 };
                 match part.link.request(request).await? {
-                    Ok(Reply::Done) => break,
-                    Ok(Reply::NotYet) => tokio::time::sleep(FREEZE_POLL).await,
+                    Ok(Reply::Done) => {}
+                    Ok(Reply::NotYet) => is_still = false,
                     Ok(Reply::HoldEnded(end)) => return Ok(Some(end)),
                     other => return Err(unexpected(other)),
                 }
             }
+            if is_still {
+                return Ok(None);
+            }
+            tokio::time::sleep(FREEZE_POLL).await;
         }
-        Ok(None)
     }
 
     /// Thaws the containers. Only [`HoldEnd::Released`] means that none has run since [`Hold::freeze`].

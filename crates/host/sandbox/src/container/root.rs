@@ -17,7 +17,7 @@ use rustix::mount::{
 use super::error::{Context, SetupError};
 use crate::kernel;
 use crate::spec::Rootfs;
-use crate::sys::{self, MountAttributes};
+use crate::sys;
 
 /// fsconfig(2) takes values up to 255 bytes.
 const MAX_FSCONFIG_VALUE: usize = 255;
@@ -113,11 +113,7 @@ impl Root {
 
     /// Makes the root read-only, but not the mounts on it.
     pub(super) fn make_readonly(&self) -> Result<(), SetupError> {
-        let change = MountAttributes {
-            readonly: true,
-            ..MountAttributes::default()
-        };
-        sys::mount_setattr(self.fd(), change).context(|| "cannot make the root read-only")
+        sys::make_read_only(self.fd()).context(|| "cannot make the root read-only")
     }
 
     /// Pivots into this root and detaches the host's.

@@ -1,7 +1,7 @@
 //! FUSE's requests. The kernel does without those that are left out: it opens, closes and locks files by itself, creates
 //! them with `mknod`, and copies them by reading and writing. It reports no holes, which is right for mapped pages that the server lacks.
 
-use super::{FileSystem, Reply, attributes, drop_set_ids, entry};
+use super::{FileSystem, Reply, as_user, attributes, drop_set_ids, entry, keeps_set_ids};
 use crate::volume::Editor;
 use crate::wire::{CHUNK, Change, Name, NewFile, ROOT, Time};
 use fuser::{
@@ -17,6 +17,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 fn bytes(text: &OsStr) -> &Bytes {
@@ -112,10 +113,12 @@ impl fuser::Filesystem for FileSystem {
             size.map(Change::Resize),
             accessed.or(modified).map(|_| Change::Times { accessed, modified }),
         ];
+        // The kernel sends a request without changes before a write that must drop the set IDs, and for `chown(-1, -1)`. It
+        // also does so when a write has only removed the file's capabilities.
+        let follows_removal = self.capability_remover.compare_exchange(request.pid(), 0, Relaxed, Relaxed).is_ok();
+        let implies_drop = changes.iter().all(Option::is_none) && !(follows_removal && keeps_set_ids(request));
         self.edit(request, reply, |editor| {
-            // The kernel sends a request without changes before a write that must drop them, and for `chown(-1, -1)`.
-            let is_empty = changes.iter().all(Option::is_none);
-            if drops_set_ids || (is_empty && editor.files.tree.open(file.0)?.kind.is_file()) {
+            if drops_set_ids || (implies_drop && editor.files.tree.open(file.0)?.kind.is_file()) {
                 drop_set_ids(editor, file.0)?;
             }
             changes.into_iter().flatten().try_for_each(|change| editor.change(file.0, change))?;
@@ -192,7 +195,11 @@ impl fuser::Filesystem for FileSystem {
         };
         // These are mapped pages. A process cannot exit before they are written, and `msync` is followed by a sync.
         if flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
-            let written = write(&mut self.volume.edit());
+            let mut editor = self.volume.edit();
+            // The kernel does not say who has written them.
+            let stat = editor.files.tree.open(file.0).and_then(|it| rustix::fs::fstat(&it.file));
+            let written = stat.and_then(|it| as_user(it.st_uid, || write(&mut editor)));
+            drop(editor);
             return reply.send(written);
         }
         self.edit(request, reply, write);
@@ -251,6 +258,9 @@ impl fuser::Filesystem for FileSystem {
     }
 
     fn removexattr(&self, request: &Request, file: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        if name == "security.capability" {
+            self.capability_remover.store(request.pid(), Relaxed);
+        }
         self.edit(request, reply, |editor| editor.change(file.0, Change::Attribute { name: bytes(name), value: None }));
     }
 }

@@ -1,5 +1,6 @@
 //! The records that one standby has not confirmed. They are sent again after a broken connection.
 
+use super::pace::Mean;
 use crate::wire::{CHUNK, Range};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,7 +16,8 @@ const OVERHEAD: u64 = 100;
 const KEPT_RECORDS: usize = 1024;
 /// The age of an unconfirmed record at which further changes wait.
 const MAX_LAG: Duration = Duration::from_secs(1);
-/// How long writers wait for a standby that is silent. TCP repeats a lost packet three times within it.
+/// How long writers wait for a standby that is silent. TCP repeats a lost packet three times within it. It must
+/// be shorter than the silence after which a standby takes over.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
 /// How long they wait for one that answers, but whose disk or link is slow. The sync of a checkpoint can take that long.
 const MAX_DELAY: Duration = Duration::from_secs(20);
@@ -52,6 +54,13 @@ impl Queued {
     }
 }
 
+/// A sync that has not ended.
+struct Syncing {
+    at: Duration,
+    /// Whether a writer has asked for it.
+    is_commit: bool,
+}
+
 /// One session of a standby.
 #[derive(Default)]
 pub struct Queue {
@@ -64,9 +73,15 @@ pub struct Queue {
     catch_up_bytes: u64,
     /// How many of the records this connection has got.
     sent: usize,
-    /// The syncs that have not ended, with their times.
-    syncs: BTreeMap<u64, Duration>,
+    syncs: BTreeMap<u64, Syncing>,
     heard: Duration,
+    /// When it last connected or caught up. The time before says nothing of its pace.
+    measured_from: Duration,
+    change_delays: Mean,
+    commit_delays: Mean,
+    /// Whether it has ended a silence at which writers give it up, without a new connection.
+    pub(super) has_stalled: bool,
+    pub(super) is_too_slow: bool,
     has_caught_up: bool,
     /// The last record before writers began to wait for it.
     pub(super) awaited_from: Option<u64>,
@@ -102,8 +117,10 @@ impl Queue {
         self.bytes += record.weight();
         self.catch_up_bytes += record.weight() * u64::from(is_catch_up);
         self.records.push_back(record);
-        self.syncs
-            .extend((kind == Kind::Sync).then_some((number, at)));
+        if kind == Kind::Sync {
+            let is_commit = !is_catch_up;
+            self.syncs.insert(number, Syncing { at, is_commit });
+        }
         self.bytes + OVERHEAD * self.syncs.len() as u64 <= MAX_BYTES
     }
 
@@ -121,12 +138,21 @@ impl Queue {
 
     /// The standby has applied all records up to `number`.
     pub fn applied(&mut self, number: u64, now: Duration) {
+        let is_awaited = self.records.front().is_some_and(|it| !it.is_catch_up);
+        self.has_stalled |= self.has_caught_up && is_awaited && self.silence(now) > MAX_SILENCE;
         self.heard = now;
         let count = self.records.partition_point(|it| it.number <= number);
         for record in self.records.drain(..count) {
             self.bytes -= record.weight();
             self.catch_up_bytes -= record.weight() * u64::from(record.is_catch_up);
-            self.has_caught_up |= record.kind == Kind::Completion;
+            match record.kind {
+                Kind::Completion => (self.has_caught_up, self.measured_from) = (true, now),
+                Kind::Change if self.has_caught_up && !record.is_catch_up => {
+                    let since = record.at.max(self.measured_from);
+                    self.change_delays.add(now.saturating_sub(since));
+                }
+                _ => {}
+            }
         }
         self.sent = self.sent.saturating_sub(count);
         if self.records.is_empty() {
@@ -137,11 +163,16 @@ impl Queue {
     /// It has also ended the sync with that number.
     pub fn synced(&mut self, number: u64, now: Duration) {
         self.applied(number, now);
-        self.syncs.remove(&number);
+        let ended = self.syncs.remove(&number);
+        if let Some(sync) = ended.filter(|it| it.is_commit && self.has_caught_up) {
+            let since = sync.at.max(self.measured_from);
+            self.commit_delays.add(now.saturating_sub(since));
+        }
     }
 
     /// It has connected again, after it applied the records and ended the syncs up to `number`.
     pub fn resume(&mut self, number: u64, now: Duration) {
+        (self.heard, self.measured_from) = (now, now);
         self.applied(number, now);
         self.syncs.retain(|sync, _| *sync > number);
         self.sent = 0;
@@ -165,7 +196,22 @@ impl Queue {
     }
 
     pub(super) fn is_congested(&self, now: Duration) -> bool {
-        self.bytes - self.catch_up_bytes > 2 * WINDOW && self.silence(now) < MAX_LAG
+        self.bytes - self.catch_up_bytes > 2 * WINDOW
+            && self.silence(now) < MAX_LAG
+            && !self.is_too_slow
+    }
+
+    /// The mean delay of its commits or of its changes since the last call, whichever is longer.
+    pub(super) fn take_delay(&mut self) -> Option<Duration> {
+        self.commit_delays.take().max(self.change_delays.take())
+    }
+
+    /// Whether it answers, but has taken too long for a commit.
+    pub(super) fn has_overdue_commit(&self, now: Duration) -> bool {
+        let oldest = self.syncs.values().find(|it| it.is_commit);
+        self.has_caught_up
+            && self.silence(now) < MAX_SILENCE
+            && oldest.is_some_and(|it| now > it.at.max(self.measured_from) + MAX_DELAY)
     }
 
     pub(crate) fn silence(&self, now: Duration) -> Duration {
@@ -174,20 +220,22 @@ impl Queue {
 
     pub(super) fn keeps_up(&self, now: Duration) -> bool {
         self.has_caught_up
+            && self.silence(now) <= MAX_SILENCE
             && self.bytes < WINDOW
             && self.records.front().is_none_or(|it| now < it.at + MAX_LAG)
     }
 
-    /// Whether writers should go on without it. One that lacks nothing is never late, so it can still be promoted.
+    /// Whether writers should go on without it. Silence does not make one late that lacks nothing, so it can still be promoted.
     pub(super) fn is_late(&self, now: Duration) -> bool {
         let oldest = self
             .records
             .front()
             .map(|it| it.at)
             .into_iter()
-            .chain(self.syncs.values().next().copied())
+            .chain(self.syncs.values().next().map(|it| it.at))
             .min();
         !self.has_caught_up
+            || self.is_too_slow
             || oldest.is_some_and(|at| now > at + MAX_DELAY || self.silence(now) > MAX_SILENCE)
     }
 

@@ -42,6 +42,7 @@ impl Rig {
 
     /// Returns how many standbys are listed then.
     fn commit(&mut self) -> usize {
+        self.outbox.judge_paces(self.now);
         if let Some(request) = self.outbox.request(self.now) {
             self.state.list = List {
                 version: request.version + 1,
@@ -50,6 +51,30 @@ impl Rig {
             self.outbox.follow(Order::Replicate(self.state.clone()));
         }
         self.state.list.standbys.len()
+    }
+
+    /// Time passes, in which `b` answers pings.
+    fn pass(&mut self, millis: u64) {
+        let end = self.now + Duration::from_millis(millis);
+        while self.now < end {
+            self.now = end.min(self.now + Duration::from_millis(200));
+            self.outbox.queue(SESSION).unwrap().applied(0, self.now);
+            self.commit();
+        }
+    }
+
+    /// Sends records for so many seconds, one at a time. Returns each number of listed standbys that there was.
+    fn run(&mut self, seconds: u64, kind: Kind, [own, standby]: [u64; 2]) -> Vec<usize> {
+        let (end, mut listed) = (self.now + Duration::from_secs(seconds), vec![self.commit()]);
+        while self.now < end {
+            let number = self.push(kind);
+            self.pass(standby);
+            self.outbox.note_own_sync(Duration::from_millis(own));
+            self.confirm(number);
+            listed.extend([self.commit(), self.commit()]);
+        }
+        listed.dedup();
+        listed
     }
 }
 
@@ -128,4 +153,78 @@ fn a_queue_that_overflows_ends_without_a_confirmation() {
     }
     assert!(rig.outbox.queue(SESSION).is_none() && !rig.outbox.is_confirmed(last));
     assert_eq!(rig.commit(), 0);
+}
+
+#[test]
+fn changes_wait_once_the_standby_is_silent_even_if_it_lacks_nothing() {
+    let mut rig = Rig::new(false);
+    rig.pass(10_000);
+    assert!(!rig.outbox.delays_changes(rig.now));
+    rig.now += Duration::from_millis(2500);
+    let change = rig.push(Kind::Change);
+    assert!(rig.outbox.delays_changes(rig.now) && !rig.outbox.is_confirmed(change));
+    assert_eq!(rig.commit(), 0);
+    assert!(!rig.outbox.delays_changes(rig.now) && rig.outbox.is_confirmed(change));
+}
+
+#[test]
+fn a_slow_standby_is_dropped_once_and_returns_later_after_each_relapse() {
+    for (kind, delay) in [
+        (Kind::Sync, 4000),
+        (Kind::Sync, 25_000),
+        (Kind::Change, 1500),
+    ] {
+        let mut rig = Rig::new(false);
+        for probation in [60, 120, 240] {
+            assert_eq!(rig.run(20, kind, [5, delay]), [1, 0], "{delay}");
+            assert_eq!(rig.run(600, kind, [5, delay]), [0]);
+            assert!(rig.outbox.judge_paces(rig.now));
+            assert_eq!(rig.run(probation - 10, kind, [5, 50]), [0]);
+            assert_eq!(rig.run(20, kind, [5, 50]), [0, 1]);
+            assert!(!rig.outbox.judge_paces(rig.now));
+        }
+    }
+}
+
+#[test]
+fn a_slow_standby_that_writers_need_stays_and_is_reported() {
+    let mut rig = Rig::new(true);
+    assert_eq!(rig.run(600, Kind::Sync, [5, 4000]), [1]);
+    assert!(rig.outbox.judge_paces(rig.now));
+    assert!(!rig.outbox.queue(SESSION).unwrap().is_too_slow);
+}
+
+#[test]
+fn neither_distance_nor_a_slow_primary_nor_a_checkpoint_makes_a_standby_slow() {
+    let mut rig = Rig::new(false);
+    assert_eq!(rig.run(600, Kind::Sync, [1, 400]), [1]);
+    assert_eq!(rig.run(600, Kind::Sync, [3000, 6000]), [1]);
+    for _ in 0..20 {
+        let checkpoint = rig.push(Kind::Sync);
+        assert_eq!(rig.run(15, Kind::Sync, [1, 50]), [1]);
+        rig.confirm(checkpoint);
+    }
+    for _ in 0..20 {
+        assert_eq!(rig.run(1, Kind::Sync, [1, 15_000]), [1]);
+        assert_eq!(rig.run(10, Kind::Sync, [1, 50]), [1]);
+    }
+}
+
+#[test]
+fn a_standby_that_keeps_stalling_stays_out_but_one_that_reconnects_returns() {
+    for reconnects in [false, true] {
+        let (mut rig, mut returns) = (Rig::new(false), 0);
+        rig.commit();
+        for _ in 0..20 {
+            let commit = rig.push(Kind::Sync);
+            rig.now += Duration::from_secs(3);
+            assert_eq!(rig.commit(), 0);
+            if reconnects {
+                rig.outbox.queue(SESSION).unwrap().resume(0, rig.now);
+            }
+            rig.confirm(commit);
+            returns += rig.run(20, Kind::Sync, [1, 50]).last().unwrap();
+        }
+        assert_eq!(returns, if reconnects { 20 } else { 2 });
+    }
 }

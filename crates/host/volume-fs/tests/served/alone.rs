@@ -118,6 +118,7 @@ fn without_its_standby() -> Rig {
     let mut rig = Rig::new("touch content/file");
     rig.connect();
     rig.lists(1);
+    rig.sh("echo changed >mount/file");
     rig.disconnect(true).unwrap();
     rig
 }

@@ -1,5 +1,7 @@
 //! Real servers and standbys. Needs root and FUSE.
 
 mod alone;
+mod disk;
 mod rig;
 mod standby;
+mod waits;

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use test_support::{DEADLINE, poll_pause};
 use volume_fs::outbox::{List, Order, Replication};
 use volume_fs::{Replica, Server};
@@ -18,6 +18,8 @@ pub(crate) struct Rig {
     pub(crate) directory: tempfile::TempDir,
     pub(crate) server: Server,
     pub(crate) state: Replication,
+    /// How long the answers of the next connection take.
+    pub(crate) delay: Duration,
     replica: Option<Replica>,
     connection: Option<(UnixStream, JoinHandle<Received>)>,
 }
@@ -46,6 +48,7 @@ impl Rig {
             directory,
             server,
             state,
+            delay: Duration::ZERO,
             replica: None,
             connection: None,
         };
@@ -118,7 +121,7 @@ impl Rig {
         let new = Replica::new(self.path("standby/content"), self.path("standby/scratch"));
         let (mut replica, socket) = (
             self.replica.take().unwrap_or(new),
-            self.server.stream(STANDBY).unwrap(),
+            crate::waits::delayed(self.server.stream(STANDBY).unwrap(), self.delay),
         );
         self.connection = Some((
             socket.try_clone().unwrap(),
@@ -166,6 +169,9 @@ impl Rig {
 impl Drop for Rig {
     fn drop(&mut self) {
         drop(self.server.stop());
-        drop(self.command("umount -l standby content/* content").output());
+        drop(
+            self.command("umount -l standby content/* content outer")
+                .output(),
+        );
     }
 }

@@ -176,6 +176,7 @@ fn the_memory_of_a_long_queue_is_returned() {
     let mut rig = Rig::new("mount -t tmpfs none content; touch content/file");
     rig.connect();
     rig.lists(1);
+    rig.sh("echo changed >mount/file");
     rig.disconnect(true).unwrap();
     let writer = blocked(&rig, "sync mount/file");
     rig.lists(0);

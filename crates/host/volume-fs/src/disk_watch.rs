@@ -1,0 +1,108 @@
+//! Tells a disk that hangs from one that is slow: a thread of the server stays in an uninterruptible wait, and meanwhile the
+//! disk completes nothing. A thread that lacks the CPU, or waits for a standby, is in another state.
+//!
+//! It reads only `/proc` and `/sys`, from outside. So it needs neither that disk nor the server's locks, and works for servers
+//! of all versions.
+
+use crate::Server;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The looks without progress after which a disk hangs. With the leader's patience, a failover then begins before the
+/// watchdog ends the server. They are counted, so that a suspended host does not reach the limit.
+const HANG_LOOKS: u32 = 15;
+/// The same for a file system whose disks are not known, such as Btrfs or ZFS. A thread may wait that long for a busy one.
+const BLIND_HANG_LOOKS: u32 = 45;
+
+/// The requests that a disk has completed.
+#[derive(Clone, Copy, PartialEq)]
+struct Completed {
+    reads: u64,
+    writes: u64,
+}
+
+/// A thread in an uninterruptible wait.
+struct Waiting {
+    /// How often it has begun to wait.
+    switches: u64,
+    /// The looks for which it has had no progress.
+    looks: u32,
+}
+
+/// Watches one server.
+pub struct DiskWatch {
+    /// Its directory in `/proc`, which a later process with its number does not get.
+    threads: File,
+    statistics: PathBuf,
+    completed: Option<Completed>,
+    waiting: BTreeMap<OsString, Waiting>,
+    hangs: bool,
+}
+
+fn completed(statistics: &Path) -> Option<Completed> {
+    let text = fs::read_to_string(statistics).ok()?;
+    let field = |at| text.split_whitespace().nth(at)?.parse::<u64>().ok();
+    let (reads, writes) = (field(0)?, field(4)?);
+    // The statistics can be switched off.
+    (writes > 0).then_some(Completed { reads, writes })
+}
+
+/// The switches of a thread that is in an uninterruptible wait.
+fn switches_if_waiting(status: &str) -> Option<u64> {
+    let field = |name| status.lines().find_map(|it| it.strip_prefix(name));
+    field("State:").filter(|it| it.trim().starts_with('D'))?;
+    field("voluntary_ctxt_switches:")?.trim().parse().ok()
+}
+
+impl DiskWatch {
+    /// The time between two looks. The kernel has no event for a request that does not end.
+    pub const PERIOD: Duration = Duration::from_secs(1);
+
+    /// `content` is the directory that it serves.
+    ///
+    /// # Errors
+    /// When the server is not running.
+    pub fn of(server: &Server, content: &Path) -> io::Result<DiskWatch> {
+        let device = content.metadata()?.dev();
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        Ok(DiskWatch {
+            threads: File::open(format!("/proc/{}/task", server.worker()?.as_raw_pid()))?,
+            statistics: format!("/sys/dev/block/{major}:{minor}/stat").into(),
+            completed: None,
+            waiting: BTreeMap::new(),
+            hangs: false,
+        })
+    }
+
+    /// Returns whether the disk hangs, or `None` once the server has ended and the disk is not known to hang.
+    pub fn look(&mut self) -> Option<bool> {
+        let now = completed(&self.statistics);
+        let both = std::mem::replace(&mut self.completed, now).zip(now);
+        let has_written = both.is_some_and(|(old, new)| old.writes != new.writes);
+        let is_still = both.is_some_and(|(old, new)| old == new);
+        let threads = fs::read_dir(rooted::proc_path(&self.threads, b""));
+        let (before, mut is_running) = (std::mem::take(&mut self.waiting), false);
+        for thread in threads.into_iter().flatten().flatten() {
+            is_running = true;
+            let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+            let Some(switches) = switches_if_waiting(&status) else {
+                continue;
+            };
+            // One that wakes may be reading, or only polling for room among the dirty pages.
+            let is_stuck = |it: &&Waiting| is_still || (it.switches == switches && !has_written);
+            let name = thread.file_name();
+            let looks = (before.get(&name).filter(is_stuck)).map_or(0, |it| it.looks + 1);
+            self.waiting.insert(name, Waiting { switches, looks });
+        }
+        let limit = now.map_or(BLIND_HANG_LOOKS, |_| HANG_LOOKS);
+        // The watchdog ends such a server, which does not repair the disk.
+        let outlasts = !is_running && self.hangs && both.is_some() && !has_written;
+        self.hangs = outlasts || self.waiting.values().any(|it| it.looks >= limit);
+        (is_running || self.hangs).then_some(self.hangs)
+    }
+}
