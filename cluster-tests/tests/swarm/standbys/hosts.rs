@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -135,6 +136,24 @@ impl Swarm {
         const SHUT_DOWN: &str = "import fcntl, os, struct; fcntl.ioctl(os.open('data', 0), 0x8004587D, struct.pack('I', 2))";
         self.check_disks()?;
         sh(host, &format!("python3 -c \"{SHUT_DOWN}\"")).map(drop)
+    }
+
+    /// Freezes a host's file system during `work`, so that all writes to it wait.
+    pub(super) fn with_hung_disk(&self, host: &Host, work: &dyn Fn() -> Result<()>) -> Result<()> {
+        self.check_disks()?;
+        // It thaws at the end of its input, and so also if the test is killed.
+        let mut freezer = Command::new("sh")
+            .args([
+                "-ec",
+                "mountpoint -q data; fsfreeze -f data; cat; fsfreeze -u data",
+            ])
+            .current_dir(host.dir())
+            .stdin(Stdio::piped())
+            .process_group(0)
+            .spawn()?;
+        let result = work();
+        ensure!(freezer.wait()?.success(), "the disk was not frozen");
+        result
     }
 
     /// Mounts the file system of a host that is off again.

@@ -176,6 +176,7 @@ fn a_lost_host_loses_no_commit_and_only_a_standby_in_step_takes_over() -> Result
             first.crash()?;
             let before = db.acknowledged()?.lines().count();
             db.shows("swarm doctor", "its writers wait")?;
+            says(second, "starling volume export data | tar -t", "db")?;
             second.shut_down()?;
             ensure!(db.acknowledged()?.lines().count() <= before + 1);
             Ok(())
@@ -210,6 +211,7 @@ fn alone_wait_refuses_a_volume_in_plain_use_and_leaving_ends_its_other_users() -
         "starling start other; starling exec other ls /data && echo readable",
         "readable",
     )?;
+    sh(primary, "touch data/volumes/data/_data/free")?;
     db.0.take_down()
 }
 
@@ -251,6 +253,7 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
     story.step("other writers use the server, and backups have their files", || {
         sh(first, "echo copied >file; starling cp file $(starling ps -q):/data; echo direct >$(starling volume inspect -f {{.Mountpoint}} data)/host")?;
         sh(first, "ln -s data/volumes link")?;
+        refuses(first, "touch data/volumes/data/_data/added", "Read-only file system")?;
         for volumes in ["data/volumes", "link"] {
             refuses(first, &format!("starling run --rm -v $PWD/{volumes}/data/_data:/d {IMAGE} true"), "mount it by its name")?;
         }
@@ -273,11 +276,25 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
         )?;
         db.in_step()?;
         eventually("the retired copy is deleted", DEADLINE, || {
-            sh(first, "! ls data/volumes | grep .")
+            sh(
+                first,
+                "! ls data/volumes | grep . && ! grep /_data /proc/mounts | grep $PWD",
+            )
         })?;
         second.shut_down()?;
         db.commits_on(first)?;
         second.start()?;
+        db.in_step().map(drop)
+    })?;
+    story.step("without tasks, its directory stays read-only, and an import replaces it", || {
+        db.0.cli("service scale db=0")?;
+        eventually("the task has ended", DEADLINE, || sh(first, "! starling ps -q | grep ."))?;
+        let replace = "mv $(mktemp -p .) data/volumes/data/_data/file";
+        refuses(first, replace, "Read-only file system")?;
+        sh(manager, "starling volume export data >data.tar; starling volume import --force data <data.tar")?;
+        db.0.cli("service scale -d db=1")?;
+        db.commits_on(first)?;
+        refuses(first, replace, "Read-only file system")?;
         db.in_step().map(drop)
     })?;
     story.step("without the label, no server and no copy is left", || {
@@ -287,6 +304,7 @@ fn sync_begins_and_ends_and_works_with_restarts_backups_and_moves() -> Result<()
                 servers(first).is_empty() && servers(second).is_empty(),
                 "a server runs"
             );
+            sh(first, "touch data/volumes/data/_data/free")?;
             sh(second, "! ls data/standbys | grep .")
         })
     })?;

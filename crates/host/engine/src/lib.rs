@@ -114,8 +114,8 @@ pub use volumes::{
     VolumeView,
 };
 pub use volumes::{
-    IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer,
+    DiskWatches, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
 };
 pub use volumes::{
-    ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot, StandbySource,
+    IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer,
 };

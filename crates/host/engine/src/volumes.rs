@@ -32,6 +32,7 @@ pub use standby::{
     IncomingCopy, MoveSource, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot,
     StandbySource,
 };
+pub use store::DiskWatches;
 pub(crate) use store::{Servers, Store};
 
 use crate::clock;

@@ -2,6 +2,7 @@
 //! [`model::volume::standby::lease`] has the rules.
 
 mod copy;
+mod hangs;
 mod host;
 mod last_round;
 mod plain;
@@ -42,6 +43,7 @@ struct Standbys {
     moves: Moves,
     state: Arc<StandbyState>,
     served: watch::Sender<Vec<Served>>,
+    hangs: hangs::Hangs,
 }
 
 /// Never returns.
@@ -51,12 +53,14 @@ pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'stati
             moves,
             state,
             served: watch::Sender::default(),
+            hangs: hangs::Hangs::default(),
         };
         let (fresh, orders) = watch::channel(Exchange::default());
         tokio::join!(
             standbys.keep_asking(&fresh),
             standbys.keep_renewing(),
             standbys.keep_serving(),
+            standbys.keep_watching_disks(),
             standbys.keep_disposing(orders)
         );
     })
@@ -174,8 +178,10 @@ impl Standbys {
     /// Also returns whether all could be read. The leader draws no conclusion from what is left out.
     async fn report(&self, kept: &BTreeMap<StandbyId, Keeping>) -> (Report, bool) {
         let mut groups = self.state.leases.borrow().orders().primaries.clone();
+        let hangs = self.hangs.clone();
         let read = with_engine(&self.moves.engine, move |engine| {
-            let faults = Vec::from_iter(groups.iter().filter_map(|it| host::fault(engine, it)));
+            let fault = |it| hangs.fault(it).or_else(|| host::fault(engine, it));
+            let faults = Vec::from_iter(groups.iter().filter_map(fault));
             groups.retain(|group| {
                 faults.iter().all(|it| it.term != group.term)
                     && host::check_volumes(engine, group).is_ok()
@@ -264,6 +270,8 @@ impl Standbys {
         {
             let mut due = Vec::from_iter(leases.borrow().unrenewed(boot_time()).cloned());
             due.retain(|it| !self.state.last_rounds.has_stopped(it));
+            // If the reports wait for that disk too, only the end of the lease begins a failover.
+            due.retain(|it| self.hangs.fault(it).is_none());
             tokio::join!(
                 join_all(due.iter().map(|it| self.renew(it))),
                 sleep(RENEWAL / 2)

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::sh;
-use cluster_tests::hosts::{Host, IMAGE};
+use cluster_tests::hosts::scrape::{self, Scrape};
+use cluster_tests::hosts::{Cluster, Host, IMAGE};
 use cluster_tests::random::Random;
 use test_support::DEADLINE;
 
@@ -229,6 +230,55 @@ fn a_control_without_the_wait_loses() -> Result<()> {
     let lost = db.lost()?.lines().count();
     println!("the control has lost {lost} commits");
     ensure!(lost > 0 && outcome.is_err(), "{outcome:?}");
+    db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn a_primary_whose_disk_hangs_is_replaced() -> Result<()> {
+    let db = Database::start("sqlite-full", &format!("--label {LABEL}"))?;
+    let ((primary, standby), began) = (db.in_step()?, Instant::now());
+    db.0.with_hung_disk(primary, &|| db.commits_on(standby).map(drop))?;
+    println!("it was replaced after {:.0?}", began.elapsed());
+    let log = fs::read_to_string(primary.log_file())?;
+    ensure!(log.contains("the disk of a volume does not answer"));
+    db.in_step()?;
+    db.updates("--force")?;
+    db.0.take_down()
+}
+
+#[test]
+#[ignore = "scripts/slow sync-faults"]
+fn a_standby_whose_disk_keeps_stalling_is_a_problem_and_stays_out_of_step() -> Result<()> {
+    let hosts = Cluster::builder().managers(1).workers(2);
+    let swarm = Swarm::of(hosts.daemon_args(&scrape::FLAGS), 0)?;
+    swarm.cluster.load_image()?;
+    let db = Database::on(swarm, "sqlite-full", &format!("--label {LABEL}"))?;
+    let ((primary, standby), began) = (db.in_step()?, Instant::now());
+    let stall = || {
+        sleep(Duration::from_secs(4));
+        Ok(())
+    };
+    while !sh(
+        db.0.cluster.host("m1"),
+        "starling swarm doctor 2>&1 || true",
+    )?
+    .contains("far slower")
+    {
+        ensure!(began.elapsed() < DEADLINE, "it is not a problem");
+        db.0.with_hung_disk(standby, &stall)?;
+    }
+    println!("it was a problem after {:.0?}", began.elapsed());
+    let waited =
+        || Scrape::of(primary)?.value("starling_volume_commit_wait_seconds_total", "standby");
+    db.commits_on(primary)?;
+    let before = waited()?;
+    for _ in 0..3 {
+        db.0.with_hung_disk(standby, &stall)?;
+        db.commits_on(primary)?;
+    }
+    ensure!(before > 1.0 && waited()? == before, "{before}");
+    db.in_step()?;
     db.0.take_down()
 }
 

@@ -71,6 +71,7 @@ impl Engine {
         write_single(page, &running);
         write_networks(page, &running);
         write_disks(page, &running);
+        self.write_server_metrics(page);
     }
 
     fn read_all(&self, all: &mut [Running], shown: &[Shown<'_>]) {

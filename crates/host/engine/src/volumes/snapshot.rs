@@ -10,6 +10,7 @@
 mod area;
 mod before;
 mod copier;
+mod held;
 mod kept;
 mod pauses;
 mod restore_test;
@@ -29,6 +30,7 @@ use crate::engine::Engine;
 use area::{Area, Owner};
 use copier::Copier;
 use futures_util::future::BoxFuture;
+use held::Held;
 use model::Timestamp;
 use model::volume::backup::SnapshotOptions;
 use sandbox::HoldEnd;
@@ -185,18 +187,22 @@ impl PreparedSnapshot {
         let writers = engine.writers_of(&self.volumes);
         let ids = engine.check_freezable(&writers)?;
         if ids.is_empty() {
-            return Ok((self.last_pass(None).await?, Duration::ZERO));
+            return Ok((self.last_pass(None, Held::default()).await?, Duration::ZERO));
         }
         let has_reflinks = self.copiers.iter().all(Copier::has_reflinks);
         let probes = Probes::suspend(writers);
         let hold = engine.0.supervisor().hold_of(&ids, limit);
         let (hold, begun) = (hold.map_err(unfrozen)?, Instant::now());
-        if let Some(end) = hold.freeze().await.map_err(unfrozen)? {
-            return Err(pauses::never_still(end, limit));
-        }
+        let held = tokio::select! {
+            end = hold.freeze() => match end.map_err(unfrozen)? {
+                Some(end) => return Err(pauses::never_still(end, limit)),
+                None => Held::default(),
+            },
+            held = Held::wait(&engine, &self.volumes) => held,
+        };
         let left = limit.saturating_sub(begun.elapsed());
         let is_kept = self.is_kept;
-        let mut pass = Box::pin(self.last_pass(begun.checked_add(limit)));
+        let mut pass = Box::pin(self.last_pass(begun.checked_add(limit), held));
         let copied = tokio::time::timeout(left, &mut pass).await;
         let is_late = begun.elapsed() >= limit;
         let end = hold.release().await.map_err(unfrozen)?;
@@ -233,7 +239,7 @@ impl PreparedSnapshot {
                 "was started during the snapshot: try again",
             ));
         }
-        let at = self.last_pass(None).await;
+        let at = self.last_pass(None, Held::default()).await;
         drop(gates);
         stopped.start_again().await;
         let at = at?;
@@ -249,7 +255,11 @@ impl PreparedSnapshot {
     }
 
     /// Returns the snapshot's point in time.
-    async fn last_pass(&mut self, thaws_at: Option<Instant>) -> Result<u64, FilesError> {
+    async fn last_pass(
+        &mut self,
+        thaws_at: Option<Instant>,
+        held: Held,
+    ) -> Result<u64, FilesError> {
         self.copiers.iter_mut().for_each(|it| it.set_thaw(thaws_at));
         let left = thaws_at.map_or(Duration::MAX, |it| {
             it.saturating_duration_since(Instant::now())
@@ -262,9 +272,17 @@ impl PreparedSnapshot {
         {
             isolation::blocking::<_, FilesError>(move || Ok(server.write_back(until)?)).await?;
         }
+        let changes = held.changes().await?;
         self.still_at = sandbox::boot_time();
         let at = clock::now();
-        self.on_thread(copier::last_pass).await.map(|()| at)
+        self.on_thread(copier::last_pass).await?;
+        match held.changes().await? == changes {
+            true => Ok(at),
+            false => Err(FilesError::Conflict(
+                "a writer that was waiting for a standby went on during the snapshot: try again"
+                    .into(),
+            )),
+        }
     }
 
     /// If the future is dropped, the work ends when the snapshot is.

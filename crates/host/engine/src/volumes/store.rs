@@ -9,6 +9,7 @@ mod vacate;
 
 pub(super) use last_round::LastRound;
 pub(super) use moves::Leaving;
+pub use served::DiskWatches;
 pub(super) use served::SERVED;
 pub(crate) use served::Servers;
 
@@ -360,6 +361,7 @@ impl Store {
     fn discard(&self, entry: &Entry) -> io::Result<()> {
         let name = &entry.volume.name;
         entry.unmount_idle()?;
+        let _uncovered = self.uncover(name)?;
         match self.paths.discard_volume(name) {
             // Its directory was already deleted.
             Err(_) if matches!(self.paths.volumes().join(name).try_exists(), Ok(false)) => {}
@@ -430,8 +432,7 @@ impl Store {
             )
         };
         let directory = self.paths.volumes().join(&volume.name);
-        if in_use || !volume.options.is_empty() || rooted::is_mount_point(&directory.join("_data"))?
-        {
+        if in_use || !volume.options.is_empty() || self.has_foreign_mount(&volume.name)? {
             return copy(&|| Ok(()));
         }
         let mark = directory.join(FILLING);

@@ -5,10 +5,13 @@ use crate::contents::FilesError;
 use crate::volumes::mirror::{
     self, BUFFER, BlockHash, Cloner, INODES, Receiver, Sender, Transfer, Written,
 };
+use rustix::mount::OpenTreeFlags;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read};
+use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -26,6 +29,8 @@ pub(super) type Work = fn(&mut [Copier], &Area) -> Result<(), FilesError>;
 pub(super) struct Copier {
     pub(super) name: String,
     live: PathBuf,
+    /// The mount through which `live` leads, if that is not the host's.
+    _mount: Option<OwnedFd>,
     method: Method,
     /// The directory that the last pass has read.
     pub(super) copied: Option<File>,
@@ -46,11 +51,33 @@ impl Read for Watched<'_> {
     }
 }
 
+/// A served volume has a read-only mount of its own, but the test for reflinks writes, and before Linux 5.18 they stay within
+/// one mount. So this gives these paths through a detached mount of the data root, if they lead to the same directories there.
+fn below_cover(area: &Area, name: &str, paths: [PathBuf; 2]) -> (Option<OwnedFd>, [PathBuf; 2]) {
+    let find = || {
+        area.engine.0.volumes.server_of(name)?;
+        let volumes = area.engine.0.paths.volumes();
+        let root = volumes.parent()?;
+        let clone = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        let mount = rustix::mount::open_tree(rustix::fs::CWD, root, clone).ok()?;
+        let identity = |path: &Path| Some(mirror::identity(&path.metadata().ok()?));
+        let through = |path: &Path| {
+            let below = path.strip_prefix(root).ok()?.as_os_str().as_bytes();
+            let other = rooted::proc_path(&mount, below);
+            (identity(&other)? == identity(path)?).then_some(other)
+        };
+        let others = [through(&paths[0])?, through(&paths[1])?];
+        Some((Some(mount), others))
+    };
+    find().unwrap_or((None, paths))
+}
+
 impl Copier {
     pub(super) fn new(area: &Area, name: &str) -> Result<Copier, FilesError> {
         let live = area.engine.volume(name)?.volume.mountpoint;
+        let (mount, [live, directory]) = below_cover(area, name, [live, area.directory.clone()]);
         let make = |part| {
-            let path = area.directory.join(name).join(part);
+            let path = directory.join(name).join(part);
             disk::create_private_dir(&path).and_then(|()| File::open(path))
         };
         let (root, inodes) = (make(CONTENT)?, make(INODES)?);
@@ -67,6 +94,7 @@ impl Copier {
         Ok(Copier {
             name,
             live,
+            _mount: mount,
             method,
             copied: None,
         })

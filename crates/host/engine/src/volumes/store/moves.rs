@@ -251,6 +251,7 @@ impl Store {
         volume.labels.insert(RETIRED_LABEL.into(), name.into());
         // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
         rewrite_record(&old, &volume, COPY)?;
+        let _uncovered = self.uncover(name)?;
         rename(&old, &new)?;
         index.entries.remove(name);
         let entry = Arc::new(Entry::new(volume.clone()));

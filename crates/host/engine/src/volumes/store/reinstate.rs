@@ -101,6 +101,7 @@ impl Engine {
         }
         // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
         rewrite_record(&old, &volume, COPY)?;
+        let _uncovered = store.uncover(copy)?;
         rename(&old, &new)?;
         index.entries.remove(copy);
         let entry = Arc::new(Entry::new(volume.clone()));

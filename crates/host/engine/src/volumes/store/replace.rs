@@ -65,7 +65,7 @@ impl Store {
             return Ok(false);
         }
         let directory = self.paths.volumes().join(name);
-        if rooted::is_mount_point(&content)?
+        if self.has_foreign_mount(name)?
             || rooted::is_mount_point(&directory)?
             || content.is_symlink()
         {
@@ -139,7 +139,9 @@ impl Store {
             } else {
                 RenameFlags::NOREPLACE
             };
+            let uncovered = self.uncover(name)?;
             renameat_with(CWD, staged.join("_data"), CWD, &volume.mountpoint, flags)?;
+            drop(uncovered);
             disk::sync_parent(&volume.mountpoint)?;
             // After the content, so that a crash never leaves the mark on other files.
             mark(&directory)?;

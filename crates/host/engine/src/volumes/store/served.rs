@@ -5,7 +5,12 @@
 //! <exec root>/volumes/<name>/<inode>/   the server of the content with that inode
 //! ```
 //! Either all users of a volume have its server or none has, because the two would share neither caches nor locks. A server
-//! belongs to one name and one content, so it gets no order once the volume is retired or replaced.
+//! belongs to one name and one content, so it gets no order once the volume is retired or replaced. While it has one,
+//! `_data` is read-only ([`Server::cover`]).
+
+mod health;
+
+pub use health::DiskWatches;
 
 use super::{Entry, Store, io_error, lock};
 use crate::VolumeError;
@@ -19,9 +24,9 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
-use volume_fs::Server;
+use std::sync::{Mutex, MutexGuard};
 use volume_fs::outbox::{List, Order, Replication};
+use volume_fs::{Server, Status};
 
 pub(crate) const SERVED: &str = "served";
 const STARTED_WITHOUT: &str = "its containers were started without sync: stop all of them at once, for example by scaling their services to 0";
@@ -30,9 +35,14 @@ const REMAPPED: &str = "sync does not work with userns-remap: remove one of the 
 /// The servers of this host.
 pub(crate) struct Servers {
     directory: PathBuf,
-    /// Held while a server starts, ends or gets its marker, after its volume's `busy`. It has why a volume has no server.
-    obstacles: Mutex<BTreeMap<String, String>>,
+    /// Held while a server starts, ends, or gets its marker or cover, after its volume's `busy` and the index. It has why a
+    /// volume has no server.
+    obstacles: Mutex<Obstacles>,
+    /// What each has last said.
+    statuses: Mutex<BTreeMap<String, Status>>,
 }
+
+type Obstacles = BTreeMap<String, String>;
 
 impl Servers {
     pub(crate) fn new(exec_root: &Path) -> Servers {
@@ -51,6 +61,7 @@ impl Servers {
         Servers {
             directory,
             obstacles: Mutex::default(),
+            statuses: Mutex::default(),
         }
     }
 }
@@ -89,6 +100,37 @@ fn order_of(
 impl Store {
     fn marker(&self, name: &str) -> PathBuf {
         self.paths.volumes().join(name).join(SERVED)
+    }
+
+    fn data_of(&self, name: &str) -> PathBuf {
+        self.paths.volumes().join(name).join("_data")
+    }
+
+    /// Makes a volume's directory read-only, if it has a server.
+    fn cover(&self, name: &str) -> io::Result<()> {
+        let _turn = lock(&self.servers.obstacles);
+        self.server_of(name)
+            .map_or(Ok(()), |it| it.cover(&self.data_of(name)))
+    }
+
+    /// Lets the caller rename a volume's directory or `_data`, until the result is dropped.
+    pub(super) fn uncover(&self, name: &str) -> io::Result<Option<MutexGuard<'_, Obstacles>>> {
+        let Some(server) = self.server_of(name) else {
+            return Ok(None);
+        };
+        let turn = lock(&self.servers.obstacles);
+        server.uncover(&self.data_of(name)).map(|()| Some(turn))
+    }
+
+    /// Whether anything but a cover is mounted on a volume's `_data`.
+    pub(super) fn has_foreign_mount(&self, name: &str) -> io::Result<bool> {
+        let data = self.data_of(name);
+        match self.server_of(name) {
+            Some(server) if server.covers(&data)? => {
+                Ok(data.metadata()?.dev() != self.directory(name)?.metadata()?.dev())
+            }
+            _ => rooted::is_mount_point(&data),
+        }
     }
 
     /// The server that a volume has or would have.
@@ -144,7 +186,7 @@ impl Store {
                         "the volume's server has ended, and its containers are being stopped: try again",
                     ));
                 }
-                _ => server.stop()?,
+                _ => server.uncover(&direct).and_then(|()| server.stop())?,
             }
         }
         if !is_needed {
@@ -153,7 +195,7 @@ impl Store {
         disk::create_private_dir(&self.servers.directory.join(name))?;
         server.start(Path::new("/proc/self/exe"), &direct)?;
         self.note_change();
-        Ok(server.mountpoint())
+        server.cover(&direct).map(|()| server.mountpoint())
     }
 
     /// The same for a container's mount.
@@ -252,6 +294,8 @@ impl Engine {
                 served.extend(engine.order_server(name, order));
             }
             *lock(&store.servers.obstacles) = obstacles;
+            lock(&store.servers.statuses)
+                .retain(|name, _| served.iter().any(|it| it.volume == *name));
             served
         };
         Box::pin(async move {
@@ -264,6 +308,8 @@ impl Engine {
     fn provide_server(&self, name: &str, is_sync: Option<bool>) -> io::Result<()> {
         let store = &self.0.volumes;
         store.end_former(name)?;
+        // An earlier version may have started its server.
+        store.cover(name)?;
         let entry = lock(&store.index).entries.get(name).cloned();
         let Some((entry, is_sync)) = entry.zip(is_sync) else {
             return Ok(());
@@ -302,7 +348,9 @@ impl Engine {
         if matches!(status, Ok(None)) {
             self.kill_users(&volume, &users);
         }
-        let request = status.ok().flatten().and_then(|it| it.request).map(
+        let status = status.ok().flatten();
+        lock(&store.servers.statuses).extend(status.clone().map(|it| (volume.clone(), it)));
+        let request = status.and_then(|it| it.request).map(
             |List {
                  term,
                  version,
@@ -358,9 +406,15 @@ impl Engine {
             .try_for_each(|it| store.set_marker(&it.volume.name, false))?;
         let mut served = lock(&store.index).entries.clone();
         served.retain(|name, _| store.server_of(name).is_some());
+        let turn = lock(&store.servers.obstacles);
+        for name in served.keys() {
+            store.server_for(name)?.uncover(&store.data_of(name))?;
+        }
         entries(&store.servers.directory)
             .flat_map(|it| entries(&it.path()))
             .try_for_each(|it| Server(it.path()).stop())?;
+        drop(turn);
+        lock(&store.servers.statuses).clear();
         for (name, entry) in served {
             let users = lock(&entry.mounted_for).clone();
             self.kill_users(&name, &users);

@@ -1,0 +1,53 @@
+//! Writers that a volume's server keeps waiting, as it does with `alone=wait` and no standby.
+//!
+//! The kernel cannot freeze such a writer, nor those that wait for its locks. But none returns from the kernel while the
+//! freeze is requested, and each change passes a server. So the volumes are still for as long as no server counts a change.
+
+use crate::contents::FilesError;
+use crate::engine::Engine;
+use std::time::Duration;
+use volume_fs::{Server, Status};
+
+/// The interval between questions to the servers. Other writers have frozen before the first.
+const ASK_SERVERS: Duration = Duration::from_millis(100);
+
+/// The servers of all volumes of a snapshot, or none if its writers are frozen.
+#[derive(Default)]
+pub(super) struct Held(Vec<Server>);
+
+impl Held {
+    /// Returns once a server holds writers, if each volume has a server that counts its changes.
+    pub(super) async fn wait(engine: &Engine, volumes: &[String]) -> Held {
+        tokio::time::sleep(ASK_SERVERS).await;
+        let servers = volumes.iter().map(|it| engine.0.volumes.server_of(it));
+        let Some(held) = Option::from_iter(servers).map(Held) else {
+            return std::future::pending().await;
+        };
+        loop {
+            let all = held.statuses().await.unwrap_or_default();
+            if all.iter().all(|it| it.changes.is_some()) && all.iter().any(|it| it.holds_writers) {
+                return held;
+            }
+            tokio::time::sleep(ASK_SERVERS).await;
+        }
+    }
+
+    /// The changes that each server has made.
+    pub(super) async fn changes(&self) -> Result<Vec<Option<u64>>, FilesError> {
+        Ok(Vec::from_iter(
+            self.statuses().await?.iter().map(|it| it.changes),
+        ))
+    }
+
+    async fn statuses(&self) -> Result<Vec<Status>, FilesError> {
+        if self.0.is_empty() {
+            return Ok(Vec::new());
+        }
+        let servers = self.0.clone();
+        let ask = |server: &Server| {
+            let ended = || FilesError::Conflict("a volume's server has ended: try again".into());
+            server.exchange(None)?.ok_or_else(ended)
+        };
+        isolation::blocking::<_, FilesError>(move || servers.iter().map(ask).collect()).await
+    }
+}

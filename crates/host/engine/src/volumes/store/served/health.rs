@@ -1,0 +1,78 @@
+//! Whether the commits of served volumes complete, and what they wait for.
+
+use super::lock;
+use crate::engine::Engine;
+use metrics::{Labels, Page};
+use model::doctor::Problem;
+use std::collections::{BTreeMap, BTreeSet};
+use volume_fs::DiskWatch;
+
+/// Finds the served volumes whose disks hang.
+#[derive(Default)]
+pub struct DiskWatches(BTreeMap<String, DiskWatch>);
+
+impl DiskWatches {
+    /// The time between two looks.
+    pub const PERIOD: std::time::Duration = DiskWatch::PERIOD;
+
+    /// Returns those of these volumes whose disks hang. This blocks, but only the first look at a server needs its disk.
+    pub fn look(&mut self, engine: &Engine, volumes: &[String]) -> BTreeSet<String> {
+        let (store, mut old) = (&engine.0.volumes, std::mem::take(&mut self.0));
+        let mut hanging = BTreeSet::new();
+        for name in volumes {
+            let begin = || DiskWatch::of(&store.server_of(name)?, &store.data_of(name)).ok();
+            if let Some(mut watch) = old.remove(name).or_else(begin)
+                && let Some(hangs) = watch.look()
+            {
+                hanging.extend(hangs.then(|| name.clone()));
+                self.0.insert(name.clone(), watch);
+            }
+        }
+        hanging
+    }
+}
+
+impl Engine {
+    /// A warning for each volume with a slow standby.
+    pub fn server_problems(&self) -> Vec<Problem> {
+        let statuses = lock(&self.0.volumes.servers.statuses);
+        let slow = statuses.iter().filter(|(_, it)| it.has_slow_standby);
+        Vec::from_iter(slow.map(|(name, _)| {
+            Problem::warning(
+                "volumes",
+                format!(
+                    "a standby of volume {name} is far slower than this host's disk, so commits go on without it, or with alone=wait are as slow"
+                ),
+                "check that standby's disk and the network to it, and this ends once it has kept up for some minutes",
+            )
+        }))
+    }
+
+    pub(crate) fn write_server_metrics(&self, page: &mut Page) {
+        let all =
+            Vec::from_iter(lock(&self.0.volumes.servers.statuses).iter().filter_map(
+                |(name, it)| Some((Labels::of([("volume", name.as_str())]), it.waits?)),
+            ));
+        if all.is_empty() {
+            return;
+        }
+        let help = "The syncs of a volume with synchronous standbys";
+        let mut family = page.counters("starling_volume_commits_total", help);
+        for (labels, waits) in &all {
+            family.add(labels, waits.commits);
+        }
+        let help = "Those of them that were sent to its standbys";
+        let mut family = page.counters("starling_volume_commit_round_trips_total", help);
+        for (labels, waits) in &all {
+            family.add(labels, waits.round_trips);
+        }
+        let help =
+            "The time that its writers have waited for this host's disk, and then for standbys";
+        let mut family = page.counters("starling_volume_commit_wait_seconds_total", help);
+        for (labels, waits) in &all {
+            for (cause, time) in [("disk", waits.disk), ("standby", waits.standby)] {
+                family.add_with(labels, Some(("cause", cause)), time.as_secs_f64());
+            }
+        }
+    }
+}
