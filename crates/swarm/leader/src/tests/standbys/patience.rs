@@ -50,7 +50,7 @@ fn the_options_of_failovers_wait_for_the_upgrade() {
 }
 
 #[test]
-fn a_time_without_a_quorum_is_no_silence_of_the_primary() {
+fn a_time_without_a_quorum_does_not_count_as_silence() {
     let mut s = in_step("");
     s.edit = |_, _, _| false;
     s.pass(4);
