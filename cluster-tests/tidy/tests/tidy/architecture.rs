@@ -55,19 +55,23 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("rooted", &["platform"]),
     ("sandbox", &["disk", "notation", "rooted"]),
     ("registry", &["notation"]),
+    ("reserve", &[]),
     ("oci", &[]),
     ("dockerfile", &["notation", "oci"]),
     (
         "images",
-        &["disk", "metrics", "notation", "oci", "registry", "rooted"],
+        &[
+            "disk", "metrics", "notation", "oci", "registry", "reserve", "rooted",
+        ],
     ),
     ("network", &["notation", "disk", "metrics", "model"]),
-    ("volume-fs", &["disk", "rooted", "sandbox"]),
+    ("volume-fs", &["disk", "reserve", "rooted", "sandbox"]),
     (
         "engine",
         &[
             "volume-fs",
             "disk",
+            "reserve",
             "metrics",
             "notation",
             "model",
@@ -85,6 +89,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "builder",
         &[
             "disk",
+            "reserve",
             "notation",
             "rooted",
             "dockerfile",
@@ -223,6 +228,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "node",
         &[
             "problems",
+            "reserve",
             "metrics",
             "disk",
             "notation",

@@ -4,6 +4,7 @@ use metrics::Page;
 use model::doctor::Problem;
 use nix::errno::Errno;
 use notation::units::binary_size;
+use reserve::Reserve;
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -12,12 +13,6 @@ use tokio::sync::watch;
 
 /// The interval between measurements in a swarm. The kernel has no event for free space.
 const PERIOD: Duration = Duration::from_secs(2);
-/// A disk is nearly full with less than this part free, 2%. It is low, because tasks that exit there stay down.
-const RESERVE_DIVISOR: u64 = 50;
-/// The free bytes that suffice on a disk of any size: a usual image, and the daemon's own files.
-const ENOUGH_BYTES: u64 = 1 << 30;
-/// The free inodes that suffice on a disk of any size: the files of a usual image.
-const ENOUGH_INODES: u64 = 20_000;
 /// A nearly full disk must regain this multiple of the reserve, so that one pull or log rotation changes nothing.
 const RECOVERY_FACTOR: u64 = 2;
 
@@ -43,8 +38,8 @@ struct Supply {
 
 impl Supply {
     /// How much is missing of the reserve, or of what ends a shortage.
-    fn shortfall(self, enough: u64, is_short: bool) -> u64 {
-        let reserve = enough.min(self.total / RESERVE_DIVISOR);
+    fn shortfall(self, of: fn(Reserve, u64) -> u64, is_short: bool) -> u64 {
+        let reserve = of(Reserve::NewTasks, self.total);
         let factor = if is_short { RECOVERY_FACTOR } else { 1 };
         (reserve * factor).saturating_sub(self.free)
     }
@@ -146,8 +141,8 @@ impl DiskSpace {
         let root = self.root.display();
         let mut is_short = false;
         self.is_nearly_full.send_if_modified(|was| {
-            is_short = bytes.shortfall(ENOUGH_BYTES, *was) > 0
-                || inodes.shortfall(ENOUGH_INODES, *was) > 0;
+            is_short = bytes.shortfall(Reserve::bytes, *was) > 0
+                || inodes.shortfall(Reserve::inodes, *was) > 0;
             match (std::mem::replace(was, is_short), is_short) {
                 (false, true) => tracing::warn!(%root, "the disk is nearly full"),
                 (true, false) => tracing::info!(%root, "the disk has space again"),
@@ -159,9 +154,9 @@ impl DiskSpace {
             return None;
         }
         let size = |bytes: u64| binary_size(i64::try_from(bytes).unwrap_or(i64::MAX));
-        let (left, missing) = match bytes.shortfall(ENOUGH_BYTES, true) {
+        let (left, missing) = match bytes.shortfall(Reserve::bytes, true) {
             0 => {
-                let missing = inodes.shortfall(ENOUGH_INODES, true);
+                let missing = inodes.shortfall(Reserve::inodes, true);
                 (
                     format!("{} inodes", inodes.free),
                     format!("{missing} inodes"),

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use engine::{Engine, ResourceConfig, Tuning, UlimitConfig};
 use futures_util::future::BoxFuture;
 use notation::units::{binary_size, format_duration};
+use reserve::Reserve;
 
 use super::NETWORK;
 use crate::slots::kilobytes_in;
@@ -21,12 +22,6 @@ const CPU_SHARES: u64 = 128;
 const OOM_SCORE: i32 = 1000;
 /// The bytes of memory that the daemon may gain during a build: the listing of about a million files.
 const MAX_DAEMON_GROWTH: u64 = 512 << 20;
-/// A build leaves this part of the disk free, 5%, so that the node does not count as nearly full.
-const RESERVE_DIVISOR: u64 = 20;
-/// The free bytes that suffice for that on a disk of any size.
-const ENOUGH_BYTES: u64 = 2 << 30;
-/// The free inodes that suffice for that.
-const ENOUGH_INODES: u64 = 40_000;
 
 /// The daemon's `builder.deployers` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +65,7 @@ struct Sample {
 impl DeployerLimits {
     fn check(&self, first: Sample, now: Sample) -> Result<()> {
         let disk = self.disk.of(now.disk);
-        let why = if now.lacks_inodes || now.free < ENOUGH_BYTES.min(now.disk / RESERVE_DIVISOR) {
+        let why = if now.lacks_inodes || now.free < Reserve::Builds.bytes(now.disk) {
             "the manager's disk is nearly full: ask an admin to run 'starling image prune' and 'starling builder prune'".into()
         } else if first.free.saturating_sub(now.free) > disk {
             let limit = binary_size(signed(disk));
@@ -175,7 +170,7 @@ impl Limiter {
             at: Instant::now(),
             disk: disk.f_blocks * disk.f_frsize,
             free: disk.f_bavail * disk.f_frsize,
-            lacks_inodes: disk.f_favail < ENOUGH_INODES.min(disk.f_files / RESERVE_DIVISOR),
+            lacks_inodes: disk.f_favail < Reserve::Builds.inodes(disk.f_files),
             daemon_memory: memory
                 .ok_or_else(|| Error::failed("cannot measure the daemon's memory"))?
                 << 10,
@@ -192,27 +187,27 @@ mod tests {
         let first = Sample {
             at: Instant::now(),
             disk: 100 << 30,
-            free: 20 << 30,
+            free: 30 << 30,
             lacks_inodes: false,
             daemon_memory: 1 << 30,
         };
         let check = |now| DeployerLimits::default().check(first, now);
         check(Sample {
-            free: 10 << 30,
+            free: 20 << 30,
             ..first
         })
         .unwrap();
         for (now, why) in [
             (
                 Sample {
-                    free: 9 << 30,
+                    free: 19 << 30,
                     ..first
                 },
                 "10GiB fuller",
             ),
             (
                 Sample {
-                    free: 1 << 30,
+                    free: Reserve::Copies.bytes(first.disk),
                     ..first
                 },
                 "nearly full",

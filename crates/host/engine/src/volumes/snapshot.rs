@@ -17,7 +17,6 @@ mod restore_test;
 mod stopping;
 mod writers;
 
-pub(super) use area::Space;
 pub(super) use kept::{KeptSnapshot, Version};
 pub(crate) use pauses::Pauses;
 pub use restore_test::RestoreTest;

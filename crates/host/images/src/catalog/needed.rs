@@ -11,9 +11,6 @@ use crate::record::ImageId;
 
 /// The file with the pinned IDs, one per line. After a restart, the leader may be out of reach for a long time.
 const PINNED_FILE: &str = "pinned";
-/// The part of the disk that optional images leave to the Raft log and to containers: a fifth, but at most 5 GiB.
-const RESERVE_DIVISOR: u64 = 5;
-const LARGEST_RESERVE: u64 = 5 << 30;
 
 pub(super) fn read_pinned(dir: &Path) -> Option<BTreeSet<ImageId>> {
     let path = dir.join(PINNED_FILE);
@@ -64,7 +61,7 @@ impl Images {
     pub fn spare_room(&self) -> io::Result<u64> {
         let disk = rustix::fs::statvfs(self.inner.store.root())?;
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        let reserve = LARGEST_RESERVE.min(bytes(disk.f_blocks) / RESERVE_DIVISOR);
+        let reserve = reserve::Reserve::SpareImages.bytes(bytes(disk.f_blocks));
         Ok(bytes(disk.f_bavail).saturating_sub(reserve))
     }
 }

@@ -26,10 +26,6 @@ use crate::record::ImageId;
 use crate::store::{MAX_DOCUMENT, Store};
 use crate::tee::{Tee, TeeError};
 
-/// The bytes that a transfer leaves free, because Raft's log and containers may share the file system.
-const RESERVE: u64 = 512 << 20;
-/// On a small file system, the reserve is its size divided by this.
-const RESERVE_DIVISOR: u64 = 20;
 /// A blob may exceed its tar by a tenth and this many bytes. Compression adds far less, even with an index.
 const BLOB_OVERHEAD: u64 = 1 << 20;
 
@@ -264,7 +260,7 @@ fn unpack(
     let room = room.map_err(|error| StoreError::at("measure", store.root())(error.into()))?;
     let needed = size.blob.saturating_add(size.tar);
     let bytes = |blocks: u64| blocks.saturating_mul(room.f_frsize);
-    let reserve = RESERVE.min(bytes(room.f_blocks) / RESERVE_DIVISOR);
+    let reserve = reserve::Reserve::Images.bytes(bytes(room.f_blocks));
     let free = bytes(room.f_bavail).saturating_sub(reserve);
     if needed > free {
         return Err(ReceiveError::NoRoom { needed, free });

@@ -4,6 +4,7 @@ use crate::contents::FilesError;
 use crate::engine::Engine;
 use futures_util::future::BoxFuture;
 use notation::units::binary_size;
+use reserve::{Reserve, Space};
 use std::fs::File;
 use std::io;
 use std::ops::Deref;
@@ -13,12 +14,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Snapshots leave this part of a disk free, 5%. That is more than the part below which a node gets no tasks.
-const RESERVE_DIVISOR: u64 = 20;
-/// The reserve of a large disk in bytes: what a fast writer fills during [`READER_PATIENCE`].
-const MAX_RESERVE: u64 = 4 << 30;
-/// The same in inodes.
-const MAX_INODE_RESERVE: u64 = 50_000;
 /// The interval between measurements. The kernel has no event for free space.
 const PERIOD: Duration = Duration::from_millis(100);
 /// The time for a reader to stop and drop an aborted snapshot, after which its files are deleted anyway.
@@ -38,25 +33,6 @@ pub(super) struct Area {
 
 /// Aborts the snapshot when dropped, which ends the threads that work on it.
 pub(super) struct Owner(Arc<Area>);
-
-/// The state of a disk, without what is reserved for root.
-pub(crate) struct Space {
-    pub(crate) free: u64,
-    pub(crate) reserve: u64,
-    pub(crate) lacks_inodes: bool,
-}
-
-impl Space {
-    pub(crate) fn of(disk: &File) -> io::Result<Space> {
-        let disk = rustix::fs::fstatvfs(disk)?;
-        let total = disk.f_blocks.saturating_mul(disk.f_frsize);
-        Ok(Space {
-            free: disk.f_bavail.saturating_mul(disk.f_frsize),
-            reserve: MAX_RESERVE.min(total / RESERVE_DIVISOR),
-            lacks_inodes: disk.f_favail < MAX_INODE_RESERVE.min(disk.f_files / RESERVE_DIVISOR),
-        })
-    }
-}
 
 pub(super) fn size(bytes: u64) -> String {
     binary_size(i64::try_from(bytes).unwrap_or(i64::MAX))
@@ -82,7 +58,7 @@ impl Area {
 
     /// Aborts the snapshot if the disk's reserve is in use, and fails once it is aborted.
     pub(super) fn check_space(&self) -> Result<(), FilesError> {
-        let why = match Space::of(&self.disk) {
+        let why = match Reserve::Snapshots.on(&self.disk) {
             Err(error) => format!("the free space is unknown: {error}"),
             Ok(space) if space.lacks_inodes => {
                 "the disk has few inodes left: delete files, or enlarge it".into()

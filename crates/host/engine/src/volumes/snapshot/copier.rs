@@ -1,6 +1,6 @@
 //! The passes of a snapshot over its volumes. Everything here blocks.
 
-use super::area::{Area, Space, size};
+use super::area::{Area, size};
 use crate::contents::FilesError;
 use crate::volumes::mirror::{
     self, BUFFER, BlockHash, Cloner, INODES, Receiver, Sender, Transfer, Written,
@@ -175,7 +175,7 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
             &mut copied
         }) += bytes;
     }
-    let space = Space::of(&area.disk)?;
+    let space = reserve::Reserve::Snapshots.on(&area.disk)?;
     // Reflinks take space only as the volume is written. Without room for that, they would soon be aborted.
     let needed = copied + space.reserve.min(shared);
     if needed + space.reserve <= space.free {

@@ -3,7 +3,7 @@
 //! The copies lie where snapshots do, and the container is a [step](crate::step). So neither appears in a list, they
 //! cannot fill the disk, and the next daemon deletes both.
 
-use super::area::{Area, Owner, Space, size};
+use super::area::{Area, Owner, size};
 use super::before::{Label, SHOWN_BYTES, SIGN_PERIOD, TIME_LIMIT, failure, may_run_in};
 use crate::config::{ContainerConfig, MountKind};
 use crate::contents::{FilesError, unpack};
@@ -134,7 +134,7 @@ impl Engine {
             }
             let bytes = bytes.min(occupied);
             let area = Area::create(engine, work)?;
-            let space = Space::of(&area.disk)?;
+            let space = reserve::Reserve::Snapshots.on(&area.disk)?;
             if bytes.saturating_add(space.reserve) > space.free {
                 return Err(FilesError::Conflict(format!(
                     "the disk has too little space for a restored copy of {}: free some, or remove {VERIFY_LABEL}",

@@ -11,15 +11,12 @@ use super::wire::{Kind, Request};
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, PAGE, PAGES};
 use crate::volumes::mirror::listing::Listed;
 use crate::volumes::mirror::{Frame, Hash, check_fits, fast_hash, invalid, measure, set_nocow};
-use crate::volumes::snapshot::Space;
+use reserve::Reserve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-
-/// A round leaves this many of a snapshot's reserves free, so that this host can still take snapshots of its own volumes.
-const RESERVES: u64 = 2;
 
 /// What has arrived of a round. It saves the next attempt from reading that again.
 pub(super) struct Progress {
@@ -63,10 +60,10 @@ impl Progress {
 
 /// The bytes that must be freed before this many can be written. A move may take all that is free.
 fn shortage(kind: Kind, disk: &File, bytes: u64) -> io::Result<u64> {
-    let space = Space::of(disk)?;
+    let space = Reserve::Copies.on(disk)?;
     let reserve = match kind {
         Kind::Snapshot if space.lacks_inodes => return Err(ErrorKind::StorageFull.into()),
-        Kind::Snapshot => RESERVES * space.reserve,
+        Kind::Snapshot => space.reserve,
         Kind::Live | Kind::Last => 0,
     };
     Ok(bytes.saturating_add(reserve).saturating_sub(space.free))
@@ -83,7 +80,7 @@ pub(super) fn check_room(kind: Kind, disk: &File, bytes: u64) -> io::Result<()> 
 pub(super) fn check_growth(kind: Kind, staged: &File, bytes: u64) -> io::Result<()> {
     let bytes = bytes.saturating_sub(measure(staged)?);
     if kind != Kind::Snapshot {
-        return check_fits(bytes, Space::of(staged)?.free);
+        return check_fits(bytes, Reserve::Copies.on(staged)?.free);
     }
     check_room(kind, staged, 0)?;
     match shortage(kind, staged, bytes)? {

@@ -117,8 +117,8 @@ fn a_round_gives_way_before_the_disk_is_full() {
         standby.describe(),
         File::create(target.directory().join("other")).unwrap(),
     );
-    let space = || crate::volumes::snapshot::Space::of(&other).unwrap();
-    let floor = 2 * space().reserve;
+    let space = || reserve::Reserve::Copies.on(&other).unwrap();
+    let floor = space().reserve;
     let step = || {
         assert!(space().free + CHUNK / 4 > floor);
         Ok(())
