@@ -1,5 +1,6 @@
 //! Synchronous standbys, under the writers of `scripts/lib/commits.py`.
 
+mod damage;
 mod faults;
 mod upgrade;
 

@@ -118,4 +118,5 @@ pub use volumes::{
 };
 pub use volumes::{
     IncomingCopy, IncomingVolume, MoveSource, PreparedSnapshot, RestoreTest, Snapshot, Transfer,
+    Urgency,
 };

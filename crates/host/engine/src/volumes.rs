@@ -30,7 +30,7 @@ pub(crate) use snapshot::Pauses;
 pub use snapshot::{PreparedSnapshot, RestoreTest, Snapshot};
 pub use standby::{
     IncomingCopy, MoveSource, ReadBack, ReadBackStep, RoundOptions, StandbyCopy, StandbySnapshot,
-    StandbySource,
+    StandbySource, Urgency,
 };
 pub use store::DiskWatches;
 pub(crate) use store::{Servers, Store};

@@ -2,29 +2,34 @@
 //!
 //! The standby gets every change from the start. Between them it gets all names, and then the hashes of all content. Each
 //! is read under the lock of the changes, so it is right at its place in the stream, and one pass suffices. A change of a
-//! file or a directory that has not had its turn gives it its turn.
+//! file or a name that has not had its turn gives it its turn. So writers wait for one entry, never for a whole directory.
+
+#[cfg(test)]
+mod tests;
 
 use crate::outbox::Queue;
-use crate::tree::{Handle, Tree};
+use crate::tree::{Handle, Metadata, Tree};
 use crate::volume::{Files, Volume};
 use crate::wire::{self, BLOCK, CHUNK, Change, Id, Name, NewFile, ROOT, Range, Record, UNPLACED};
 use isolation::lock;
-use rustix::fs::{AtFlags, SeekFrom};
+use rustix::fs::AtFlags;
 use rustix::io::{Errno, Result};
 use serde_bytes::Bytes;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between looks at a session that may have overflowed.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Which names one standby has got.
 pub(crate) struct Listing {
     pub(crate) session: u64,
     known: BTreeSet<Id>,
-    /// The known directories whose entries it lacks.
-    unlisted: BTreeSet<Id>,
+    /// The known directories of which it may lack entries, with the names that have had their turn.
+    unlisted: BTreeMap<Id, BTreeSet<Box<[u8]>>>,
+    /// What the files that were introduced occupy.
+    bytes: u64,
 }
 
 impl Listing {
@@ -34,7 +39,8 @@ impl Listing {
         Ok(Listing {
             session,
             known: [ROOT].into(),
-            unlisted: [ROOT].into(),
+            unlisted: [(ROOT, BTreeSet::new())].into(),
+            bytes: 0,
         })
     }
 
@@ -65,65 +71,83 @@ impl Listing {
         }));
         if handle.kind.is_file() {
             send(Change::Resize(stat.st_size.cast_unsigned()));
+            self.bytes += handle.occupied()?;
         } else if handle.kind.is_dir() {
-            self.unlisted.insert(id);
+            self.unlisted.insert(id, BTreeSet::new());
             // New files inherit from it.
             describe(volume, self.session, id, &handle)?;
         }
         Ok(())
     }
 
-    /// Sends the entries of a directory, unless the standby has them.
-    pub(crate) fn list(&mut self, volume: &Volume, tree: &mut Tree, directory: Id) -> Result<()> {
-        self.introduce(volume, tree, directory)?;
-        if !self.unlisted.remove(&directory) || tree.is_deleted(directory) {
+    /// Sends an entry of a directory, unless the standby has it or it does not exist.
+    pub(crate) fn place(&mut self, volume: &Volume, tree: &mut Tree, to: Name<'_>) -> Result<()> {
+        self.introduce(volume, tree, to.0)?;
+        let placed = self.unlisted.get_mut(&to.0);
+        if !placed.is_some_and(|it| it.insert(to.1[..].into())) || tree.is_deleted(to.0) {
             return Ok(());
         }
-        tree.open(directory)?.list(0, |entry| {
-            let to = Name(directory, Bytes::new(entry.file_name().to_bytes()));
-            if matches!(&**to.1, b"." | b"..") {
-                return Ok(true);
-            }
-            let id = tree.find(to)?;
-            self.introduce(volume, tree, id)?;
-            let name = id.to_string();
-            let from = Name(UNPLACED, Bytes::new(name.as_bytes()));
-            let change = match tree.open(id)?.kind.is_dir() {
-                true => Change::Rename {
-                    from,
-                    to,
-                    other: None,
-                    exchanges: false,
-                },
-                // It may lose this name before the next is found.
-                false => Change::Link(to),
-            };
-            volume.send(Some(self.session), &Record::Change(id, change));
-            Ok(true)
-        })
+        let id = match tree.find(to) {
+            Err(Errno::NOENT | Errno::NAMETOOLONG) => return Ok(()),
+            found => found?,
+        };
+        self.introduce(volume, tree, id)?;
+        let name = id.to_string();
+        let change = match tree.open(id)?.kind.is_dir() {
+            true => Change::Rename {
+                from: Name(UNPLACED, Bytes::new(name.as_bytes())),
+                to,
+                other: None,
+                exchanges: false,
+            },
+            // It may lose this name before the next is found.
+            false => Change::Link(to),
+        };
+        volume.send(Some(self.session), &Record::Change(id, change));
+        Ok(())
     }
 }
 
-/// Sends a file's metadata. A new owner would remove the setuid bit and the capabilities, so that comes first.
+/// Sends a file's metadata.
 fn describe(volume: &Volume, session: u64, id: Id, handle: &Handle) -> Result<()> {
-    let send = |change: Change<'_>| volume.send(Some(session), &Record::Change(id, change));
-    let stat = rustix::fs::fstat(&handle.file)?;
-    send(Change::Owner(Some(stat.st_uid), Some(stat.st_gid)));
-    for name in handle.attribute_names()? {
-        let value = handle.attribute(&name)?;
-        send(Change::Attribute {
-            name: Bytes::new(&name),
-            value: Some(Bytes::new(&value)),
-        });
+    for change in Metadata::of(handle)?.changes() {
+        volume.send(Some(session), &Record::Change(id, change));
     }
-    if !handle.kind.is_symlink() {
-        send(Change::Mode(stat.st_mode));
-    }
-    send(Change::Times {
-        accessed: Some((stat.st_atime, stat.st_atime_nsec as u32)),
-        modified: Some((stat.st_mtime, stat.st_mtime_nsec as u32)),
-    });
     Ok(())
+}
+
+/// Works on a file while nothing changes, unless it is deleted.
+pub(crate) fn with<T>(
+    volume: &Volume,
+    id: Id,
+    work: impl FnOnce(&Arc<Handle>) -> Result<T>,
+) -> Result<Option<T>> {
+    let tree = &mut volume.edit().files.tree;
+    (!tree.is_deleted(id))
+        .then(|| work(&tree.open(id)?))
+        .transpose()
+}
+
+/// Visits the entries of a directory while the writers run, at least those that none of them changes.
+pub(crate) fn each_entry(
+    volume: &Volume,
+    id: Id,
+    directory: &Handle,
+    mut visit: impl FnMut(Name<'_>) -> Result<()>,
+) -> Result<()> {
+    let listed = directory.list(0, |entry| {
+        let name = entry.file_name();
+        if !matches!(name.to_bytes(), b"." | b"..") {
+            // Writers must not wait for the disk's read. The visit reports any error that lasts.
+            let _ = rustix::fs::statat(&directory.file, name, AtFlags::SYMLINK_NOFOLLOW);
+            visit(Name(id, Bytes::new(name.to_bytes())))?;
+        }
+        Ok(true)
+    });
+    match listed {
+        Err(Errno::NOENT) if volume.edit().files.tree.is_deleted(id) => Ok(()),
+        listed => listed,
+    }
 }
 
 struct CatchUp<'a> {
@@ -135,14 +159,14 @@ struct CatchUp<'a> {
 }
 
 /// Queues all that a session with a [`Listing`] lacks.
-pub(crate) fn run(volume: &Volume, session: u64) -> Result<()> {
+pub(crate) fn run(volume: &Volume, session: u64, takes_estimate: bool) -> Result<()> {
     let ran = CatchUp {
         volume,
         session,
         connection: 0,
         unanswered: VecDeque::new(),
     }
-    .run();
+    .run(takes_estimate);
     if ran.is_err() {
         volume.update(|outbox, _| outbox.end(session));
         volume
@@ -155,28 +179,21 @@ pub(crate) fn run(volume: &Volume, session: u64) -> Result<()> {
 }
 
 impl CatchUp<'_> {
-    fn run(&mut self) -> Result<()> {
+    fn run(&mut self, takes_estimate: bool) -> Result<()> {
         let (volume, session) = (self.volume, self.session);
-        let all = loop {
-            self.wait(Queue::has_room)?;
-            self.read_ahead()?;
-            let Files { tree, listings } = &mut *volume.edit().files;
-            let at = listings
-                .iter()
-                .position(|it| it.session == session)
-                .ok_or(Errno::CANCELED)?;
-            match listings[at].unlisted.first().copied() {
-                Some(directory) => listings[at].list(volume, tree, directory)?,
-                None => break listings.remove(at).known,
-            }
-        };
+        let Listing {
+            known: all, bytes, ..
+        } = self.send_names()?;
+        if takes_estimate {
+            volume.send(Some(session), &Record::Estimate(bytes));
+        }
         all.iter().try_for_each(|id| self.compare(*id))?;
         let last = self.unanswered.back().map_or(0, |it| it.0);
         self.wait(|queue| queue.has_passed(last))?;
         // Entries and content have changed the times.
         for id in all {
             self.wait(Queue::has_room)?;
-            self.with(id, |handle| describe(volume, session, id, handle))?;
+            with(volume, id, |handle| describe(volume, session, id, handle))?;
         }
         // The stream stands still during the last sync, so most is written before.
         let synced = volume.send(Some(session), &Record::SyncAll);
@@ -185,43 +202,41 @@ impl CatchUp<'_> {
         Ok(())
     }
 
-    /// Brings the next directory's files into the kernel's cache, because writers wait while it is listed.
-    fn read_ahead(&self) -> Result<()> {
-        let next = self
-            .volume
-            .edit()
-            .files
-            .listings
-            .iter()
-            .find(|it| it.session == self.session)
-            .and_then(|it| it.unlisted.first().copied());
-        if let Some(id) = next
-            && let Some(directory) = self.with(id, |it| Ok(Arc::clone(it)))?
-        {
-            // It may change meanwhile, and its listing reports any error that lasts.
-            let _ = directory.list(0, |entry| {
-                let _ = rustix::fs::statat(
-                    &directory.file,
-                    entry.file_name(),
-                    AtFlags::SYMLINK_NOFOLLOW,
-                );
-                Ok(true)
-            });
+    /// Returns the listing once it has ended.
+    fn send_names(&mut self) -> Result<Listing> {
+        let (volume, session) = (self.volume, self.session);
+        let position = |listings: &[Listing]| {
+            let found = listings.iter().position(|it| it.session == session);
+            found.ok_or(Errno::CANCELED)
+        };
+        loop {
+            let id = {
+                let listings = &mut volume.edit().files.listings;
+                let at = position(listings)?;
+                match listings[at].unlisted.keys().next().copied() {
+                    Some(id) => id,
+                    None => return Ok(listings.remove(at)),
+                }
+            };
+            if let Some(directory) = with(volume, id, |it| Ok(Arc::clone(it)))?
+                && directory.kind.is_dir()
+            {
+                each_entry(volume, id, &directory, |name| {
+                    self.wait(Queue::has_room)?;
+                    let Files { tree, listings } = &mut *volume.edit().files;
+                    let at = position(listings)?;
+                    listings[at].place(volume, tree, name)
+                })?;
+            }
+            let listings = &mut volume.edit().files.listings;
+            let at = position(listings)?;
+            listings[at].unlisted.remove(&id);
         }
-        Ok(())
-    }
-
-    /// Works on a file while nothing changes, unless it is deleted.
-    fn with<T>(&self, id: Id, work: impl FnOnce(&Arc<Handle>) -> Result<T>) -> Result<Option<T>> {
-        let tree = &mut self.volume.edit().files.tree;
-        (!tree.is_deleted(id))
-            .then(|| work(&tree.open(id)?))
-            .transpose()
     }
 
     /// Reads a range while nothing changes. The ID may have gone to another file, of which the standby has everything.
     fn read(&self, range: Range, send: impl FnOnce(&[u8]) -> u64) -> Result<Option<u64>> {
-        let sent = self.with(range.id, |handle| {
+        let sent = with(self.volume, range.id, |handle| {
             let data = handle
                 .kind
                 .is_file()
@@ -232,21 +247,14 @@ impl CatchUp<'_> {
     }
 
     fn compare(&mut self, id: Id) -> Result<()> {
-        let Some(handle) = self
-            .with(id, |it| Ok(Arc::clone(it)))?
-            .filter(|it| it.kind.is_file())
+        let Some(handle) =
+            with(self.volume, id, |it| Ok(Arc::clone(it)))?.filter(|it| it.kind.is_file())
         else {
             return Ok(());
         };
-        let size = rustix::fs::fstat(&handle.file)?.st_size.cast_unsigned();
-        let seek = |to| match rustix::fs::seek(&handle.file, to) {
-            Err(Errno::NXIO) => Ok(size),
-            found => found.map(|at| at.min(size)),
-        };
-        let mut end = 0;
-        while end < size {
-            let start = seek(SeekFrom::Data(end))?;
-            end = seek(SeekFrom::Hole(start))?;
+        let size = handle.size()?;
+        let (mut start, mut end) = handle.next_data(0, size)?;
+        while start < size {
             for offset in (start..end).step_by(CHUNK as usize) {
                 self.wait(Queue::has_room)?;
                 let range = Range {
@@ -267,6 +275,7 @@ impl CatchUp<'_> {
                 })?;
                 self.unanswered.extend(number.map(|number| (number, range)));
             }
+            (start, end) = handle.next_data(end, size)?;
         }
         Ok(())
     }

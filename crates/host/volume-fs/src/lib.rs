@@ -20,6 +20,7 @@
 #![forbid(unsafe_code)]
 
 mod catch_up;
+mod compare;
 mod control;
 mod cover;
 mod disk_watch;
@@ -37,4 +38,4 @@ mod wire;
 pub use control::{Server, Status, Waits};
 pub use disk_watch::DiskWatch;
 pub use process::{COMMAND, main, open_device};
-pub use replica::Replica;
+pub use replica::{Comparisons, DAMAGED, Replica, Urgency};

@@ -1,6 +1,7 @@
 //! The server's end of one connection of a standby.
 
 use crate::catch_up::{self, Listing};
+use crate::compare;
 use crate::outbox::{Outbox, Queue};
 use crate::volume::Volume;
 use crate::wire::{self, Answer, Hello, Record};
@@ -23,11 +24,11 @@ pub(crate) const BUFFER: usize = 256 << 10;
 /// The blocks that a standby may ask for at a time: several times those that are being compared.
 const MAX_NEEDED: usize = 4096;
 /// How long a flush waits for a standby that has no stream, or is silent.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const FLUSH_PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy)]
 struct Link<'a> {
-    volume: &'a Volume,
+    volume: &'a Arc<Volume>,
     socket: &'a UnixStream,
     session: u64,
     connection: u64,
@@ -40,7 +41,7 @@ pub(crate) fn serve(
     mut socket: &UnixStream,
     report: impl FnOnce(Errno) + Send + 'static,
 ) -> io::Result<()> {
-    let hello: Hello = wire::read(&mut socket, &mut Vec::new())?;
+    let (hello, takes_estimate) = wire::read_greeting::<Hello>(&mut socket)?;
     if hello.version != wire::VERSION {
         return Err(wire::invalid("it has another version"));
     }
@@ -48,15 +49,18 @@ pub(crate) fn serve(
         let session = outbox
             .session_of(standby)
             .filter(|it| Some(*it) == hello.session)?;
-        let queue = outbox.queue(session)?;
+        // The standby's disk may have been restored from a snapshot.
+        let queue = outbox
+            .queue(session)
+            .filter(|it| it.last_applied <= hello.applied)?;
         queue.resume(hello.applied, now);
         Some((session, queue.connection))
     });
     let (session, connection) = match resumed {
         Some(resumed) => resumed,
-        None => (begin(volume, standby, report)?, 0),
+        None => (begin(volume, standby, takes_estimate, report)?, 0),
     };
-    socket.write_all(&wire::frame(&session))?;
+    socket.write_all(&wire::greeting(&session))?;
     let link = Link {
         volume,
         socket,
@@ -73,6 +77,7 @@ pub(crate) fn serve(
 fn begin(
     volume: &Arc<Volume>,
     standby: &str,
+    takes_estimate: bool,
     report: impl FnOnce(Errno) + Send + 'static,
 ) -> io::Result<u64> {
     let (session, mut editor) = (crate::process::random()?, volume.edit());
@@ -83,7 +88,7 @@ fn begin(
     let listing = Listing::begin(volume, &mut editor.files.tree, session)?;
     editor.files.listings.push(listing);
     let volume = Arc::clone(volume);
-    std::thread::spawn(move || catch_up::run(&volume, session).map_err(report));
+    std::thread::spawn(move || catch_up::run(&volume, session, takes_estimate).map_err(report));
     Ok(session)
 }
 
@@ -125,7 +130,7 @@ impl Link<'_> {
         let (mut input, mut buffer) = (BufReader::new(self.socket), Vec::new());
         loop {
             let answer = wire::read(&mut input, &mut buffer)?;
-            self.volume.update(|outbox, now| {
+            let begun = self.volume.update(|outbox, now| {
                 let queue = self.queue(outbox)?;
                 match answer {
                     Answer::Applied(number) => queue.applied(number, now),
@@ -134,9 +139,17 @@ impl Link<'_> {
                         queue.needed.push(range)
                     }
                     Answer::Needs(_) => return Err(wire::invalid("it asks for too much")),
+                    Answer::Wants(wanted) => {
+                        let old = std::mem::replace(&mut queue.comparison, wanted);
+                        return Ok(wanted.filter(|_| wanted != old));
+                    }
                 }
-                Ok(())
+                Ok(None)
             })?;
+            if let Some(comparison) = begun {
+                let (volume, session) = (Arc::clone(self.volume), self.session);
+                std::thread::spawn(move || compare::run(&volume, session, comparison));
+            }
         }
     }
 }

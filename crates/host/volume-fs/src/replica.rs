@@ -1,16 +1,33 @@
 //! A standby's end of the stream.
+//!
+//! ```text
+//! <content>             the last complete tree
+//! <content>/../damaged  while it exists, that tree differs from what was received
+//! <scratch>/tree        the tree that replaces it, while it catches up
+//! <scratch>/patches/    the old files that this tree takes over, and what differs in them
+//! <scratch>/journal     commits both
+//! <scratch>/session     the place in the stream, while no process has it
+//! ```
 
+mod comparisons;
+mod damage;
+mod patch;
+mod rebuild;
+mod room;
+mod session;
+mod sums;
 #[cfg(test)]
 mod tests;
 
+pub use comparisons::{Comparisons, Urgency};
+pub use damage::DAMAGED;
+
 use crate::link::{BUFFER, PING};
 use crate::pool::Pool;
-use crate::tree::{self, Handle, Tree};
-use crate::wire::{self, Answer, BLOCK, CHUNK, Change, Hash, Hello, ROOT, Range, Record, UNPLACED};
+use crate::tree;
+use crate::wire::{self, Answer, Comparison, Hello, Record};
 use isolation::lock;
-use rustix::fs::{CWD, RenameFlags};
-use rustix::io::Errno;
-use serde_bytes::Bytes;
+use session::{Session, Unsynced};
 use std::io::{self, BufReader, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -20,22 +37,20 @@ use std::time::{Duration, Instant};
 
 /// A connection that is silent for this long is given up. TCP would repeat its packets only after ever longer pauses.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
-/// The new tree, in the directory for catching up.
-const NEXT: &str = "tree";
 
-/// The copy of one volume. It must catch up again once this is dropped.
+/// Is called often during long work.
+type Step<'a> = &'a mut dyn FnMut() -> io::Result<()>;
+
+/// The copy of one volume. It must catch up again if this is dropped without [`Replica::suspend`].
 pub struct Replica {
-    content: PathBuf,
-    scratch: PathBuf,
+    paths: CopyPaths,
     session: Option<Session>,
+    comparisons: Arc<Comparisons>,
 }
 
-struct Session {
-    id: u64,
-    tree: Tree,
-    applied: u64,
-    /// The trees whose content may be reused. Present while it catches up.
-    bases: Option<Vec<Handle>>,
+struct CopyPaths {
+    content: PathBuf,
+    scratch: PathBuf,
 }
 
 /// The answers to the server.
@@ -43,6 +58,10 @@ struct Answers {
     socket: Mutex<UnixStream>,
     /// After a failed sync, the next may succeed without its data.
     failure: OnceLock<io::Error>,
+    /// What the next sync of all changes has to do.
+    unsynced: Mutex<Vec<Unsynced>>,
+    /// Held during such a sync, because it may do the work of a later one.
+    syncing: Mutex<()>,
 }
 
 impl Answers {
@@ -52,6 +71,13 @@ impl Answers {
             // The reader then ends.
             let _ = socket.shutdown(Shutdown::Both);
         }
+    }
+
+    fn end_sync(&self, number: u64, result: rustix::io::Result<()>) {
+        if let Err(error) = result {
+            self.failure.get_or_init(|| error.into());
+        }
+        self.send(&Answer::Synced(number));
     }
 }
 
@@ -63,21 +89,58 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl Replica {
-    /// The directory `content` is absent or complete. `scratch` is on its file system, and its parent exists. Only root may
-    /// reach either, because the primary chooses setuid files and devices.
+    /// The directory `content` is absent or complete, and its parent belongs to this copy. `scratch` is on its file system.
+    /// Only root may reach either, because the primary chooses setuid files and devices.
     pub fn new(content: PathBuf, scratch: PathBuf) -> Replica {
         Replica {
-            content,
-            scratch,
+            paths: CopyPaths { content, scratch },
             session: None,
+            comparisons: Arc::new(Comparisons::new()),
         }
+    }
+
+    /// Lets other threads compare the copy while this one receives.
+    pub fn comparisons(&self) -> Arc<Comparisons> {
+        Arc::clone(&self.comparisons)
+    }
+
+    /// Stores the place in the stream, from which the next replica of these directories goes on.
+    ///
+    /// # Errors
+    /// On an I/O error. That replica then catches up.
+    pub fn suspend(&mut self) -> io::Result<()> {
+        self.session
+            .take()
+            .map_or(Ok(()), |it| it.save(&self.paths))
+    }
+
+    /// Ends the session, and leaves only the last complete tree. `until` then, it looks for files that have changed,
+    /// which it notes in [`DAMAGED`]. This precedes each use of the content.
+    ///
+    /// # Errors
+    /// On an I/O error. It can be repeated.
+    pub fn settle(&mut self, until: Instant) -> io::Result<()> {
+        self.resume()?;
+        match self.session.take().map_or(Ok(()), |it| it.check(until)) {
+            Err(error) if damage::is_damage(&error) => self.paths.note_damage(&error)?,
+            checked => checked?,
+        }
+        self.paths.clear()
+    }
+
+    fn resume(&mut self) -> io::Result<()> {
+        if self.session.is_none() {
+            self.session = Session::load(&self.paths)?;
+        }
+        Ok(())
     }
 
     /// Applies a connection's records until it ends. `similar` is another tree with content of the volume. `heard` is called
     /// at each sign of life. When this returns, nothing is changed or confirmed any more.
     ///
     /// # Errors
-    /// When a record cannot be applied, or `heard` fails. The copy is then what a crash of the primary would have left.
+    /// When a record cannot be applied, or `heard` fails. The copy is then what a crash of the primary would have left. Also
+    /// when it is [`DAMAGED`], which the next connection repairs.
     pub fn receive(
         &mut self,
         socket: &UnixStream,
@@ -89,6 +152,8 @@ impl Replica {
         let answers = Arc::new(Answers {
             socket: Mutex::new(socket.try_clone()?),
             failure: OnceLock::new(),
+            unsynced: Mutex::default(),
+            syncing: Mutex::default(),
         });
         let work = || {
             tree::prepare_thread()?;
@@ -101,38 +166,49 @@ impl Replica {
         let followed =
             std::thread::scope(|scope| scope.spawn(work).join().expect("a panic aborts"));
         let failure = Arc::into_inner(answers).and_then(|it| it.failure.into_inner());
-        failure.map_or(followed, Err).inspect_err(|_| {
-            self.session = None;
-            // The next session tries again.
-            let _ = remove(&self.scratch);
-        })
+        let Some(error) = (match followed {
+            Err(error) if damage::is_damage(&error) => Some(error),
+            followed => failure.or(followed.err()),
+        }) else {
+            return Ok(());
+        };
+        self.session = None;
+        match damage::is_damage(&error) {
+            true => self.paths.note_damage(&error)?,
+            false => self.comparisons.end(u64::MAX, Err(error.to_string())),
+        }
+        // The next session tries again.
+        let _ = self.paths.clear();
+        Err(error)
     }
 
     fn follow(
         &mut self,
         mut socket: &UnixStream,
         similar: Option<&Path>,
-        heard: &mut dyn FnMut() -> io::Result<()>,
+        heard: Step<'_>,
         answers: &Arc<Answers>,
         pool: &Pool,
     ) -> io::Result<()> {
+        self.resume()?;
         let (mut input, mut buffer) = (BufReader::with_capacity(BUFFER, socket), Vec::new());
         let hello = Hello {
             version: wire::VERSION,
             session: self.session.as_ref().map(|it| it.id),
             applied: self.session.as_ref().map_or(0, |it| it.applied),
         };
-        let Ok(id) = socket
-            .write_all(&wire::frame(&hello))
-            .and_then(|()| wire::read(&mut input, &mut buffer))
+        let Ok((id, compares)) = socket
+            .write_all(&wire::greeting(&hello))
+            .and_then(|()| wire::read_greeting::<u64>(&mut input))
         else {
             return Ok(());
         };
+        let ticket = self.comparisons.connected(compares);
         let mut session = match self.session.take().filter(|it| it.id == id) {
             Some(session) => session,
-            None => self.begin(id, similar)?,
+            None => Session::begin(id, &self.paths, similar, ticket)?,
         };
-        let mut answered = Instant::now();
+        let (mut answered, mut asked) = (Instant::now(), None);
         while let Ok((number, record)) = wire::read::<(u64, Record<'_>)>(&mut input, &mut buffer) {
             heard()?;
             // The end of a sync confirms the records before it.
@@ -143,29 +219,23 @@ impl Replica {
                 answers.send(&Answer::Applied(session.applied));
                 answered = Instant::now();
             }
+            session.patrol()?;
+            match self.comparisons.heard() {
+                _ if session.rebuild.is_some() => {}
+                wanted if compares && asked.replace(wanted) != Some(wanted) => {
+                    answers.send(&Answer::Wants(wanted.map(|(ticket, urgency)| Comparison {
+                        ticket,
+                        is_urgent: urgency > Urgency::Background,
+                    })));
+                }
+                // Catching up compares everything too.
+                Some((_, Urgency::Required)) if !compares => return Ok(()),
+                Some((ticket, _)) if !compares => self.comparisons.end(ticket, Ok(())),
+                _ => {}
+            }
         }
         self.session = Some(session);
         Ok(())
-    }
-
-    fn begin(&self, id: u64, similar: Option<&Path>) -> io::Result<Session> {
-        remove(&self.scratch)?;
-        let make = |name| {
-            disk::create_private_dir(&self.scratch.join(name))?;
-            io::Result::Ok(Handle::of_directory(&self.scratch.join(name))?)
-        };
-        let mut tree = Tree::new(make(NEXT)?)?;
-        tree.add_top(UNPLACED, make("unplaced")?);
-        let bases = [&*self.content]
-            .into_iter()
-            .chain(similar)
-            .flat_map(Handle::of_directory);
-        Ok(Session {
-            id,
-            tree,
-            applied: 0,
-            bases: Some(bases.collect()),
-        })
     }
 
     fn apply(
@@ -176,82 +246,64 @@ impl Replica {
         answers: &Arc<Answers>,
         pool: &Pool,
     ) -> io::Result<()> {
-        let sync = |handle: Arc<Handle>, only_data: Option<bool>| {
-            let answers = Arc::clone(answers);
-            pool.run(move || {
-                if let Err(error) =
-                    only_data.map_or_else(|| rustix::fs::syncfs(&handle.file), |it| handle.sync(it))
-                {
-                    answers.failure.get_or_init(|| error.into());
-                }
-                answers.send(&Answer::Synced(number));
-            });
+        let (applied, mut answered) = (session.applied, Instant::now());
+        // The server and those who wait would take long work for a lost connection.
+        let mut step = || {
+            if answered.elapsed() > PING {
+                answers.send(&Answer::Applied(applied));
+                self.comparisons.heard();
+                answered = Instant::now();
+            }
+            Ok(())
         };
-        match record {
-            Record::Ping => {}
-            Record::Change(id, change) => match session.tree.apply(id, change) {
-                // A file gets its extended attributes only at the end of catching up.
-                Err(Errno::NODATA) if matches!(change, Change::Attribute { value: None, .. }) => {}
-                applied => applied?,
-            },
-            Record::Sync { id, only_data } => sync(session.tree.open(id)?, Some(only_data)),
-            Record::SyncAll => sync(session.tree.open(ROOT)?, None),
-            Record::Compare(range, hashes) => session.reuse(range, &hashes, answers)?,
-            Record::Complete => {
-                session
-                    .bases
-                    .take()
-                    .ok_or_else(|| wire::invalid("it is completed twice"))?;
-                session.tree.drop_unplaced();
-                rustix::fs::syncfs(&session.tree.open(ROOT)?.file)?;
-                if answers.failure.get().is_some() {
-                    return Err(Errno::IO.into());
+        let (tree, room) = (&mut session.tree, &mut session.room);
+        match (record, &mut session.rebuild) {
+            (Record::Ping, _) => {}
+            (Record::Change(id, change), _) => session.change(id, change)?,
+            (Record::Sync { id, only_data }, _) => {
+                let (file, answers) = (tree.open(id)?, Arc::clone(answers));
+                pool.run(move || answers.end_sync(number, file.sync(only_data)));
+            }
+            (Record::SyncAll, _) => {
+                let (unsynced, answers) = (session.take_unsynced()?, Arc::clone(answers));
+                lock(&answers.unsynced).extend(unsynced);
+                pool.run(move || {
+                    let _turn = lock(&answers.syncing);
+                    let all = std::mem::take(&mut *lock(&answers.unsynced));
+                    answers.end_sync(number, all.iter().try_for_each(Unsynced::sync));
+                });
+            }
+            (Record::Estimate(bytes), Some(rebuild)) => {
+                rebuild.expect_bytes(tree, room, bytes, &mut step)?;
+            }
+            (Record::Compare(range, hashes), Some(rebuild)) => {
+                for needed in rebuild.reuse(tree, room, range, &hashes)? {
+                    answers.send(&Answer::Needs(needed));
                 }
-                let flags = if self.content.try_exists()? {
-                    RenameFlags::EXCHANGE
-                } else {
-                    RenameFlags::empty()
-                };
-                rustix::fs::renameat_with(CWD, self.scratch.join(NEXT), CWD, &self.content, flags)?;
-                disk::sync_parent(&self.content)?;
-                let scratch = self.scratch.clone();
+                session.sums.add(range.id, range.offset, range.length);
+            }
+            (Record::Complete, _) => {
+                let has_failed = || answers.failure.get().is_some();
+                let ticket = session.complete(&self.paths, &has_failed, &mut step)?;
+                self.comparisons.end(ticket, Ok(()));
+                let scratch = self.paths.scratch.clone();
                 // If this fails, the next session removes it.
                 pool.run(move || drop(remove(&scratch)));
             }
-        }
-        Ok(())
-    }
-}
-
-impl Session {
-    /// Takes each block from an old file of the same path, or asks for it.
-    fn reuse(&mut self, range: Range, hashes: &[Hash], answers: &Answers) -> io::Result<()> {
-        let Range { id, offset, length } = range;
-        let end = offset
-            .checked_add(length)
-            .filter(|_| length <= CHUNK)
-            .ok_or_else(|| wire::invalid("a range is too long"))?;
-        let path = self.tree.path(id).unwrap_or_default();
-        let old = self
-            .bases
-            .iter()
-            .flatten()
-            .find_map(|base| base.below(&path).ok().filter(|it| it.kind.is_file()));
-        for (offset, hash) in (offset..end).step_by(BLOCK).zip(hashes) {
-            let length = (end - offset).min(BLOCK as u64);
-            match old
-                .as_ref()
-                .and_then(|it| it.read(offset, length as usize).ok())
-            {
-                Some(data) if wire::hash(&data) == *hash => self.tree.apply(
-                    id,
-                    Change::Write {
-                        offset,
-                        data: Bytes::new(&data),
-                    },
-                )?,
-                _ => answers.send(&Answer::Needs(Range { id, offset, length })),
+            (Record::Check(id, fact), None) => {
+                session.stamps.check(tree, id)?;
+                damage::check_fact(tree, id, fact)?;
             }
+            (Record::Compared { ticket, error }, None) => {
+                let outcome = error.map_or(Ok(()), |it| {
+                    let error = io::Error::from_raw_os_error(it);
+                    Err(format!(
+                        "the primary cannot read all of its volume: {error}"
+                    ))
+                });
+                self.comparisons.end(ticket, outcome);
+            }
+            _ => return Err(wire::invalid("a record is out of its place")),
         }
         Ok(())
     }

@@ -2,9 +2,12 @@
 
 mod apply;
 mod handle;
+mod metadata;
+mod names;
 
 pub(crate) use apply::prepare_thread;
 pub(crate) use handle::{Handle, is_kept};
+pub(crate) use metadata::Metadata;
 
 use crate::wire::{Id, Name, ROOT, UNPLACED};
 use rustix::fs::AtFlags;

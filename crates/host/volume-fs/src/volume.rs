@@ -5,7 +5,7 @@ use crate::control::{Status, Waits};
 use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
 use crate::unsynced::Unsynced;
-use crate::wire::{self, Change, Id, NewFile, Record};
+use crate::wire::{self, Change, Id, Name, NewFile, Record};
 use isolation::lock;
 use rustix::io::Result;
 use serde_bytes::Bytes;
@@ -111,6 +111,9 @@ impl Volume {
             Record::Sync { .. } | Record::SyncAll => (Kind::Sync, BATCH),
             Record::Compare(range, _) => (Kind::Comparison, range.length as usize),
             Record::Complete => (Kind::Completion, BATCH),
+            Record::Estimate(_) | Record::Check(..) | Record::Compared { .. } => {
+                (Kind::Change, BATCH)
+            }
         };
         let mut streams = lock(&self.streams);
         let number = streams.outbox.push(only, kind, self.now(), |number| {
@@ -251,7 +254,7 @@ pub(crate) fn has_bit(thread: u32, fields: &[&str], bit: u64) -> bool {
 
 impl Editor<'_> {
     pub(crate) fn create(&mut self, new: NewFile<'_>) -> Result<Id> {
-        self.prepare(new.at.0, &[new.at.0]);
+        self.prepare(new.at.0, &[new.at]);
         let id = self.files.tree.create(new, None)?;
         self.files
             .listings
@@ -263,8 +266,8 @@ impl Editor<'_> {
 
     pub(crate) fn change(&mut self, id: Id, change: Change<'_>) -> Result<()> {
         let is_sent = match change {
-            Change::Link(at) | Change::Remove(at) => self.prepare(id, &[at.0]),
-            Change::Rename { from, to, .. } => self.prepare(id, &[from.0, to.0]),
+            Change::Link(at) | Change::Remove(at) => self.prepare(id, &[at]),
+            Change::Rename { from, to, .. } => self.prepare(id, &[from, to]),
             _ => self.prepare(id, &[]),
         };
         self.files.tree.apply(id, change)?;
@@ -323,16 +326,16 @@ impl Editor<'_> {
         self.last_number = Some(self.volume.send(None, record));
     }
 
-    /// Makes sure that all standbys know a file and the entries of these directories. Returns false if it is deleted.
-    fn prepare(&mut self, id: Id, directories: &[Id]) -> bool {
+    /// Makes sure that all standbys know a file and these entries. Returns false if it is deleted.
+    fn prepare(&mut self, id: Id, names: &[Name<'_>]) -> bool {
         let (Files { tree, listings }, volume) = (&mut *self.files, self.volume);
         if tree.is_deleted(id) {
             return false;
         }
         listings.retain_mut(|listing| {
-            let listed = directories
+            let listed = names
                 .iter()
-                .try_for_each(|it| listing.list(volume, tree, *it));
+                .try_for_each(|it| listing.place(volume, tree, *it));
             let known = listed.and_then(|()| listing.introduce(volume, tree, id));
             known
                 .inspect_err(|_| lock(&volume.streams).outbox.end(listing.session))

@@ -1,11 +1,15 @@
 //! The stream between a server and a standby. A frame is its length and a value in postcard's encoding, which has no
-//! names: variants and fields keep their order, and any other change needs a new [`VERSION`].
+//! names: variants and fields keep their order, and any other change needs a new [`VERSION`]. A variant that was added
+//! is sent only to a side whose [`greeting`] says that it knows it.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use std::io::{self, Read};
 
 pub(crate) const VERSION: u32 = 1;
+/// Follows the value of each side's first frame, where 0.5.0 ignores it. From 1 on, it knows comparisons and estimates.
+const REVISION: u8 = 1;
 /// The most bytes of one write or comparison: the most that the kernel sends by default.
 pub(crate) const CHUNK: u64 = 1 << 20;
 /// The bytes that are compared as one.
@@ -98,6 +102,35 @@ pub(crate) enum Record<'a> {
     Compare(Range, Vec<Hash>),
     /// The new tree equals the volume. The standby syncs it, and replaces its old one.
     Complete,
+    /// The bytes that the volume's files occupy. It follows the names, and precedes the content.
+    Estimate(u64),
+    /// What a complete copy must have at this place in the stream.
+    Check(Id, #[serde(borrow)] Fact<'a>),
+    /// The end of a comparison, with the number of the error if the primary could not read everything.
+    Compared {
+        ticket: u64,
+        error: Option<i32>,
+    },
+}
+
+/// Something that is true of a file on the primary.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Fact<'a> {
+    Name(#[serde(borrow)] Name<'a>),
+    /// The hash of all but its content and its times.
+    Metadata(Hash),
+    /// The hash of the [`CHUNK`] at an offset.
+    Content(u64, Hash),
+    /// It has only zeros between these offsets.
+    Zeros(u64, u64),
+}
+
+/// A standby's request for the facts of all files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    pub(crate) ticket: u64,
+    /// Whether the server reads at full speed.
+    pub(crate) is_urgent: bool,
 }
 
 /// What the standby sends.
@@ -108,6 +141,8 @@ pub(crate) enum Answer {
     /// This sync has ended too.
     Synced(u64),
     Needs(Range),
+    /// Replaces the comparison that runs, unless it is the same.
+    Wants(Option<Comparison>),
 }
 
 /// The standby's first frame. The server answers with the session, which is a new one if the standby must catch up.
@@ -131,10 +166,27 @@ pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
     frame
 }
 
+/// The first frame of a side.
+pub(crate) fn greeting(value: &impl Serialize) -> Vec<u8> {
+    frame(&(value, REVISION))
+}
+
+/// Also returns whether the other side knows comparisons and estimates.
+pub(crate) fn read_greeting<T: DeserializeOwned>(from: &mut impl Read) -> io::Result<(T, bool)> {
+    let mut buffer = Vec::new();
+    let frame = read_frame(from, &mut buffer)?;
+    let (value, revision) = postcard::take_from_bytes(frame).map_err(invalid)?;
+    Ok((value, !revision.is_empty()))
+}
+
 pub(crate) fn read<'a, T: Deserialize<'a>>(
     from: &mut impl Read,
     buffer: &'a mut Vec<u8>,
 ) -> io::Result<T> {
+    postcard::from_bytes(read_frame(from, buffer)?).map_err(invalid)
+}
+
+fn read_frame<'a>(from: &mut impl Read, buffer: &'a mut Vec<u8>) -> io::Result<&'a [u8]> {
     let mut length = [0; 4];
     from.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
@@ -143,7 +195,7 @@ pub(crate) fn read<'a, T: Deserialize<'a>>(
     }
     buffer.resize(length.max(buffer.len()), 0);
     from.read_exact(&mut buffer[..length])?;
-    postcard::from_bytes(&buffer[..length]).map_err(invalid)
+    Ok(&buffer[..length])
 }
 
 pub(crate) fn invalid(why: impl std::fmt::Display) -> io::Error {

@@ -153,6 +153,6 @@ impl Transfers {
             serving.abort();
             drop(serving.await);
         }
-        self.standbys.close();
+        self.standbys.close().await;
     }
 }

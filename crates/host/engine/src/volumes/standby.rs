@@ -16,9 +16,12 @@
 //! made only for a promotion, so no round acts on a path that the peer chose.
 //!
 //! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
-//! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]). A synchronous copy is [`streamed`].
+//! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]). A synchronous copy is [`streamed`],
+//! and [`convert`] changes a copy from one format to the other.
 
 mod check;
+mod compare;
+mod convert;
 mod incoming;
 mod journal;
 mod live;
@@ -38,6 +41,7 @@ pub use incoming::IncomingCopy;
 pub use live::MoveSource;
 pub use read_back::{ReadBack, ReadBackStep};
 pub use source::{RoundOptions, StandbySource};
+pub use volume_fs::Urgency;
 
 use super::Transfer;
 use crate::engine::Engine;
@@ -49,6 +53,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
@@ -92,6 +97,8 @@ pub(super) struct Standbys {
     /// When the rate allows the next step of reading a copy back.
     reads_from: Mutex<Instant>,
     streams: Mutex<streamed::Streams>,
+    /// Whether the daily comparison of a synchronous copy runs. They take turns, so that their rate holds for the host.
+    is_comparing: AtomicBool,
 }
 
 fn is_id(id: &str) -> bool {
@@ -124,6 +131,7 @@ impl Standbys {
             incoming: Mutex::default(),
             reads_from: Mutex::new(Instant::now()),
             streams: Mutex::default(),
+            is_comparing: AtomicBool::new(false),
         };
         for (id, directory) in standbys.all().unwrap_or_default() {
             if let Err(error) = standbys.tidy_installed(&directory) {
@@ -178,7 +186,7 @@ impl Standbys {
     }
 
     fn discard(&self, directory: &Path) -> io::Result<()> {
-        self.end_streams(directory)?;
+        self.disconnect(directory)?;
         if !directory.try_exists()? {
             return Ok(());
         }
@@ -226,16 +234,18 @@ impl Engine {
             self.0
                 .paths
                 .check_beside_volumes(&self.0.paths.standbys())?;
+            let had = promote::as_copies(id, directory);
             let round = receive::Round {
                 kind: wire::Kind::Snapshot,
-                directory,
+                directory: &self.0.volumes.standbys.place_of_rounds(directory)?,
                 volumes: &volumes,
                 socket: &socket,
                 transfer: &transfer,
                 step: &step,
             };
-            let had = promote::as_copies(id, directory);
-            let ran = round.run(progress);
+            let ran = round
+                .run(progress)
+                .and_then(|()| convert::adopt_rounds(directory));
             if had != promote::as_copies(id, directory) {
                 self.0.volumes.note_change();
             }
@@ -257,6 +267,9 @@ impl Engine {
     /// When `transfer` is canceled, or on an I/O error that does not indicate damage.
     pub fn check_standby(&self, id: &str, transfer: &Transfer) -> io::Result<()> {
         self.0.volumes.standbys.change(id, |directory, _| {
+            if convert::is_streamed(directory) {
+                return Ok(());
+            }
             match Record::read_or_recover(directory)?.filter(|it| it.reserved_for.is_none()) {
                 Some(record) => {
                     check::copy(directory, &record, check::Depth::All, &|| step(transfer)).map(drop)
@@ -278,7 +291,7 @@ impl Engine {
                 continue;
             };
             let now = record::Moment::now()?;
-            let damage = check::damage(&directory);
+            let damage = check::damage_of(&directory, &record);
             let snapshot = record
                 .snapshot
                 .filter(|_| damage.is_none())

@@ -419,3 +419,66 @@ async fn only_a_damaged_record_of_a_whole_synchronous_copy_is_replaced_and_its_f
         2
     );
 }
+
+/// Makes the copy synchronous, with a stream that ends at once.
+fn begin_stream(to: &Host, id: &str) {
+    let (socket, _) = UnixStream::pair().unwrap();
+    let received = to
+        .engine()
+        .receive_stream(id, &names(), "data", &socket, &|| ());
+    received.unwrap();
+}
+
+#[tokio::test]
+async fn a_copy_stays_complete_while_it_changes_between_rounds_and_streams() {
+    let (from, to, source) = hosts().await;
+    let is_complete = || copies(&to)[0].snapshot.is_some();
+    round(&source, &to, "slow", fresh()).await.unwrap();
+    begin_stream(&to, "slow");
+    assert!(is_complete());
+    let names = to.names_in("standbys/slow");
+    assert_eq!(names, ["standby.json".into(), "trees".into()].into());
+    let streamed = to.path("data/standbys/slow/trees/data/_data/file");
+    assert_eq!(fs::read(&streamed).unwrap(), b"data");
+
+    fs::write(file(&from, "data"), "later").unwrap();
+    let slow = stalled(&source, &to, fresh()).await;
+    assert!(is_complete());
+    assert_eq!(fs::read(&streamed).unwrap(), b"data");
+    slow.await.unwrap();
+    assert!(is_complete() && !streamed.try_exists().unwrap());
+    assert_eq!(round(&source, &to, "slow", fresh()).await.unwrap(), 0);
+
+    begin_stream(&to, "slow");
+    to.engine().reserve_for_failover("slow", "new").unwrap();
+    to.engine().install_copy("new", "data").unwrap();
+    assert_eq!(fs::read(file(&to, "data")).unwrap(), b"later");
+}
+
+#[tokio::test]
+async fn a_synchronous_copy_that_is_damaged_never_becomes_the_volume() {
+    let (_from, to, source) = hosts().await;
+    // The first is damaged before it becomes synchronous, and the second after a move has reserved it.
+    round(&source, &to, "one", fresh()).await.unwrap();
+    let files = fs::read_dir(to.path("data/standbys/one/files")).unwrap();
+    let mut paths = files.map(|it| it.unwrap().path());
+    fs::write(
+        paths.find(|it| fs::read(it).unwrap() == b"data").unwrap(),
+        "daft",
+    )
+    .unwrap();
+    begin_stream(&to, "one");
+    let copy = copies(&to).remove(0);
+    assert!(copy.snapshot.is_none() && copy.damage.is_some());
+    assert_fails(to.engine().reserve_for_failover("one", "new"), "is damaged");
+    to.engine().retire_standby("one").unwrap();
+    let retired = model::volume::moves::retired_name("data", "one");
+    let labels = to.engine().volume(&retired).unwrap().volume.labels;
+    assert!(labels["starling.damaged"].contains("/file"));
+
+    round(&source, &to, "two", fresh()).await.unwrap();
+    begin_stream(&to, "two");
+    to.engine().reserve_standby("two", "new").unwrap();
+    fs::write(to.path("data/standbys/two/trees/data/_data/file"), "daft").unwrap();
+    assert_fails(to.engine().install_copy("new", "data"), "is damaged");
+}

@@ -1,12 +1,12 @@
 //! The records that one standby has not confirmed. They are sent again after a broken connection.
 
 use super::pace::Mean;
-use crate::wire::{CHUNK, Range};
+use crate::wire::{CHUNK, Comparison, Range};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The bytes in a queue at which its session ends: a few seconds of a fast writer, or a directory of 400,000 files.
+/// The bytes in a queue at which its session ends: a few seconds of a fast writer.
 const MAX_BYTES: u64 = 256 << 20;
 /// The bytes in a queue at which writers and catching up wait. It fills a link of 1 Gbit/s with a round trip of 60 ms.
 const WINDOW: u64 = 8 << 20;
@@ -87,6 +87,10 @@ pub struct Queue {
     pub(super) awaited_from: Option<u64>,
     /// What the standby has asked for while it catches up.
     pub(crate) needed: Vec<Range>,
+    /// The comparison that it has asked for.
+    pub(crate) comparison: Option<Comparison>,
+    /// The last record that it has applied, and so the earliest after which it can resume.
+    pub(crate) last_applied: u64,
 }
 
 impl Queue {
@@ -141,6 +145,7 @@ impl Queue {
         let is_awaited = self.records.front().is_some_and(|it| !it.is_catch_up);
         self.has_stalled |= self.has_caught_up && is_awaited && self.silence(now) > MAX_SILENCE;
         self.heard = now;
+        self.last_applied = self.last_applied.max(number);
         let count = self.records.partition_point(|it| it.number <= number);
         for record in self.records.drain(..count) {
             self.bytes -= record.weight();

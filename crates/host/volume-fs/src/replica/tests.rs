@@ -1,8 +1,10 @@
-//! Streams that no server would send. Needs root.
+//! Streams that are written by hand. Needs root.
 
 use super::*;
-use crate::wire::{Id, Name, NewFile};
-use rustix::fs::FileType;
+use crate::tree::{Handle, Tree};
+use crate::wire::{BLOCK, CHUNK, Change, Id, Name, NewFile, ROOT, Range};
+use rustix::fs::{FallocateFlags, FileType};
+use serde_bytes::Bytes;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
@@ -113,4 +115,199 @@ fn no_stream_leads_a_standby_out_of_its_copy() {
     // Kernels differ in whether a symlink has a mode.
     drop(after_links((3, Change::Mode(0o777))));
     assert_eq!(seen(), before);
+}
+
+/// Its syncs wait for no other test.
+fn in_memory() -> tempfile::TempDir {
+    tempfile::tempdir_in("/dev/shm").unwrap()
+}
+
+/// A session with an old `file` of four blocks, that has caught up with one whose second block is new, except for its end.
+fn nearly_caught_up(paths: &CopyPaths) -> (Session, Vec<u8>, Vec<u8>) {
+    let old = Vec::from_iter((0..4 * BLOCK).map(|it| (it / 1000) as u8));
+    let mut new = old[..4 * BLOCK - 7].to_vec();
+    new[BLOCK + 5] ^= 1;
+    fs::create_dir(&paths.content).unwrap();
+    fs::write(paths.content.join("file"), &old).unwrap();
+    let mut session = Session::begin(1, paths, None, 0).unwrap();
+    let length = new.len() as u64;
+    for change in [
+        create(name(ROOT, "file"), FileType::RegularFile, ""),
+        Change::Resize(length),
+    ] {
+        session.change(2, change).unwrap();
+    }
+    let (range, hashes) = (
+        Range {
+            id: 2,
+            offset: 0,
+            length,
+        },
+        Vec::from_iter(new.chunks(BLOCK).map(wire::hash)),
+    );
+    let rebuild = session.rebuild.as_mut().unwrap();
+    let needed = rebuild.reuse(&mut session.tree, &mut session.room, range, &hashes);
+    let [Range { offset, .. }] = needed.unwrap()[..] else {
+        panic!("one block differs");
+    };
+    // A writer changes what the old file was to provide.
+    new[9] ^= 1;
+    for (offset, data) in [(offset, &new[BLOCK..2 * BLOCK]), (9, &new[9..10])] {
+        let data = Bytes::new(data);
+        session.change(2, Change::Write { offset, data }).unwrap();
+    }
+    (session, old, new)
+}
+
+#[test]
+fn an_interruption_at_any_step_leaves_the_old_tree_or_the_new_one() {
+    let mut seen = [0, 0];
+    for steps in 0.. {
+        let copy = in_memory();
+        let mut replica = Replica::new(copy.path().join("content"), copy.path().join("scratch"));
+        let (mut session, old, new) = nearly_caught_up(&replica.paths);
+        let mut left = steps..;
+        let mut step = || match left.next() < Some(2 * steps) {
+            true => Ok(()),
+            false => Err(io::Error::other("interrupted")),
+        };
+        let completed = session.complete(&replica.paths, &|| false, &mut step);
+        replica.settle(Instant::now()).unwrap();
+        let found = fs::read(copy.path().join("content/file")).unwrap();
+        assert!(found == old || found == new, "after {steps} steps");
+        assert_eq!(fs::read_dir(copy.path()).unwrap().count(), 1);
+        seen[usize::from(found == new)] += 1;
+        if completed.is_ok() {
+            break;
+        }
+    }
+    assert!(seen[0] > 0 && seen[1] > 3, "{seen:?}");
+}
+
+#[test]
+fn a_round_syncs_only_the_files_that_have_changed() {
+    let copy = in_memory();
+    let paths = Replica::new(copy.path().join("content"), copy.path().join("scratch")).paths;
+    let (mut session, ..) = nearly_caught_up(&paths);
+    session.complete(&paths, &|| false, &mut || Ok(())).unwrap();
+    session.change(2, Change::Resize(1)).unwrap();
+    assert!(matches!(
+        session.take_unsynced().unwrap()[..],
+        [Unsynced::File(_)]
+    ));
+    assert!(session.take_unsynced().unwrap().is_empty());
+    for id in 3..1000 {
+        let file = id.to_string();
+        session
+            .change(id, create(name(ROOT, &file), FileType::RegularFile, ""))
+            .unwrap();
+    }
+    assert!(matches!(
+        session.take_unsynced().unwrap()[..],
+        [Unsynced::FileSystem(_)]
+    ));
+}
+
+#[test]
+fn hashes_follow_each_change_of_the_content() {
+    let copy = in_memory();
+    let paths = Replica::new(copy.path().join("content"), copy.path().join("scratch")).paths;
+    let (mut session, ..) = nearly_caught_up(&paths);
+    session.complete(&paths, &|| false, &mut || Ok(())).unwrap();
+    let (data, until) = (Bytes::new(b"data"), Instant::now() + test_support::DEADLINE);
+    let mode = (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE).bits();
+    for change in [
+        Change::Write {
+            offset: 3 * CHUNK - 2,
+            data,
+        },
+        Change::Write {
+            offset: 3 * CHUNK - 1,
+            data,
+        },
+        Change::Allocate {
+            offset: 5000,
+            length: 10,
+            mode,
+        },
+        Change::Resize(3 * CHUNK + 1),
+        Change::Resize(7),
+        Change::Resize(5 * CHUNK),
+        Change::Remove(name(ROOT, "file")),
+        create(name(ROOT, "other"), FileType::Directory, ""),
+    ] {
+        session.change(2, change).unwrap();
+        session.sums.check(&mut session.tree, until).unwrap();
+        session.sums.hash_some(&mut session.tree, until).unwrap();
+    }
+}
+
+#[test]
+fn a_failed_allocation_is_undone() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut tree = Tree::new(Handle::of_directory(directory.path()).unwrap()).unwrap();
+    let (offset, data) = (CHUNK, Bytes::new(b"data"));
+    let (length, mode) = (8 * CHUNK, 0);
+    for change in [
+        create(name(ROOT, "file"), FileType::RegularFile, ""),
+        Change::Write { offset, data },
+        Change::Allocate {
+            offset: 0,
+            length,
+            mode,
+        },
+    ] {
+        tree.apply(2, change).unwrap();
+    }
+    let file = tree.open(2).unwrap();
+    room::deallocate(&file, CHUNK + 4, 0, length).unwrap();
+    assert!(file.file.metadata().unwrap().blocks() * 512 < CHUNK / 4);
+    assert_eq!(file.read(CHUNK, 10).unwrap(), b"data");
+}
+
+#[test]
+fn with_a_server_of_0_5_0_only_a_required_comparison_catches_up() {
+    let copy = in_memory();
+    let mut replica = Replica::new(copy.path().join("content"), copy.path().join("scratch"));
+    let comparisons = replica.comparisons();
+    // Returns the session that the standby had.
+    let serve = |replica: &mut Replica, is_done: &dyn Fn() -> bool| {
+        let (mut server, standby) = UnixStream::pair().unwrap();
+        std::thread::scope(|scope| {
+            let received = scope.spawn(|| replica.receive(&standby, None, &mut || Ok(())));
+            let hello: Hello = wire::read(&mut server, &mut Vec::new()).unwrap();
+            server.write_all(&wire::frame(&1_u64)).unwrap();
+            if hello.session.is_none() {
+                server
+                    .write_all(&wire::frame(&(1_u64, Record::Complete)))
+                    .unwrap();
+            }
+            while !is_done()
+                && server
+                    .write_all(&wire::frame(&(0_u64, Record::Ping)))
+                    .is_ok()
+            {
+                std::thread::sleep(PING / 10);
+            }
+            server.shutdown(Shutdown::Write).unwrap();
+            received.join().unwrap().unwrap();
+            while let Ok(answer) = wire::read(&mut server, &mut Vec::new()) {
+                assert!(matches!(answer, Answer::Applied(_)), "{answer:?}");
+            }
+            hello.session
+        })
+    };
+    serve(&mut replica, &|| true);
+    for (urgency, sessions) in [
+        (Urgency::Soon, &[Some(1)][..]),
+        (Urgency::Required, &[Some(1), None]),
+    ] {
+        std::thread::scope(|scope| {
+            let compared = scope.spawn(|| comparisons.run(urgency, &|| Ok(())));
+            for session in sessions {
+                assert_eq!(serve(&mut replica, &|| compared.is_finished()), *session);
+            }
+            assert!(!compared.join().unwrap().unwrap());
+        });
+    }
 }

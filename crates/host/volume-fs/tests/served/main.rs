@@ -1,6 +1,7 @@
 //! Real servers and standbys. Needs root and FUSE.
 
 mod alone;
+mod copies;
 mod disk;
 mod rig;
 mod standby;

@@ -3,15 +3,16 @@
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use test_support::{DEADLINE, poll_pause};
 use volume_fs::outbox::{List, Order, Replication};
-use volume_fs::{Replica, Server};
+use volume_fs::{Comparisons, Replica, Server};
 
 const STANDBY: &str = "b";
 /// Prints all that copies of a tree must have in common.
-const DESCRIBE: &str = include_str!("describe.py");
+pub(crate) const DESCRIBE: &str = include_str!("describe.py");
 
 /// Scripts run in a directory with `content`, `mount` and `standby`.
 pub(crate) struct Rig {
@@ -20,7 +21,8 @@ pub(crate) struct Rig {
     pub(crate) state: Replication,
     /// How long the answers of the next connection take.
     pub(crate) delay: Duration,
-    replica: Option<Replica>,
+    pub(crate) replica: Option<Replica>,
+    pub(crate) comparisons: Option<Arc<Comparisons>>,
     connection: Option<(UnixStream, JoinHandle<Received>)>,
 }
 
@@ -50,6 +52,7 @@ impl Rig {
             state,
             delay: Duration::ZERO,
             replica: None,
+            comparisons: None,
             connection: None,
         };
         rig.sh(&format!("mount --make-rprivate /; mkdir content standby; mount -t tmpfs none standby; ln -s server/mount mount; {before}"));
@@ -114,15 +117,20 @@ impl Rig {
         });
     }
 
+    pub(crate) fn new_replica(&self) -> Replica {
+        Replica::new(self.path("standby/content"), self.path("standby/scratch"))
+    }
+
     pub(crate) fn connect(&mut self) {
         self.server
             .exchange(Some(Order::Replicate(self.state.clone())))
             .unwrap();
-        let new = Replica::new(self.path("standby/content"), self.path("standby/scratch"));
+        let new = self.new_replica();
         let (mut replica, socket) = (
             self.replica.take().unwrap_or(new),
             crate::waits::delayed(self.server.stream(STANDBY).unwrap(), self.delay),
         );
+        self.comparisons = Some(replica.comparisons());
         self.connection = Some((
             socket.try_clone().unwrap(),
             std::thread::spawn(move || {

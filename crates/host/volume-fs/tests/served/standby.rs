@@ -8,7 +8,8 @@ use std::io;
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+use volume_fs::Urgency;
 
 struct Random(u64);
 
@@ -106,10 +107,22 @@ fn a_standby_catches_up_amid_changes_and_broken_connections() {
                 }
                 rig.connect();
                 rig.lists(1);
+                // No change may look like damage, which would end the connection.
+                let compared = rig
+                    .comparisons
+                    .as_ref()
+                    .unwrap()
+                    .run(Urgency::Soon, &|| Ok(()));
                 is_done.store(true, Relaxed);
+                assert!(compared.is_ok_and(|it| it), "{:?}", rig.disconnect(false));
             });
             rig.assert_equal();
-            rig.disconnect(false).unwrap();
+            rig.disconnect(true).unwrap();
+            let mut replica = rig.replica.take().unwrap();
+            replica
+                .settle(Instant::now() + test_support::DEADLINE)
+                .unwrap();
+            assert_eq!(rig.sh("ls standby"), "content\n");
         }
     }
 }
@@ -136,30 +149,6 @@ fn a_write_waits_for_the_standby_until_the_leader_has_removed_it() {
         rig.sh("cmp content/file standby/content/file; stat -c %i standby/content/file"),
         inode
     );
-}
-
-#[test]
-fn a_standby_that_cannot_catch_up_keeps_its_old_copy() {
-    let mut rig = Rig::new(
-        "mount -o remount,size=3m standby; head -c 2M /dev/urandom | tee old >content/file",
-    );
-    rig.connect();
-    rig.lists(1);
-    rig.disconnect(false).unwrap();
-    rig.sh("echo more >>mount/file");
-    rig.connect();
-    assert_eq!(
-        rig.await_end().unwrap_err().kind(),
-        io::ErrorKind::StorageFull
-    );
-    rig.lists(0);
-    assert_eq!(
-        rig.sh("cmp old standby/content/file; ls standby; mount -o remount,size=5m standby"),
-        "content\n"
-    );
-    rig.connect();
-    rig.lists(1);
-    rig.assert_equal();
 }
 
 #[test]

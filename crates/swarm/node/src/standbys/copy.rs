@@ -3,14 +3,15 @@
 use super::streams::Streams;
 use super::{StandbyState, plain};
 use crate::moves::{CONNECT_LIMIT, Moves, Resumption, copied, relay, unreachable, with_engine};
-use engine::{Engine, ReadBack, StandbyCopy, Transfer, boot_time};
+use engine::{Engine, ReadBack, StandbyCopy, Transfer, Urgency, boot_time};
 use futures_util::future::join_all;
+use isolation::lock;
 use model::MoveId;
 use model::volume::moves::{News, Pass};
 use model::volume::standby::{Job, Standby};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
@@ -25,6 +26,9 @@ const LONGEST_RETRY: Duration = Duration::from_secs(300);
 const FIRST_READ_BACK: Duration = Duration::from_secs(10);
 /// The time between checks that this host has the services' images.
 const CHECK_IMAGES: Duration = Duration::from_secs(300);
+/// The most bytes of a synchronous copy that is compared while its primary shuts down, and the time for that. The service
+/// is down meanwhile, and the primary asks again after 5 s.
+const LAST_COMPARISON: (u64, Duration) = (256 << 20, Duration::from_secs(4));
 
 /// Dropping it ends the rounds, and leaves the copy.
 pub(super) struct Keeping {
@@ -41,6 +45,8 @@ struct Keeper {
     error: watch::Sender<String>,
     /// Reading the copy back has found damage.
     damaged: Notify,
+    /// The last move for which the copy was checked, and whether its primary is to be told of a comparison.
+    checked: Mutex<Option<(MoveId, bool)>>,
     streams: Arc<Streams>,
 }
 
@@ -62,6 +68,7 @@ impl Keeping {
             order: order.subscribe(),
             error: failed,
             damaged: Notify::new(),
+            checked: Mutex::default(),
             streams: Streams::new(),
         };
         let streams = Arc::clone(&keeper.streams);
@@ -134,6 +141,10 @@ impl Keeper {
         loop {
             sleep(pause).await;
             let id = self.order.borrow().primary.copy.to_string();
+            if self.order.borrow().is_sync {
+                pause = self.compare_daily(id).await;
+                continue;
+            }
             let read = with_engine(&self.moves.engine, move |engine| {
                 Ok((engine.read_back_standby(&id, &mut state)?, state))
             });
@@ -151,6 +162,34 @@ impl Keeper {
                 }
             };
         }
+    }
+
+    /// Returns the pause until the next call.
+    async fn compare_daily(&self, id: String) -> Duration {
+        let canceling = Canceling(Arc::default());
+        let transfer = Arc::clone(&canceling.0);
+        let compared = with_engine(&self.moves.engine, move |engine| {
+            engine.compare_standby_daily(&id, &transfer)
+        });
+        compared.await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot compare a standby copy with its volumes");
+            LONGEST_RETRY
+        })
+    }
+
+    /// Compares a small synchronous copy before its primary's last round. Returns whether it has.
+    async fn compare_last(&self, order: &Standby, bytes: Option<u64>) -> bool {
+        let (copy, (max_bytes, limit)) = (&order.primary.copy, LAST_COMPARISON);
+        let is_due = order.is_sync && self.state.last_rounds.is_offered(copy);
+        if !is_due || bytes.is_none_or(|it| it > max_bytes) {
+            return false;
+        }
+        let canceling = Canceling(Arc::default());
+        let (id, transfer) = (copy.to_string(), Arc::clone(&canceling.0));
+        let compared = with_engine(&self.moves.engine, move |engine| {
+            engine.compare_standby(&id, Urgency::Soon, &transfer)
+        });
+        matches!(timeout(limit, compared).await, Ok(Ok(true)))
     }
 
     /// A new order interrupts rounds and waits, but no change of the reservation: its thread could undo a later one.
@@ -221,8 +260,9 @@ impl Keeper {
     async fn while_ordered<T>(&self, order: &Standby, work: impl Future<Output = T>) -> Option<T> {
         let mut orders = self.order.clone();
         let differs = |it: &Standby| {
-            (&it.job, &it.term, &it.primary, it.every)
-                != (&order.job, &order.term, &order.primary, order.every)
+            it.is_sync != order.is_sync
+                || (&it.job, &it.term, &it.primary, it.every)
+                    != (&order.job, &order.term, &order.primary, order.every)
         };
         tokio::select! {
             biased;
@@ -262,7 +302,9 @@ impl Keeper {
     /// Fetches the next round when it is due, or the copy is damaged.
     async fn follow(&self, order: &Standby) -> io::Result<()> {
         let (last_rounds, copy, now) = (&self.state.last_rounds, &order.primary.copy, boot_time());
-        let pause = match self.prepare(order, None).await?.and_then(|it| it.snapshot) {
+        let snapshot = self.prepare(order, None).await?.and_then(|it| it.snapshot);
+        let bytes = snapshot.as_ref().map(|it| it.bytes);
+        let pause = match snapshot {
             None => Duration::ZERO,
             Some(_) if last_rounds.is_unconfirmed(copy) => Duration::ZERO,
             Some(it) if it.term == order.term => order.every.saturating_sub(it.age),
@@ -274,9 +316,10 @@ impl Keeper {
                 () = last_rounds.pause(copy, now, pause) => {}
                 () = self.damaged.notified() => {}
             }
+            let is_compared = self.compare_last(order, bytes).await;
             let began = boot_time();
             let canceling = Canceling(Arc::default());
-            self.round(order, &canceling.0).await?;
+            self.round(order, &canceling.0, is_compared).await?;
             self.streams.note_complete();
             last_rounds.note_fetched(copy, began);
             Ok(())
@@ -336,10 +379,14 @@ impl Keeper {
                     .prefetch(&order.images)
                     .await
                     .map_err(io::Error::other)?;
-                if !order.is_sync {
-                    self.check(order, id).await?;
-                }
             }
+            // A daemon that has restarted since the first pass does not know what that has found.
+            let known = lock(&self.checked).clone().filter(|it| it.0 == *id);
+            let is_compared = match known {
+                Some((_, is_compared)) => is_compared,
+                None if pass == Pass::First || order.is_sync => self.check(order, id, pass).await?,
+                None => false,
+            };
             let _canceling = Canceling(Arc::clone(transfer));
             // A first round that is refused has an alternative.
             let limit = if pass == Pass::First {
@@ -348,7 +395,7 @@ impl Keeper {
                 CONNECT_LIMIT
             };
             let mut resumption = Resumption::new(limit);
-            while let Err(error) = self.round(order, transfer).await {
+            while let Err(error) = self.round(order, transfer, is_compared).await {
                 resumption.pause_after(error, transfer).await?;
             }
             io::Result::Ok(())
@@ -367,22 +414,35 @@ impl Keeper {
         Ok(true)
     }
 
-    /// Reads the whole copy while the service still runs, so that the move's rounds replace what is damaged.
-    async fn check(&self, order: &Standby, id: &MoveId) -> io::Result<()> {
+    /// Reads the whole copy while the service still runs, so that the move's rounds replace what is damaged. Returns the
+    /// result of [`Engine::compare_standby`] for a synchronous one.
+    async fn check(&self, order: &Standby, id: &MoveId, pass: Pass) -> io::Result<bool> {
         let canceling = Canceling(Arc::default());
         let (copy, transfer) = (order.primary.copy.to_string(), Arc::clone(&canceling.0));
-        let check = move |engine: &Engine| engine.check_standby(&copy, &transfer);
+        let is_sync = order.is_sync;
+        let check = move |engine: &Engine| match is_sync {
+            true => engine.compare_standby(&copy, Urgency::Required, &transfer),
+            false => engine.check_standby(&copy, &transfer).map(|()| false),
+        };
         let key = (
             id.clone(),
             order.volumes.first().cloned().unwrap_or_default(),
         );
-        self.moves
-            .with_progress(&key, Pass::First, &canceling.0, check)
-            .await
+        let is_compared = self
+            .moves
+            .with_progress(&key, pass, &canceling.0, check)
+            .await?;
+        *lock(&self.checked) = Some((id.clone(), is_compared));
+        Ok(is_compared)
     }
 
     /// The engine's thread ends when `transfer` is canceled.
-    async fn round(&self, order: &Standby, transfer: &Arc<Transfer>) -> io::Result<()> {
+    async fn round(
+        &self,
+        order: &Standby,
+        transfer: &Arc<Transfer>,
+        is_compared: bool,
+    ) -> io::Result<()> {
         let moving = match &order.job {
             Job::Move { id, pass } => Some((id, *pass)),
             Job::Follow | Job::Reserve(_) => None,
@@ -412,7 +472,7 @@ impl Keeper {
             .await?;
         }
         let receive = move |engine: &Engine| match is_sync {
-            true => engine.receive_streamed_round(&id, &socket, &shared),
+            true => engine.receive_streamed_round(&id, &socket, &shared, is_compared),
             false => engine.receive_round(&id, &volumes, socket, shared),
         };
         match moving.zip(order.volumes.first()) {

@@ -21,6 +21,9 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use wire::pb::peers::RoundRequest;
 
+/// How long a daemon that stops waits for its disk to sync the synchronous copies. Those that it has not then catch up.
+const SUSPEND_LIMIT: Duration = Duration::from_secs(10);
+
 pub(crate) struct StandbyState {
     pub(super) engine: Engine,
     node: NodeId,
@@ -112,9 +115,14 @@ impl StandbyState {
         }
     }
 
-    /// Ends all rounds, and deletes their snapshots.
-    pub(crate) fn close(&self) {
+    /// Ends all rounds, and deletes their snapshots. Lets the next daemon resume the streams.
+    pub(crate) async fn close(&self) {
         isolation::lock(&self.sources).clear();
+        let suspended = with_engine(&self.engine, |engine| {
+            engine.suspend_streams();
+            Ok(())
+        });
+        drop(timeout(SUSPEND_LIMIT, suspended).await);
     }
 
     /// Changes the leases without waking anyone.

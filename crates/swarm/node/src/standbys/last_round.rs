@@ -90,6 +90,12 @@ impl LastRounds {
         fetched.is_none_or(|it| it.began <= it.offered)
     }
 
+    /// Whether the primary waits for its last round.
+    pub(super) fn is_offered(&self, copy: &StandbyId) -> bool {
+        let fetched = self.fetched.borrow().get(copy).copied();
+        fetched.is_some_and(|it| it.began < it.offered)
+    }
+
     /// Waits for `pause`, unless the primary has offered a last round after `since` or does so.
     pub(super) async fn pause(&self, copy: &StandbyId, since: Duration, pause: Duration) {
         let mut fetched = self.fetched.subscribe();

@@ -64,16 +64,24 @@ impl Streams {
         LONGEST_RETRY.min(CONNECT_AGAIN * 2_u32.saturating_pow(*count))
     }
 
-    /// Returns at once for a copy that gets rounds.
+    /// Only waits while the copy gets rounds.
     pub(super) async fn follow(
         self: &Arc<Self>,
         moves: &Moves,
         mut orders: watch::Receiver<Standby>,
     ) {
-        let key = |it: &Standby| (it.primary.clone(), matches!(it.job, Job::Reserve(_)));
-        while orders.has_changed().is_ok() && orders.borrow().is_sync {
+        let key = |it: &Standby| {
+            (
+                it.primary.clone(),
+                it.is_sync && !matches!(it.job, Job::Reserve(_)),
+            )
+        };
+        while orders.has_changed().is_ok() {
             let order = orders.borrow().clone();
             lock(&self.errors).clear();
+            if !order.is_sync {
+                self.note_complete();
+            }
             let all = Vec::from_iter(
                 order
                     .volumes
@@ -82,7 +90,7 @@ impl Streams {
             );
             tokio::select! {
                 () = async { drop(orders.wait_for(|it| key(it) != key(&order)).await) } => {}
-                _ = join_all(all), if !key(&order).1 && !order.volumes.is_empty() => {}
+                _ = join_all(all), if key(&order).1 && !order.volumes.is_empty() => {}
             }
         }
     }

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// While this file exists, the copy is damaged. Its text says where.
-const DAMAGED: &str = "damaged";
+const DAMAGED: &str = volume_fs::DAMAGED;
 /// The most bytes of that text, which is reported to the leader.
 const MAX_TEXT: u64 = 500;
 /// Stamps are seconds below this number, which every file system stores and which are long past.
@@ -73,6 +73,15 @@ pub(super) fn damage(directory: &Path) -> Option<String> {
         true => "some files differ from what was received".into(),
         false => String::from_utf8_lossy(&text).replace(char::is_control, " "),
     })
+}
+
+/// The same for a copy of either format. A synchronous one notes it for each volume.
+pub(super) fn damage_of(directory: &Path, record: &Record) -> Option<String> {
+    let mut names = record.volumes.keys();
+    match record.is_streamed {
+        true => names.find_map(|name| damage(&super::promote::tree(directory, name))),
+        false => damage(directory),
+    }
 }
 
 pub(super) fn note_damage(directory: &Path, text: &str) -> io::Result<()> {

@@ -26,6 +26,12 @@ pub(super) fn incomplete() -> io::Error {
     )
 }
 
+fn damaged(damage: &str) -> io::Error {
+    io::Error::other(format!(
+        "the standby copy is damaged ({damage}): bring its primary back, which repairs it, or use another standby or a backup"
+    ))
+}
+
 pub(super) fn tree(directory: &Path, name: &str) -> PathBuf {
     directory.join(TREES).join(name)
 }
@@ -51,13 +57,15 @@ pub(super) fn build_in_steps(
         return Err(incomplete());
     }
     if record.is_streamed {
-        return super::streamed::check_trees(directory, record).map(|()| Default::default());
+        if let Some(damage) = check::damage_of(directory, record).filter(|_| !salvages) {
+            return Err(damaged(&damage));
+        }
+        let is_whole = super::streamed::has_trees(directory, record)?;
+        return is_whole.then(Default::default).ok_or_else(incomplete);
     }
     let (contents, damage) = check::copy(directory, record, Depth::Unknown, step)?;
     if let Some(damage) = damage.filter(|_| !salvages || contents.listing.is_empty()) {
-        return Err(io::Error::other(format!(
-            "the standby copy is damaged ({damage}): bring its primary back, which repairs it, or use another standby or a backup"
-        )));
+        return Err(damaged(&damage));
     }
     disk::create_private_dir(&directory.join(FILES))?;
     let stored = BTreeMap::from_iter(
@@ -209,6 +217,7 @@ impl Engine {
 
     fn reserve(&self, id: &str, mark: &str, reading: Option<Duration>) -> io::Result<()> {
         self.0.volumes.standbys.change(id, |directory, _| {
+            super::convert::adopt_rounds(directory)?;
             let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some())
             else {
                 return Err(incomplete());
@@ -225,6 +234,12 @@ impl Engine {
                     .filter(|_| !record.is_streamed)
                     .map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
                 build(directory, &record, false)?;
+                // A failover installs it at once, and must not wait for a further reading.
+                if record.is_streamed && reading.is_none() {
+                    for tree in record.volumes.keys().map(|it| tree(directory, it)) {
+                        Outline::of(&tree, &|| Ok(()))?.write_seal(&tree)?;
+                    }
+                }
             }
             for name in remaining(directory, &record)? {
                 self.make_vacant(name)?;
@@ -303,21 +318,23 @@ impl Engine {
         let store = &self.0.volumes;
         store.standbys.change(id, |directory, progress| {
             *progress = None;
+            super::convert::adopt_rounds(directory)?;
             store.standbys.end_streams(directory)?;
-            // A synchronous copy whose record was replaced has its data, but no snapshot.
-            let has_data = |it: &Record| {
-                it.snapshot.is_some()
-                    || it.reserved_for.is_some()
-                    || (it.is_streamed && super::streamed::check_trees(directory, it).is_ok())
-            };
-            let Some(mut record) = Record::read(directory)?.filter(has_data) else {
+            let Some(mut record) = Record::read(directory)? else {
                 return store.standbys.discard(directory);
             };
+            // A synchronous copy whose record was replaced has its data, but no snapshot.
+            let has_data = record.snapshot.is_some()
+                || record.reserved_for.is_some()
+                || (record.is_streamed && super::streamed::has_trees(directory, &record)?);
+            if !has_data {
+                return store.standbys.discard(directory);
+            }
             if record.reserved_for.replace(RETIRING.into()).is_none() && record.snapshot.is_some() {
                 build(directory, &record, true)?;
             }
             record.write(directory)?;
-            let damage = check::damage(directory);
+            let damage = check::damage_of(directory, &record);
             let names = remaining(directory, &record)?.into_iter();
             for volume in names.filter_map(|name| volume(directory, &record, name)) {
                 let tree = tree(directory, &volume.name);

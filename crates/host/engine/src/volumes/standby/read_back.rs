@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 /// The bytes per second for all copies of a host: 1.4 TB a day, and a small part of what a cloud's disk delivers.
 const RATE: u64 = 16 << 20;
 /// The time from the end of one reading to the next.
-const INTERVAL: Duration = Duration::from_secs(24 * 3600);
+pub(super) const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The most bytes of one step, for which a round or a promotion may have to wait.
 const STEP_BYTES: u64 = 16 << 20;
 /// The bytes that opening a file counts as, which limits small files to 256 a second.
@@ -24,7 +24,7 @@ const FILE_BYTES: u64 = 64 << 10;
 /// The steps between two writes of the position. A restart repeats at most that many.
 const STEPS_PER_WRITE: u32 = 64;
 /// The pause while a copy has nothing to read. Timers stand still while a host is suspended, so it is not a day.
-const LOOK_AGAIN: Duration = Duration::from_secs(600);
+pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(600);
 const POSITION: &str = "read-back";
 
 /// It is safe to lose.

@@ -14,7 +14,7 @@ use std::time::Duration;
 const FORMAT: u32 = 1;
 /// That of a synchronous copy.
 const STREAMED_FORMAT: u32 = 2;
-const RECORD: &str = "standby.json";
+pub(super) const RECORD: &str = "standby.json";
 pub(super) const FILES: &str = "files";
 pub(super) const TREES: &str = "trees";
 /// The extension of the file with the hashes of another file's pages.

@@ -78,7 +78,9 @@ impl Engine {
         volumes.sort_unstable();
         let (volumes, step) = (&volumes[..], || step(transfer));
         self.0.volumes.standbys.change(id, |directory, progress| {
-            if Record::read_or_recover(directory)?.is_some_and(|record| record.round > 0) {
+            if super::convert::is_streamed(directory)
+                || Record::read_or_recover(directory)?.is_some_and(|record| record.round > 0)
+            {
                 return Ok(());
             }
             let Some(roots) = volumes

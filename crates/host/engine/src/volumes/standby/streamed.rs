@@ -1,22 +1,25 @@
-//! Synchronous copies, which get each change of their volumes. A copy has this format or that of rounds for its whole life.
+//! Synchronous copies, which get each change of their volumes.
 //!
 //! ```text
 //! <data root>/standbys/<id>/standby.json           the record
 //!                           trees/<volume>/_data   the volume's copy, once it has caught up
-//!                           next/<volume>/         the tree that replaces it, while it catches up again
+//!                           trees/<volume>/damaged while it exists, the copy counts as no copy
+//!                           next/<volume>/         what [`Replica`] needs to catch up, or to resume
+//!                           compared               when the daily comparison has last ended
 //! ```
 //! A round carries no files. The primary waits until this host's disk has all changes, and then sends the record.
 
 use super::promote::{self, tree};
 use super::record::{Committed, Moment, Record};
-use super::wire::{self, Header, Kind};
-use super::{RoundOptions, Standbys, remove, staging, step};
+use super::wire::{self, Header};
+use super::{RoundOptions, Standbys, check, convert, remove, step};
 use crate::engine::Engine;
 use crate::volumes::Transfer;
-use crate::volumes::mirror::{self, Frame};
+use crate::volumes::mirror::{self, Fields, Frame, seal};
 use crate::volumes::store::{LastRound, Leaving};
 use isolation::lock;
-use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufReader, Write};
 use std::net::Shutdown;
@@ -24,39 +27,74 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use volume_fs::Replica;
+use volume_fs::{Comparisons, Replica};
 
-const NEXT: &str = "next";
-/// The first number of such a round, in place of a [`Kind`].
+pub(super) const NEXT: &str = "next";
+/// The first number of such a round, in place of a [`wire::Kind`].
 const ROUND: u64 = 4;
-/// The interval between looks at the free space.
-const CHECK_ROOM: Duration = Duration::from_millis(100);
+/// The same if the copy has just been compared with its volumes. Only then may those be deleted once they are retired.
+const COMPARED_ROUND: u64 = 5;
+/// How long a promotion looks for damage. The service is down meanwhile.
+const CHECK_LIMIT: Duration = Duration::from_secs(2);
 
-/// The last connection of each volume and its state, by the copy's directory and the volume's name.
-pub(super) type Streams = BTreeMap<(PathBuf, String), (UnixStream, Arc<Mutex<Replica>>)>;
+/// The last connection of a volume, and its state.
+pub(super) struct Stream {
+    socket: UnixStream,
+    replica: Arc<Mutex<Replica>>,
+    pub(super) comparisons: Arc<Comparisons>,
+}
+
+/// By the copy's directory and the volume's name.
+pub(super) type Streams = BTreeMap<(PathBuf, String), Stream>;
+
+fn new_replica(directory: &Path, name: &str) -> Replica {
+    let scratch = directory.join(NEXT).join(name);
+    Replica::new(tree(directory, name).join("_data"), scratch)
+}
 
 impl Standbys {
     /// Once this returns, the copy changes and confirms nothing. The caller has its lock.
-    pub(super) fn end_streams(&self, directory: &Path) -> io::Result<()> {
+    pub(super) fn disconnect(
+        &self,
+        directory: &Path,
+    ) -> io::Result<BTreeMap<String, Arc<Mutex<Replica>>>> {
         let ended = Vec::from_iter(lock(&self.streams).extract_if(.., |key, _| key.0 == directory));
-        for (_, (socket, replica)) in ended {
-            socket.shutdown(Shutdown::Both)?;
-            drop(lock(&replica));
+        let mut replicas = BTreeMap::new();
+        for ((_, name), stream) in ended {
+            stream.socket.shutdown(Shutdown::Both)?;
+            drop(lock(&stream.replica));
+            replicas.insert(name, stream.replica);
         }
-        remove(&directory.join(NEXT))
+        Ok(replicas)
+    }
+
+    /// The same, and leaves only the last complete trees, with a note of their damage.
+    pub(super) fn end_streams(&self, directory: &Path) -> io::Result<()> {
+        let (mut replicas, next) = (self.disconnect(directory)?, directory.join(NEXT));
+        if next.try_exists()? {
+            for entry in std::fs::read_dir(&next)? {
+                let name = entry?.file_name().to_string_lossy().into_owned();
+                let replica = Arc::new(Mutex::new(new_replica(directory, &name)));
+                replicas.entry(name).or_insert(replica);
+            }
+        }
+        let until = Instant::now() + CHECK_LIMIT;
+        (replicas.values()).try_for_each(|it| lock(it).settle(until))?;
+        remove(&next)
     }
 }
 
-/// Fails unless each volume has caught up at some time.
-pub(super) fn check_trees(directory: &Path, record: &Record) -> io::Result<()> {
-    let is_whole = record
-        .volumes
-        .keys()
-        .all(|name| tree(directory, name).join("_data").is_dir());
-    is_whole.then_some(()).ok_or_else(promote::incomplete)
+/// Whether each volume has caught up at some time.
+pub(super) fn has_trees(directory: &Path, record: &Record) -> io::Result<bool> {
+    let paths = record.volumes.keys().map(|name| tree(directory, name));
+    are_directories(paths.map(|it| it.join("_data")))
 }
 
-fn new_record(volumes: &[String]) -> Record {
+fn are_directories(mut paths: impl Iterator<Item = PathBuf>) -> io::Result<bool> {
+    paths.try_fold(true, |all, path| Ok(all && disk::is_dir(&path)?))
+}
+
+pub(super) fn new_record(volumes: &[String]) -> Record {
     Record {
         volumes: volumes
             .iter()
@@ -104,53 +142,65 @@ impl Engine {
         volumes
             .iter()
             .try_for_each(|it| self.0.volumes.directory(it).map(drop))?;
-        standbys.change(id, |directory, _| {
+        standbys.change(id, |directory, progress| {
             disk::create_private_dir(&self.0.paths.standbys())?;
             self.0
                 .paths
                 .check_beside_volumes(&self.0.paths.standbys())?;
-            if Record::read(directory)?
-                .map(check_open)
-                .transpose()?
-                .is_none()
-            {
-                volumes
-                    .iter()
-                    .try_for_each(|it| disk::create_private_dir(&tree(directory, it)))?;
-                new_record(volumes).write(directory)?;
-            }
+            *progress = None;
+            convert::prepare_for_streams(directory, volumes)?;
+            Record::read(directory)?.map(check_open).transpose()?;
             disk::create_private_dir(&tree(directory, name))?;
-            let (mut streams, key, own) = (
-                lock(&standbys.streams),
-                (directory.to_owned(), name.to_owned()),
-                socket.try_clone()?,
-            );
-            let replica = match streams.get(&key) {
-                Some((earlier, replica)) => earlier
-                    .shutdown(Shutdown::Both)
-                    .map(|()| Arc::clone(replica))?,
-                None => Arc::new(Mutex::new(Replica::new(
-                    tree(directory, name).join("_data"),
-                    directory.join(NEXT).join(name),
-                ))),
+            // A reservation that has ended may have left it.
+            let sealed = tree(directory, name).join(seal::SEAL);
+            if sealed.try_exists()? {
+                remove(&sealed).and_then(|()| disk::sync_parent(&sealed))?;
+            }
+            let (mut streams, own) = (lock(&standbys.streams), socket.try_clone()?);
+            let stream = match streams.entry((directory.to_owned(), name.to_owned())) {
+                Entry::Occupied(known) => {
+                    let stream = known.into_mut();
+                    std::mem::replace(&mut stream.socket, own).shutdown(Shutdown::Both)?;
+                    stream
+                }
+                Entry::Vacant(vacant) => {
+                    let replica = new_replica(directory, name);
+                    vacant.insert(Stream {
+                        socket: own,
+                        comparisons: replica.comparisons(),
+                        replica: Arc::new(Mutex::new(replica)),
+                    })
+                }
             };
-            streams.insert(key, (own, Arc::clone(&replica)));
-            found = Some((replica, File::open(directory)?));
+            found = Some(Arc::clone(&stream.replica));
             Ok(())
         })?;
-        let (replica, directory) = found.ok_or_else(promote::incomplete)?;
-        let (former, mut next_check) = (self.former_volume(name), Instant::now());
+        let (replica, former) = (
+            found.ok_or_else(promote::incomplete)?,
+            self.former_volume(name),
+        );
+        let similar = former.as_ref().map(|it| rooted::proc_path(it, b""));
         let mut step = || {
             heard();
-            if Instant::now() >= next_check {
-                next_check = Instant::now() + CHECK_ROOM;
-                staging::check_room(Kind::Snapshot, &directory, 0)?;
-            }
             Ok(())
         };
-        let similar = former.as_ref().map(|it| rooted::proc_path(it, b""));
         let received = lock(&replica).receive(socket, similar.as_deref(), &mut step);
         received.map_err(mirror::explain)
+    }
+
+    /// Ends the streams of all copies, and stores their places, so that the next daemon need not catch up.
+    pub fn suspend_streams(&self) {
+        let standbys = &self.0.volumes.standbys;
+        let copies = BTreeSet::from_iter(lock(&standbys.streams).keys().map(|it| it.0.clone()));
+        for directory in copies {
+            let suspended = standbys.change_at(&directory, |directory, _| {
+                let replicas = standbys.disconnect(directory)?;
+                replicas.values().try_for_each(|it| lock(it).suspend())
+            });
+            if let Err(error) = suspended {
+                tracing::warn!(%error, "a standby cannot store its place in the stream, so it will catch up");
+            }
+        }
     }
 
     /// If the record of a copy of these volumes is damaged, writes one without a snapshot or a reservation. The next streams
@@ -163,7 +213,7 @@ impl Engine {
         standbys.change(id, |directory, _| {
             // A missing tree may have become a volume, whose group needs the others as they are.
             if !Record::is_damaged(directory)?
-                || !volumes.iter().all(|it| tree(directory, it).is_dir())
+                || !are_directories(volumes.iter().map(|it| tree(directory, it)))?
             {
                 return Ok(());
             }
@@ -189,7 +239,11 @@ impl Engine {
     ) -> io::Result<()> {
         let (mut socket, mut last_rounds) = (socket, Vec::new());
         let mut serve = || {
-            wire::expect(&mut socket, ROUND)?;
+            let is_compared = match Fields(&mut socket).number()? {
+                ROUND => false,
+                COMPARED_ROUND => true,
+                _ => return Err(mirror::invalid()),
+            };
             let mut header = Header {
                 volumes: BTreeMap::new(),
                 term: options.term.clone(),
@@ -205,7 +259,7 @@ impl Engine {
                 if options.is_last {
                     leaving.push((Leaving::watch(self, name)?, root));
                 }
-                if options.is_down() {
+                if options.is_down() && is_compared {
                     last_rounds.extend(LastRound::begin(self, name));
                 }
                 self.0
@@ -227,7 +281,8 @@ impl Engine {
         })
     }
 
-    /// Waits until the copy has all that was written before this call, and records that.
+    /// Waits until the copy has all that was written before this call, and records that. `is_compared` says that
+    /// [`Engine::compare_standby`] has just returned true.
     ///
     /// # Errors
     /// When either side fails, or the copy is reserved.
@@ -236,9 +291,11 @@ impl Engine {
         id: &str,
         mut socket: &UnixStream,
         transfer: &Transfer,
+        is_compared: bool,
     ) -> io::Result<()> {
         let (taken_at, mut input) = (Moment::now()?, BufReader::new(socket));
-        socket.write_all(&ROUND.to_be_bytes())?;
+        let kind = if is_compared { COMPARED_ROUND } else { ROUND };
+        socket.write_all(&kind.to_be_bytes())?;
         let Header {
             volumes,
             term,
@@ -259,7 +316,10 @@ impl Engine {
         let standbys = &self.0.volumes.standbys;
         standbys.change(id, |directory, _| {
             let old = Record::read(directory)?.map(check_open).transpose()?;
-            let Some(old) = old.filter(|it| check_trees(directory, it).is_ok()) else {
+            let is_whole = old
+                .as_ref()
+                .map_or(Ok(false), |it| has_trees(directory, it))?;
+            let Some(old) = old.filter(|_| is_whole) else {
                 // Somebody has deleted it, so it must catch up again.
                 return standbys
                     .end_streams(directory)
@@ -267,6 +327,9 @@ impl Engine {
             };
             if !volumes.keys().eq(old.volumes.keys()) || term.len() > wire::MAX_TERM {
                 return Err(mirror::invalid());
+            }
+            if check::damage_of(directory, &old).is_some() {
+                return Err(io::Error::other("it is catching up again"));
             }
             Record {
                 volumes,

@@ -1,0 +1,173 @@
+//! Replaces the old tree by the new one. Once the journal is durable, this can be repeated, and precedes each use of the copy.
+
+use super::room::punch;
+use super::{CopyPaths, DAMAGED, Step, remove};
+use crate::tree::{Handle, Metadata, Tree};
+use crate::wire::{self, CHUNK, Change, Hash, ROOT};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_bytes::Bytes;
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::{fs, io};
+
+pub(super) const NEXT: &str = "tree";
+pub(super) const PATCHES: &str = "patches";
+const JOURNAL: &str = "journal";
+
+/// Parts of a file that do not touch each other: the end of each, by its start.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Ranges(BTreeMap<u64, u64>);
+
+impl Ranges {
+    pub(super) fn insert(&mut self, start: u64, end: u64) {
+        self.remove(start, end);
+        let end = self.0.remove(&end).unwrap_or(end);
+        let before = self.0.range(..start).next_back();
+        let start = before.filter(|it| *it.1 == start).map_or(start, |it| *it.0);
+        self.0.insert(start, end);
+    }
+
+    pub(super) fn remove(&mut self, start: u64, end: u64) {
+        while let Some((&from, &to)) = self.0.range(..end).next_back()
+            && start < to.min(end)
+        {
+            self.0.remove(&from);
+            self.0.extend((from < start).then_some((from, start)));
+            self.0.extend((end < to).then_some((end, to)));
+        }
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.0.iter().map(|(start, end)| (*start, *end))
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.iter().map(|(start, end)| end - start).sum()
+    }
+}
+
+/// An old file that is in the new tree. All but these ranges is to become as in the new file. Both are in [`PATCHES`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct Patch {
+    pub(super) inode: u64,
+    pub(super) kept: Ranges,
+}
+
+impl Patch {
+    pub(super) fn old_name(&self) -> String {
+        format!("{}.old", self.inode)
+    }
+
+    pub(super) fn new_name(&self) -> String {
+        format!("{}.new", self.inode)
+    }
+
+    fn apply(&self, directory: &Handle, step: Step<'_>) -> io::Result<()> {
+        let new = directory.below(self.new_name().as_bytes())?;
+        let mut tree = Tree::new(directory.below(self.old_name().as_bytes())?)?;
+        let (old, size) = (tree.open(ROOT)?, new.size()?);
+        let mut apply = |change: Change<'_>| {
+            step()?;
+            io::Result::Ok(tree.apply(ROOT, change)?)
+        };
+        apply(Change::Resize(size))?;
+        let mut offset = 0;
+        for (end, next) in self.kept.iter().chain([(size, size)]) {
+            while offset < end {
+                let (start, stop) = new.next_data(offset, end)?;
+                punch(&old, offset, start)?;
+                copy(&new, start, stop, &mut apply)?;
+                offset = stop;
+            }
+            offset = next;
+        }
+        for name in old.attribute_names()? {
+            let (name, value) = (Bytes::new(&name), None);
+            apply(Change::Attribute { name, value })?;
+        }
+        let metadata = Metadata::of(&new)?;
+        metadata.changes().into_iter().try_for_each(apply)
+    }
+}
+
+/// Passes on the writes that copy a part of a file.
+pub(super) fn copy(
+    from: &Handle,
+    start: u64,
+    end: u64,
+    apply: &mut dyn FnMut(Change<'_>) -> io::Result<()>,
+) -> io::Result<()> {
+    for offset in (start..end).step_by(CHUNK as usize) {
+        let data = from.read(offset, CHUNK.min(end - offset) as usize)?;
+        let data = Bytes::new(&data);
+        apply(Change::Write { offset, data })?;
+    }
+    Ok(())
+}
+
+pub(super) fn write_checked(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    let mut bytes = postcard::to_io(value, Vec::new()).map_err(io::Error::other)?;
+    bytes.extend(wire::hash(&bytes));
+    disk::replace(path, disk::PRIVATE).write(bytes)
+}
+
+/// A file that is damaged has an error of the kind `InvalidData`.
+pub(super) fn read_checked<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
+    let mut bytes = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        read => read?,
+    };
+    let sum = bytes.split_off(bytes.len().saturating_sub(size_of::<Hash>()));
+    let value = (sum == wire::hash(&bytes)).then(|| postcard::from_bytes(&bytes).ok());
+    value.flatten().map(Some).ok_or_else(|| {
+        let text = format!(
+            "{} is damaged: delete the directory of this standby copy, and it is made again",
+            path.display()
+        );
+        io::Error::new(io::ErrorKind::InvalidData, text)
+    })
+}
+
+impl CopyPaths {
+    /// Commits the new tree, which is synced.
+    pub(super) fn commit(&self, patches: &[Patch]) -> io::Result<()> {
+        write_checked(&self.scratch.join(JOURNAL), &patches)
+    }
+
+    /// Puts a tree that is committed in its place.
+    pub(super) fn finish(&self, step: Step<'_>) -> io::Result<()> {
+        let (journal, next) = (self.scratch.join(JOURNAL), self.scratch.join(NEXT));
+        let Some(patches) = read_checked::<Vec<Patch>>(&journal)? else {
+            return Ok(());
+        };
+        // Its writer may have failed after the rename.
+        disk::sync_parent(&journal)?;
+        if next.try_exists()? {
+            // Nobody may take files that are half patched for a copy.
+            if self.content.try_exists()? {
+                fs::rename(&self.content, self.scratch.join("old"))?;
+            }
+            disk::sync_parent(&self.content)?;
+            let directory = Handle::of_directory(&self.scratch.join(PATCHES))?;
+            for patch in &patches {
+                patch.apply(&directory, step)?;
+            }
+            if !patches.is_empty() {
+                rustix::fs::syncfs(&directory.file)?;
+            }
+            fs::rename(next, &self.content)?;
+        }
+        disk::sync_parent(&self.content)?;
+        remove(&self.content.with_file_name(DAMAGED))?;
+        disk::sync_parent(&self.content)?;
+        fs::remove_file(&journal)?;
+        disk::sync_parent(&journal)
+    }
+
+    /// Leaves only the last complete tree.
+    pub(super) fn clear(&self) -> io::Result<()> {
+        self.finish(&mut || Ok(()))?;
+        remove(&self.scratch)
+    }
+}

@@ -1,0 +1,220 @@
+//! The standby's side of catching up. It builds a new tree, whose files have only what differs from the old one.
+//!
+//! The old tree does not change before the new one is complete. Each old file that mostly stays then takes the place of
+//! the new one, which becomes its [`Patch`].
+
+use super::damage::{expect, read_from_disk, stamp};
+use super::patch::{self, PATCHES, Patch, Ranges};
+use super::room::Room;
+use super::{CopyPaths, Step};
+use crate::tree::{Handle, Metadata, Tree};
+use crate::wire::{self, BLOCK, CHUNK, Change, Hash, Id, Range, UNPLACED};
+use rustix::fs::{self, AtFlags, CWD, FallocateFlags};
+use serde_bytes::Bytes;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+/// The most names of an old and a new file together, if one is to replace the other: well below any file system's limit.
+const MAX_LINKS: usize = 1000;
+
+pub(super) struct Rebuild {
+    old: Option<Handle>,
+    /// Another tree with content of the volume, which is only read.
+    similar: Option<Handle>,
+    patches: Handle,
+    bases: BTreeMap<Id, Base>,
+    /// The last comparison that was asked for before it began.
+    pub(super) ticket: u64,
+}
+
+/// The old file that has parts of a new one.
+struct Base {
+    path: Vec<u8>,
+    stamp: Hash,
+    kept: Ranges,
+}
+
+fn file_in(tree: Option<&Handle>, path: &[u8]) -> Option<Handle> {
+    tree?.below(path).ok().filter(|it| it.kind.is_file())
+}
+
+impl Rebuild {
+    /// Also returns the new tree.
+    pub(super) fn begin(
+        paths: &CopyPaths,
+        similar: Option<&Path>,
+        ticket: u64,
+    ) -> io::Result<(Rebuild, Tree)> {
+        paths.clear()?;
+        let make = |name| {
+            disk::create_private_dir(&paths.scratch.join(name))?;
+            io::Result::Ok(Handle::of_directory(&paths.scratch.join(name))?)
+        };
+        let mut tree = Tree::new(make(patch::NEXT)?)?;
+        tree.add_top(UNPLACED, make("unplaced")?);
+        let rebuild = Rebuild {
+            old: Handle::of_directory(&paths.content).ok(),
+            similar: similar.and_then(|it| Handle::of_directory(it).ok()),
+            patches: make(PATCHES)?,
+            bases: BTreeMap::new(),
+            ticket,
+        };
+        Ok((rebuild, tree))
+    }
+
+    /// Refuses a volume of so many bytes if it cannot fit even with all that the old tree may have of it.
+    pub(super) fn expect_bytes(
+        &self,
+        tree: &mut Tree,
+        room: &Room,
+        bytes: u64,
+        step: Step<'_>,
+    ) -> io::Result<()> {
+        let mut missing = bytes.saturating_sub(room.spare(tree)?);
+        for id in tree.ids() {
+            if missing == 0 {
+                return Ok(());
+            }
+            step()?;
+            let old = file_in(self.old.as_ref(), &tree.path(id).unwrap_or_default());
+            missing = missing.saturating_sub(old.map_or(Ok(0), |it| it.occupied())?);
+        }
+        match missing.div_ceil(1_000_000) {
+            0 => Ok(()),
+            megabytes => Err(io::Error::other(format!(
+                "the standby's disk has too little space: free another {megabytes} MB there, or choose another node"
+            ))),
+        }
+    }
+
+    /// Notes a change of the new tree. What it replaces no longer comes from the old one.
+    pub(super) fn note(&mut self, id: Id, change: Change<'_>) {
+        let (start, length) = match change {
+            Change::Create(_) => return drop(self.bases.remove(&id)),
+            Change::Write { offset, data } => (offset, data.len() as u64),
+            Change::Resize(size) => (size, u64::MAX),
+            Change::Allocate {
+                offset,
+                length,
+                mode,
+            } if mode & !FallocateFlags::KEEP_SIZE.bits() != 0 => (offset, length),
+            _ => return,
+        };
+        if let Some(base) = self.bases.get_mut(&id) {
+            base.kept.remove(start, start.saturating_add(length));
+        }
+    }
+
+    /// Finds each block in an old file of the same path. Returns the others.
+    pub(super) fn reuse(
+        &mut self,
+        tree: &mut Tree,
+        room: &mut Room,
+        range: Range,
+        hashes: &[Hash],
+    ) -> io::Result<Vec<Range>> {
+        let Range { id, offset, length } = range;
+        let end = offset
+            .checked_add(length)
+            .filter(|_| length <= CHUNK)
+            .ok_or_else(|| wire::invalid("a range is too long"))?;
+        let known = self.bases.get(&id).map(|it| it.path.clone());
+        let path = known.or_else(|| tree.path(id)).unwrap_or_default();
+        let own = file_in(self.old.as_ref(), &path);
+        let similar = file_in(self.similar.as_ref().filter(|_| own.is_none()), &path);
+        if let Some(own) = &own {
+            let (stamp, kept) = (stamp(own)?, Ranges::default());
+            self.bases.entry(id).or_insert(Base { path, stamp, kept });
+        }
+        // What cannot be read is fetched.
+        let old = own.as_ref().or(similar.as_ref());
+        let old = old.and_then(|it| read_from_disk(it, offset, length).ok());
+        let (mut blocks, mut needed) = (old.as_deref().unwrap_or(&[]).chunks(BLOCK), Vec::new());
+        for (offset, hash) in (offset..end).step_by(BLOCK).zip(hashes) {
+            let length = (end - offset).min(BLOCK as u64);
+            let block = blocks.next().filter(|it| wire::hash(it) == *hash);
+            match (block, self.bases.get_mut(&id).filter(|_| own.is_some())) {
+                (None, _) => needed.push(Range { id, offset, length }),
+                (Some(_), Some(base)) => base.kept.insert(offset, offset + length),
+                (Some(data), None) => {
+                    let data = Bytes::new(data);
+                    room.apply(tree, id, Change::Write { offset, data })?;
+                }
+            }
+        }
+        Ok(needed)
+    }
+
+    /// Gives the new tree what it keeps of the old one. It equals the volume once the patches are applied.
+    pub(super) fn join(
+        self,
+        tree: &mut Tree,
+        room: &mut Room,
+        step: Step<'_>,
+    ) -> io::Result<Vec<Patch>> {
+        tree.drop_unplaced();
+        let (mut patches, mut patched_bytes) = (Vec::new(), 0);
+        for (
+            id,
+            Base {
+                path,
+                stamp: known,
+                kept,
+            },
+        ) in self.bases
+        {
+            step()?;
+            let Some(root) =
+                (self.old.as_ref()).filter(|_| kept.bytes() > 0 && !tree.is_deleted(id))
+            else {
+                continue;
+            };
+            let (old, new) = (root.below(&path), tree.open(id)?);
+            let found = old.as_ref().map_err(|it| *it).and_then(stamp);
+            expect(found.map(|it| it == known), || path.clone())?;
+            let (old, changed) = (old?, new.occupied()?);
+            let stat = fs::fstat(&old.file)?;
+            let patch = Patch {
+                inode: stat.st_ino,
+                kept,
+            };
+            let link = |file: &Handle, directory: &Handle, name: &[u8]| {
+                let (file, flags) = (rooted::proc_path(&file.file, b""), AtFlags::SYMLINK_FOLLOW);
+                fs::linkat(CWD, file, &directory.file, name, flags)
+            };
+            let names = Vec::from_iter(tree.names(id).map(|it| (it.0, it.1.to_vec())));
+            // The link fails if the old file already stands for another new one.
+            if changed < patch.kept.bytes()
+                && names.len() + (stat.st_nlink as usize) < MAX_LINKS
+                && link(&old, &self.patches, patch.old_name().as_bytes()).is_ok()
+            {
+                link(&new, &self.patches, patch.new_name().as_bytes())?;
+                for (parent, name) in names {
+                    let directory = tree.open(parent)?;
+                    let times = Change::times_of(&fs::fstat(&directory.file)?);
+                    fs::unlinkat(&directory.file, &name[..], AtFlags::empty())?;
+                    link(&old, &directory, &name)?;
+                    tree.apply(parent, times)?;
+                }
+                patched_bytes += changed;
+                patches.push(patch);
+                continue;
+            }
+            let metadata = Metadata::of(&new)?;
+            for (start, end) in patch.kept.iter() {
+                patch::copy(&old, start, end, &mut |change| {
+                    step()?;
+                    room.apply(tree, id, change)
+                })?;
+            }
+            for change in metadata.changes() {
+                tree.apply(id, change)?;
+            }
+        }
+        // This closes the files that were replaced.
+        tree.drop_unplaced();
+        room.take(tree, patched_bytes)?;
+        Ok(patches)
+    }
+}
