@@ -64,7 +64,7 @@ fn evidence(feature: Feature) -> &'static str {
         RouteOptions => "Route.forward_auth ",
         Releases => "StackRevision.source ",
         SyncStandbys => "Standbys.in_step ",
-        FailoverOptions => "StandbyPolicy.failover_after ",
+        FailoverOptions | ConvertedCopies => "StandbyPolicy.failover_after ",
         UnsyncedWrites => "PromoteStandby.may_lack_writes ",
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",

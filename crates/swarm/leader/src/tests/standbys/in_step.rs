@@ -5,7 +5,7 @@ use model::volume::standby::{InStep, Served};
 
 pub(super) const SYNC: &str = "sync=commit,failover=auto";
 
-/// The first standby is on `c`, because `b` has the copy from the rounds.
+/// The standby is on `c`.
 pub(super) fn with_sync(label: &str) -> Swarm {
     let mut s = Swarm::with(AUTO);
     assert!(
@@ -15,6 +15,9 @@ pub(super) fn with_sync(label: &str) -> Swarm {
     s.h.write(vec![Change::RaiseFormat {
         format: Feature::FailoverOptions.format(),
     }]);
+    s.h.set_availability("b", model::Availability::Pause);
+    s.pass(5);
+    s.h.set_availability("b", model::Availability::Active);
     s.has_server = true;
     s.deploy(labelled(db(1), label));
     s
@@ -93,6 +96,19 @@ fn rounds_go_on_until_the_volume_has_its_server() {
     s.has_server = true;
     s.pass(2);
     assert!(s.state().policy.is_sync);
+}
+
+#[test]
+fn a_standby_keeps_its_copy_when_sync_ends_and_begins_but_not_its_term() {
+    let mut s = with_sync("sync=commit");
+    for label in ["every=5s", "sync=commit"] {
+        ask(&mut s, "a");
+        let old = s.state().clone();
+        s.deploy(labelled(db(1), label));
+        let new = s.state();
+        assert!(new.policy.is_sync != old.policy.is_sync && new.term != old.term);
+        assert_eq!((&new.members, new.list().standbys), (&old.members, vec![]));
+    }
 }
 
 #[test]

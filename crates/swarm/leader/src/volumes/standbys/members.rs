@@ -195,18 +195,28 @@ impl Coordinator {
             let state = active(claim).filter(|it| !it.members.is_empty());
             state.is_none_or(|it| self.is_intact(round.view, &claim.node, &it.term, round.now))
         });
-        // A synchronous copy has another format, so each member gets a new one.
-        let old = wanted
-            .recorded()
-            .map(|it| it.state)
-            .filter(|it| it.policy.is_sync == wanted.is_sync());
+        // A synchronous copy has another format, so the members get new ones unless all can convert theirs.
+        let converts = |member: &Member| {
+            let node = round.view.node(&member.node);
+            wanted.policy.is_some() && node.is_some_and(|it| it.has(Feature::ConvertedCopies))
+        };
+        let old = wanted.recorded().map(|it| it.state).filter(|it| {
+            it.policy.is_sync == wanted.is_sync()
+                || (is_intact && !it.members.is_empty() && it.members.iter().all(converts))
+        });
         let mut new = match old {
             Some(old) => old.clone(),
             None if is_intact => regrouped(claims),
             None => return Vec::new(),
         };
         // Standbys in step need no lease, and a new term would end their listing.
-        let of_term = |it: &Standbys| (it.policy.promotes_older_copies(), it.members.is_empty());
+        let of_term = |it: &Standbys| {
+            (
+                it.policy.promotes_older_copies(),
+                it.policy.is_sync,
+                it.members.is_empty(),
+            )
+        };
         let before = of_term(&new);
         new.policy = wanted.policy.unwrap_or(Policy {
             copies: 0,
