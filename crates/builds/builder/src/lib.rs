@@ -13,6 +13,7 @@
 //!
 //! The builder opens and holds its layers before the first image collection.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod attributes;
 mod builder;

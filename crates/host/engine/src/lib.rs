@@ -37,6 +37,7 @@
 //! Either a container or its successor has the names and ports, never both. When one of them exits, the other one
 //! serves.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 pub mod cdi;
 mod clock;

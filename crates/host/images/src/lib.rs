@@ -16,6 +16,7 @@
 //! everything found there is complete. An image is acknowledged after its record is on disk; there is no other list of
 //! images, so no database can lose one.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod built;
 mod catalog;

@@ -18,6 +18,7 @@
 //! directory while it is served, which [`Server::cover`] enforces. Only writes through `mmap` stay in that cache, as they would in a disk's.
 
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod catch_up;
 mod compare;

@@ -1,5 +1,6 @@
 //! Atomic replacement of files: a reader, or the next process after a crash, finds the old content or the new one.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Write};

@@ -151,6 +151,6 @@ mod tests {
             remove_tree(&tree).unwrap_err().kind(),
             io::ErrorKind::NotFound
         );
-        assert!(other.join("kept").exists());
+        assert!(other.join("kept").try_exists().unwrap());
     }
 }

@@ -2,6 +2,7 @@
 //! Neither symlinks nor `..` can escape the root. The result is a file descriptor, never a host path, which could refer
 //! to something else a moment later.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod erase;
 

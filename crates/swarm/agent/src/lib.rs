@@ -10,6 +10,7 @@
 //!
 //! The journal is written before the report. An agent records an assignment before it reports that assignment's status.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod actions;
 mod driver;

@@ -5,6 +5,7 @@
 //! Backups of volumes use the same destinations. Their keys are derived here, and the crate `repository` writes them.
 //! After `backup set`, the archives lie beside them, and are encrypted under the same passphrase ([`state_key`]).
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 #![expect(deprecated, reason = "X25519 is what age-keygen makes by default")]
 
 mod archive;

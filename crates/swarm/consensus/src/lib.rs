@@ -18,6 +18,7 @@
 //! heartbeats are late.
 
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod ballot;
 mod barrier;

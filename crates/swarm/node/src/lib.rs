@@ -5,6 +5,7 @@
 //! (`swarm/lock`), which wraps its TLS key and its Raft key. Keys that were once stored unwrapped are replaced. `node`
 //! stores identities only through `Paths`.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod address;
 mod announce;

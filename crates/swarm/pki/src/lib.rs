@@ -3,6 +3,7 @@
 //! A node's identity is its key. Its certificate holds the node ID (CN), the role (OU) and the cluster ID (O). A node
 //! can get a new certificate at any time by presenting the last one and proving that it has the key.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod credentials;
 mod files;

@@ -10,6 +10,7 @@
 //! - Nothing deletes a backup that is held.
 //! - An error is never taken for an absent repository, and a folder with data is never initialised again.
 #![forbid(unsafe_code)]
+#![warn(clippy::disallowed_methods)]
 
 mod call;
 mod child;

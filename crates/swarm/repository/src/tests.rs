@@ -123,7 +123,9 @@ impl Fixture {
         while let Some(path) = pending.pop() {
             match path.read_dir() {
                 Ok(entries) => pending.extend(entries.map(|it| it.unwrap().path())),
-                Err(_) => files.extend(path.is_file().then_some(path)),
+                Err(_) => {
+                    files.extend(path.metadata().is_ok_and(|it| it.is_file()).then_some(path))
+                }
             }
         }
         files

@@ -116,7 +116,7 @@ fn a_deep_tree_keeps_its_times_and_its_links() {
     let root = to.path().join("root");
     fs::create_dir(&root).unwrap();
     unpack(&root, &tar[..]).unwrap();
-    assert!(root.join("d/other").exists());
+    assert!(root.join("d/other").try_exists().unwrap());
     let top = Node::of_host(&root).unwrap().fd;
     let deepest = rooted::enter(&top, path.as_bytes(), |_, _, _| unreachable!()).unwrap();
     assert_eq!(rustix::fs::fstat(&deepest.fd).unwrap().st_mtime, 1234);

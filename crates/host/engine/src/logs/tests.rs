@@ -128,11 +128,11 @@ async fn all_files_are_read_oldest_first() {
     let fixture = Fixture::new();
     for lines in [0..3, 3..5, 5..6] {
         fixture.lines(lines);
-        if !fixture.rotated(2).exists() {
+        if !fixture.rotated(2).try_exists().unwrap() {
             fixture.rotate();
         }
     }
-    assert!(fixture.rotated(2).exists());
+    assert!(fixture.rotated(2).try_exists().unwrap());
     assert_eq!(fixture.read(all()).await, [0, 1, 2, 3, 4, 5]);
 }
 
@@ -333,7 +333,7 @@ async fn a_position_survives_rotation_and_compression() {
     fixture.rotate();
     fixture.lines(5..6);
     fixture.log().compress().unwrap();
-    assert!(!fixture.rotated(1).exists() && !fixture.rotated(2).exists());
+    assert!(!fixture.rotated(1).try_exists().unwrap() && !fixture.rotated(2).try_exists().unwrap());
     for (part, first) in [(part, 3), ("rotated away".into(), 0)] {
         let start = Start::at(&fixture.log(), &part, entry(2).len() as u64).unwrap();
         let run = Watched::run(fixture.state.subscribe());

@@ -271,7 +271,7 @@ mod tests {
         };
         run("/nothing/there").unwrap();
         assert_eq!(std::fs::read_dir(path("volume")).unwrap().count(), 0);
-        assert!(!path("begun").exists());
+        assert!(!path("begun").try_exists().unwrap());
         run("/here").unwrap();
         assert_eq!(std::fs::read(path("volume/a")).unwrap(), b"upper");
         assert_eq!(std::fs::read(path("volume/b")).unwrap(), b"b");
@@ -289,6 +289,6 @@ mod tests {
         // A volume that is not empty is left unchanged.
         std::fs::remove_file(path("volume/b")).unwrap();
         run("/data").unwrap();
-        assert!(!path("volume/b").exists());
+        assert!(!path("volume/b").try_exists().unwrap());
     }
 }

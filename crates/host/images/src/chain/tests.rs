@@ -31,7 +31,7 @@ fn only_kept_chains_survive_a_crash_and_held_ones_survive_gc() {
     let kept = add(&images, &add(&images, &Chain::default(), "a"), "b");
     let draft = add(&images, &kept, "c");
     images.keep(std::slice::from_ref(&kept)).unwrap();
-    assert!(draft.lower().directories[2].join("a").exists());
+    assert!(draft.lower().directories[2].join("a").try_exists().unwrap());
 
     let images = open(directory.path());
     assert!(images.chain(draft.id().unwrap()).is_err());
@@ -54,7 +54,7 @@ fn equal_drafts_become_one_layer_and_neither_loses_its_files() {
     let mounted = fs::File::open(&both[1].lower().directories[0]).unwrap();
     images.keep(&both).unwrap();
     assert_eq!(both[0].lower().directories, both[1].lower().directories);
-    assert!(rooted::proc_path(&mounted, b"a").exists());
+    assert!(rooted::proc_path(&mounted, b"a").try_exists().unwrap());
     assert!(add(&images, &Chain::default(), "a").is_kept());
 }
 

@@ -120,7 +120,7 @@ fn a_database_that_sled_cannot_open_does_not_prevent_startup() {
     let left = scratch.table().join("snap.0000000000000000.generating");
     std::fs::write(&left, "").expect("write");
     assert_eq!(scratch.open().scan(), rows);
-    assert!(!left.exists());
+    assert!(!left.try_exists().unwrap());
     // Simulate a crash inside sled during the last start.
     let mark = scratch.0.join("journal.opening");
     std::fs::write(&mark, "").expect("write");

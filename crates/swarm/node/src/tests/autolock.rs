@@ -38,7 +38,7 @@ impl TestNode {
     }
 
     fn assert_wrapped(&self, expected: bool) {
-        assert_eq!(self.path(LOCK).exists(), expected);
+        assert_eq!(self.path(LOCK).try_exists().unwrap(), expected);
         assert_eq!(self.read(TLS_KEY).contains("PRIVATE KEY"), !expected);
         // A worker has no Raft key.
         let raft = fs::read_to_string(self.path(RAFT_KEY)).unwrap_or_default();
@@ -123,7 +123,9 @@ async fn a_locked_manager_refuses_everything_but_its_key_and_a_forced_leave() {
 
     let node = node.restarted().await;
     node.swarm.leave(true).await.unwrap();
-    assert!(!node.path("swarm").exists() && !node.path("standby").exists());
+    assert!(
+        !node.path("swarm").try_exists().unwrap() && !node.path("standby").try_exists().unwrap()
+    );
     node.swarm.init(loopback()).await.unwrap();
     node.assert_wrapped(false);
 }
@@ -254,7 +256,10 @@ async fn a_standby_identity_has_a_workers_rights_and_a_demotion_needs_no_key() {
     let is_active = || node.swarm.info().state == LocalState::Active;
     eventually("it is a worker", is_active).await;
     node.assert_wrapped(false);
-    assert!(!node.path("swarm/raft").exists() && !node.path("standby").exists());
+    assert!(
+        !node.path("swarm/raft").try_exists().unwrap()
+            && !node.path("standby").try_exists().unwrap()
+    );
     assert_eq!(node.restarted().await.swarm.info().node, Some(id));
 }
 

@@ -39,7 +39,10 @@ async fn a_new_schedule_cancels_a_backup_that_hangs() {
     let last_run = || manager.local(|view| view.cluster()?.backups.last_run.clone());
     eventually("the new backup", || last_run().is_some()).await;
     let run = last_run().unwrap();
-    assert!(dir.path().join(&run.file).is_file(), "{run:?}");
+    assert!(
+        dir.path().join(&run.file).metadata().unwrap().is_file(),
+        "{run:?}"
+    );
     node.swarm.shutdown().await;
 }
 

@@ -50,7 +50,7 @@ async fn a_node_is_in_one_swarm_at_a_time_and_leaves_nothing_behind() {
     assert_eq!(node.swarm.info().state, LocalState::Active);
     node.swarm.leave(true).await.unwrap();
     assert_eq!(node.swarm.info().state, LocalState::Inactive);
-    assert!(!node.dir.path().join("swarm").exists());
+    assert!(!node.dir.path().join("swarm").try_exists().unwrap());
     let error = node.swarm.query(Query::Cluster).await.unwrap_err();
     assert!(error.to_string().contains("docker swarm init"), "{error}");
     let error = node.swarm.leave(true).await.unwrap_err();
@@ -220,14 +220,14 @@ async fn leftovers_of_an_unfinished_join_are_removed() {
     std::fs::write(dir.join("raft/segment"), "half").unwrap();
     let node = node.restarted().await;
     assert_eq!(node.swarm.info().state, LocalState::Inactive);
-    assert!(!dir.exists());
+    assert!(!dir.try_exists().unwrap());
     std::fs::create_dir_all(&dir).unwrap();
     std::fs::write(dir.join("state.json"), "{ broken").unwrap();
     let node = node.restarted().await;
     let info = node.swarm.info();
     assert_eq!(info.state, LocalState::Error);
     assert!(info.error.contains("state.json"), "{}", info.error);
-    assert!(dir.join("state.json").exists());
+    assert!(dir.join("state.json").try_exists().unwrap());
     node.swarm.leave(true).await.unwrap();
     assert_eq!(node.swarm.info().state, LocalState::Inactive);
 }

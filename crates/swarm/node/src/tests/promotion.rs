@@ -77,7 +77,7 @@ async fn a_worker_becomes_a_manager_and_a_worker_again() {
         .unwrap();
     deliver_role(&first_manager, &node, Role::Worker).await;
     assert_eq!(first_manager.swarm.info().manager_count, 1);
-    assert!(!node.dir.path().join("swarm/raft").exists());
+    assert!(!node.dir.path().join("swarm/raft").try_exists().unwrap());
     let error = node.swarm.query(Query::Cluster).await.unwrap_err();
     assert!(error.to_string().contains("Worker nodes can't"), "{error}");
     // The remaining manager has the quorum alone.

@@ -65,7 +65,7 @@ async fn doubt_never_creates_a_repository() {
     unmounted.access.location.destination += "/share";
     assert_eq!(kind(unmounted.list().await), Some(ErrorKind::Other));
     assert_eq!(kind(unmounted.back_up().await), Some(ErrorKind::Other));
-    assert!(!unmounted.dir.path().join("share").exists());
+    assert!(!unmounted.dir.path().join("share").try_exists().unwrap());
 
     let bucket = Bucket::start();
     bucket.state().refuses_lists = true;

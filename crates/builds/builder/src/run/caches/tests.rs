@@ -98,7 +98,7 @@ fn a_cache_survives_a_restart_and_is_removed_only_when_unused() {
     drop(lease);
     assert_eq!(caches.records()[0].size, 8);
     assert!(caches.remove(&record.id).unwrap());
-    assert!(caches.records().is_empty() && !data.exists());
+    assert!(caches.records().is_empty() && !data.try_exists().unwrap());
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_start_removes_incomplete_caches_but_not_newer_or_unreadable_ones() {
 
         let caches = open(&directory);
         assert_eq!(
-            (data.exists(), caches.records().len()),
+            (data.try_exists().unwrap(), caches.records().len()),
             (stays, 0),
             "{file} {text}"
         );

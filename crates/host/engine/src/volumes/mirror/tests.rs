@@ -264,7 +264,12 @@ fn a_tree_may_be_deeper_than_a_path_is_long() {
     pair.pass(None);
     let mut at = File::open(pair.path("target/copy")).unwrap();
     for _ in 0..DEPTH {
-        assert!(rooted::proc_path(&at, b"later").is_file());
+        assert!(
+            rooted::proc_path(&at, b"later")
+                .metadata()
+                .unwrap()
+                .is_file()
+        );
         at = enter(at);
     }
     rooted::remove_tree(&pair.path("source/deep")).unwrap();

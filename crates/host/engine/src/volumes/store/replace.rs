@@ -67,7 +67,7 @@ impl Store {
         let directory = self.paths.volumes().join(name);
         if self.has_foreign_mount(name)?
             || rooted::is_mount_point(&directory)?
-            || content.is_symlink()
+            || content.symlink_metadata()?.is_symlink()
         {
             return refuse(
                 "is a mount point or a link, so it cannot be replaced in one step: unpack the archive there with tar",

@@ -144,13 +144,15 @@ impl Store {
     /// Its server, if it has one. This does not touch the content of other volumes, which may be a share that hangs.
     pub(crate) fn server_of(&self, name: &str) -> Option<Server> {
         entries(&self.servers.directory.join(name)).next()?;
-        self.server_for(name).ok().filter(|it| it.0.exists())
+        let is_absent = |server: &Server| matches!(disk::exists(&server.0), Ok(false));
+        self.server_for(name).ok().filter(|it| !is_absent(it))
     }
 
     /// Its server, if that sees all writes from now on.
     pub(crate) fn marked_server(&self, name: &str) -> io::Result<Server> {
         let obstacles = lock(&self.servers.obstacles);
-        let server = self.server_of(name).filter(|_| self.marker(name).exists());
+        let is_marked = disk::exists(&self.marker(name))?;
+        let server = self.server_of(name).filter(|_| is_marked);
         let why = obstacles
             .get(name)
             .map_or("it has no server yet", String::as_str);
@@ -261,16 +263,15 @@ impl Store {
 
     /// Refuses a container that would write past a server.
     pub(crate) fn check_binds(&self, record: &ContainerRecord) -> Result<(), VolumeError> {
-        match self
-            .bound_by(record)
-            .into_iter()
-            .find(|name| self.marker(name).exists())
-        {
-            Some(name) => Err(VolumeError::Invalid(format!(
-                "the standbys of volume {name} would miss writes to its directory: mount it by its name"
-            ))),
-            None => Ok(()),
+        for name in self.bound_by(record) {
+            let marker = self.marker(&name);
+            if disk::exists(&marker).map_err(io_error(&marker))? {
+                return Err(VolumeError::Invalid(format!(
+                    "the standbys of volume {name} would miss writes to its directory: mount it by its name"
+                )));
+            }
         }
+        Ok(())
     }
 }
 

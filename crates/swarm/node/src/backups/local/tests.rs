@@ -187,7 +187,7 @@ fn the_file_is_private_and_keeps_the_target_the_results_and_an_unfinished_run() 
     let labelled = || plan(&[container(HOURLY, &["data", "wal"])], 1);
     local.replan(&labelled);
     local.save();
-    assert!(!path.exists());
+    assert!(!path.try_exists().unwrap());
     *lock(&local.0.state) = hourly();
     begin(&mut lock(&local.0.state), "one", 5);
     tell(&mut lock(&local.0.state), "one", "data", stored("full"), 6);

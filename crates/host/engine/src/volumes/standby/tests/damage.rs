@@ -135,7 +135,7 @@ fn damage_is_not_forgotten_when_the_same_file_changes_during_a_round() {
     let (table, staged) = (standby.file(TABLE), record::staged(&standby.directory, 2));
     let once = std::sync::Once::new();
     let step = || {
-        if staged.exists() {
+        if staged.try_exists().unwrap() {
             once.call_once(|| Harm::Changed.apply(&table));
         }
         Ok(())
