@@ -1,5 +1,7 @@
 //! Asks another service whether to admit a request, in the way of Traefik and Caddy. Only a status of 2xx admits it, and
 //! the client gets any other answer, such as a redirect to a login page.
+//!
+//! The server may admit some paths without a login, so it and the task must not read a request as different paths.
 
 use crate::body::Content;
 use crate::decide::{Step, admitted};
@@ -8,7 +10,7 @@ use crate::outbound::{Origin, Outbound};
 use crate::page::Failure;
 use crate::service::Served;
 use crate::upstream;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
 use hyper::body::Incoming;
 use routes::fields::is_alike;
 use std::future::poll_fn;
@@ -20,8 +22,15 @@ use tokio::time::timeout;
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 /// The time for the body of an answer that admits. Only a connection that was read to its end is used again.
 const BODY_LIMIT: Duration = Duration::from_millis(50);
-/// Servers that also work with nginx take the request's URL and method from these.
-const OF_NGINX: [&str; 3] = ["x-original-url", "x-original-uri", "x-original-method"];
+/// Servers that also work with nginx, and some applications, take the request's URL or method from these.
+const OVERRIDES: [&str; 6] = [
+    "x-forwarded-method",
+    "x-forwarded-uri",
+    "x-original-method",
+    "x-original-uri",
+    "x-original-url",
+    "x-rewrite-url",
+];
 
 /// A request that waits for the server.
 pub(crate) struct Question {
@@ -53,8 +62,8 @@ impl Question {
             .route_to(&name, server.port)
             .cloned();
 
-        let mut headers = request.headers().clone();
-        remove(&mut headers, &OF_NGINX);
+        *request.uri_mut() = with_normal_path(request.uri()).ok_or(Failure::AmbiguousForLogin)?;
+        remove(request.headers_mut(), &OVERRIDES);
         let field = |name, value| {
             Ok((
                 HeaderName::from_static(name),
@@ -70,7 +79,7 @@ impl Question {
             &exchange.client,
             route.ok_or(Failure::NoAuthServer)?,
             (&host, &server.path),
-            &headers,
+            request.headers(),
             origin,
             &added,
         );
@@ -98,6 +107,14 @@ impl Question {
         let identity = Vec::from_iter(passed.map(|(name, value)| (name.clone(), value.clone())));
         admitted(exchange, served, request, origin, &identity)
     }
+}
+
+fn with_normal_path(uri: &Uri) -> Option<Uri> {
+    let mut target = routes::path::normal(uri.path())?;
+    target.extend(uri.query().into_iter().flat_map(|query| ["?", query]));
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(target.try_into().ok()?);
+    Uri::from_parts(parts).ok()
 }
 
 /// Removes the fields that could be taken for one of `names`.

@@ -9,6 +9,7 @@ use http::{HeaderValue, Response, StatusCode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     Ambiguous,
+    AmbiguousForLogin,
     BrokenBody,
     Unauthorized,
     Forbidden,
@@ -35,6 +36,10 @@ impl Failure {
             Failure::Ambiguous => (
                 400,
                 "400 Bad Request: the host, path or length is missing or ambiguous.\n",
+            ),
+            Failure::AmbiguousForLogin => (
+                400,
+                "400 Bad Request: the login server and the service could read this path differently.\n",
             ),
             Failure::BrokenBody => (400, "400 Bad Request: the body is incomplete.\n"),
             Failure::Unauthorized => (

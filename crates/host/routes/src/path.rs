@@ -3,6 +3,11 @@
 //! The router forwards a path unchanged. A task may then decode escapes (even repeatedly), read `\` as `/`, merge `//`,
 //! drop `;parameters` and resolve `..`, in any order. Trying each order would be slow, so [`Readings`] describes all results
 //! at once. It includes a few that no task produces, which can only cause a refusal.
+//!
+//! A server for forward authentication has rules for paths within a route, which the router does not know. So that server
+//! and the task both get the [`normal`] form.
+
+use std::fmt::Write;
 
 /// Where an ACME server asks for the answer to a challenge.
 const CHALLENGE_PREFIX: &str = "/.well-known/acme-challenge/";
@@ -46,6 +51,51 @@ pub(crate) fn is_plain(path: &str) -> bool {
 /// Whether `path` has `.` or `..` as a segment without any escape. Clients resolve those themselves.
 pub(crate) fn has_dot_segment(path: &str) -> bool {
     path.split('/').any(|it| matches!(it, "." | ".."))
+}
+
+/// The one spelling of `path` that servers cannot take for different paths, or `None` if it has none.
+///
+/// It has no empty segment, and an escape only where one is needed, in upper case. `+` and `%2B` both stay, because some
+/// servers read the former as a space.
+pub fn normal(path: &str) -> Option<String> {
+    let mut normal = String::with_capacity(path.len());
+    for segment in path.split('/').filter(|it| !it.is_empty()) {
+        normal.push('/');
+        let (mut rest, mut name) = (segment.as_bytes(), Vec::new());
+        while let [first, tail @ ..] = rest {
+            let is_escape = *first == b'%';
+            let byte = if is_escape { escaped(rest)? } else { *first };
+            rest = if is_escape { &tail[2..] } else { tail };
+            name.push(byte);
+            let is_literal = byte.is_ascii_alphanumeric() || b"-._~!$&'()*,=:@".contains(&byte);
+            match is_literal || *first == b'+' {
+                true => normal.push(char::from(byte)),
+                false => write!(normal, "%{byte:02X}").ok()?,
+            }
+        }
+        let may_separate = |it: &u8| it.is_ascii_control() || b"/\\;?#".contains(it);
+        // Windows drops the spaces at the end of a name, and lax decoders read overlong UTF-8 as ASCII.
+        if name.iter().any(may_separate)
+            || matches!(name.trim_ascii_end(), b"." | b"..")
+            || name.windows(3).any(|it| escaped(it).is_some())
+            || std::str::from_utf8(&name).is_err()
+        {
+            return None;
+        }
+    }
+    if path.ends_with('/') {
+        normal.push('/');
+    }
+    Some(normal)
+}
+
+/// The byte of the escape with which `text` begins.
+fn escaped(text: &[u8]) -> Option<u8> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    match text {
+        [b'%', high, low, ..] => Some((digit(high)? * 16 + digit(low)?) as u8),
+        _ => None,
+    }
 }
 
 /// Text between two bytes that some task takes for separators.
@@ -141,14 +191,14 @@ impl Readings {
 /// Appends `segment` with all escapes decoded, also those that decoding produces.
 fn decode_onto(decoded: &mut Vec<u8>, segment: &str) {
     let start = decoded.len();
-    let digit = |byte: u8| char::from(byte).to_digit(16);
     for byte in segment.bytes() {
         decoded.push(byte);
-        while let [.., b'%', high, low] = decoded[start..]
-            && let (Some(high), Some(low)) = (digit(high), digit(low))
+        while let Some(byte) = decoded[start..]
+            .last_chunk::<3>()
+            .and_then(|it| escaped(it))
         {
             decoded.truncate(decoded.len() - 3);
-            decoded.push((high * 16 + low) as u8);
+            decoded.push(byte);
         }
     }
 }

@@ -90,6 +90,40 @@ async fn the_server_decides_and_no_client_speaks_for_it_or_for_the_router() {
 }
 
 #[tokio::test]
+async fn the_server_and_the_task_read_the_same_path() {
+    let (router, login) = guarded();
+    serve_login(&router, "sso", &login);
+    router.trust_loopback();
+    for rest in [
+        "%2e%2e/admin",
+        "..%2fadmin",
+        "..;/admin",
+        "%252e%252e/admin",
+        "a%23.css",
+    ] {
+        let refusal = router.ask(&get(&format!("/in/public/{rest}"), "")).await;
+        assert_eq!(refusal.status(), 400, "{rest}");
+        assert!(refusal.text().contains("login server"), "{rest}");
+    }
+
+    let overrides = ["x-original-url", "x_rewrite_url", "x-forwarded-uri"];
+    let fields = overrides.map(|it| format!("{it}: /in/other\r\n")).concat();
+    let mut client = router
+        .send(&get("/in//%61dmin/a%20b?c=%2f..", &fields))
+        .await;
+    let mut server = login.accept().await;
+    let target = "/in/admin/a%20b?c=%2f..";
+    assert_eq!(server.message().await.field("x-forwarded-uri"), target);
+    server.send("HTTP/1.1 204 OK\r\n\r\n").await;
+    let seen = client.message().await.echoed();
+    assert!(seen.head.starts_with(&format!("GET {target} ")), "{seen:?}");
+    assert_eq!(overrides.map(|it| seen.field(it)), ["", "", ""]);
+
+    let open = router.ask(&get("/open//a%2fb", "")).await.echoed();
+    assert!(open.head.starts_with("GET /open//a%2fb "), "{open:?}");
+}
+
+#[tokio::test]
 async fn nobody_is_admitted_without_an_answer_of_the_right_server() {
     let (router, login) = guarded();
     assert_eq!(router.ask(&get("/in", "")).await.status(), 503);

@@ -1,5 +1,5 @@
 use super::Random;
-use crate::path::challenge_token;
+use crate::path::{challenge_token, normal};
 use crate::table::{Miss, Table};
 use std::collections::BTreeSet;
 
@@ -150,6 +150,49 @@ fn fuzz_all_readings_of_an_accepted_path_have_its_route() {
         for reading in readings(&path) {
             assert_eq!(route(&reading), Some(found), "{path} as {reading}");
             assert!(!reading.is_empty(), "{path} leaves the root");
+        }
+        true
+    });
+}
+
+#[test]
+fn a_path_has_one_normal_form_or_none() {
+    for (path, expected) in [
+        ("/", "/"),
+        ("//admin///a/", "/admin/a/"),
+        ("/%61dmin/%7e%40x%2Ecss", "/admin/~@x.css"),
+        ("/a%20b/%c3%a9/é/[1]", "/a%20b/%C3%A9/%C3%A9/%5B1%5D"),
+        (
+            "/a+b%2b/100%25/.well-known/...",
+            "/a+b%2B/100%25/.well-known/...",
+        ),
+    ] {
+        assert_eq!(normal(path).as_deref(), Some(expected));
+    }
+    let refused = r"/a/%2e%2E/b /a/.%2e /a/%2e/b /a/..%2fb /a%2Fb /a/..%5cb /a\b /a/..;/b /a;.css /a%3b.css /a%3f.css
+        /a%23.css /a%00.css /a%0a /a/..%20/b /a/%252e%252e/b /%25%36%31 /a/%c0%ae%c0%ae/b /a/%u002e /100% /%2";
+    for path in refused.split_whitespace() {
+        assert_eq!(normal(path), None, "{path}");
+    }
+}
+
+#[test]
+fn fuzz_a_normal_path_has_one_reading() {
+    let parts = [
+        "/", "/", "/a", "/b", "a", "b", ".", "%2e", "%61", "%61", "%25", "61", "%2f", ";", "%5c",
+    ];
+    test_support::fuzz(20_000, |seed| {
+        let path = format!("/{}", Random(seed).text(&parts, 6));
+        let Some(one) = normal(&path) else {
+            return false;
+        };
+        assert_eq!(normal(&one).as_ref(), Some(&one), "{path}");
+        for reading in readings(&one) {
+            assert_eq!(
+                reading.replace("%25", "%"),
+                one.replace("%25", "%"),
+                "{path}"
+            );
         }
         true
     });
