@@ -27,7 +27,8 @@ pub(super) async fn warnings(
             .problems;
     }
     let of_service = |(id, spec): &(&ServiceId, &ServiceSpec)| {
-        let own = listed.extract_if(.., |problem| problems::concerns(problem, id, spec));
+        let concerns = problems::concerns(id, spec);
+        let own = listed.extract_if(.., |problem| concerns(problem));
         own.map(problems::warning).collect()
     };
     services.iter().map(of_service).collect()

@@ -2,10 +2,11 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan};
 use model::volume::backup::Phase;
+use model::volume::claim::LocalVolume;
 use model::{
     Change, Claim, ClaimState, Feature, Node, NodeState, Service, Task, TaskState, Timestamp,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
@@ -16,7 +17,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     if !view.claims_are_on() {
         return;
     }
-    let mut decided = BTreeSet::new();
+    let (mut decided, mut splits) = (BTreeSet::new(), Splits::new());
     let mut changes = Vec::new();
     for member in plan.slots.values().flatten() {
         let task = member.task.as_ref();
@@ -37,7 +38,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
             let knows = plan
                 .node(member)
                 .is_some_and(|node| node.has(Feature::Claims));
-            let claims = adopted(view, plan.service, task).into_iter();
+            let claims = adopted(view, plan.service, task, &mut splits).into_iter();
             let new = claims.filter(|claim| knows && decided.insert(claim.volume.clone()));
             changes.extend(new.map(|claim| Change::CreateClaim(Box::new(claim))));
         }
@@ -56,7 +57,7 @@ pub(crate) fn skips_back_off(view: &Store, members: &[Member]) -> bool {
                 && node.status.state == NodeState::Ready
                 && node.status.since > task.status.applied_at
         };
-        let volumes = task.local_volumes();
+        let volumes = view.local_volumes(task);
         let mut claims = volumes.iter().filter_map(|it| view.claim(&it.name));
         claims.any(|claim| {
             task.placed_on().is_some_and(|node| {
@@ -73,10 +74,7 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
         .values()
         .flatten()
         .filter_map(|m| m.task.as_ref());
-    let volumes = tasks
-        .filter(|task| task.is_wanted())
-        .flat_map(|task| task.local_volumes());
-    let ends = volumes.filter_map(|volume| {
+    let end = |volume: &LocalVolume| {
         let claim = plan.view.claim(&volume.name)?;
         if claim.is_paused() {
             return Some(plan.now);
@@ -89,8 +87,10 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
             (run.map(|run| run.since)).or(it.failure.as_ref().map(|it| it.at))
         });
         moved.map(|it| it.since).max(of_backup)
-    });
-    ends.max()
+    };
+    let of_task = |task: &Task| plan.view.local_volumes(task).iter().filter_map(end).max();
+    let wanted = tasks.filter(|task| task.is_wanted());
+    wanted.filter_map(|task| of_task(task)).max()
 }
 
 /// Whether the node received the claim with the task and has created the task's container.
@@ -111,16 +111,24 @@ fn is_reported(view: &Store, claim: &Claim) -> bool {
         && copies.any(|it| it.name == claim.volume && it.mark == claim.mark.as_str())
 }
 
+/// Whether each shared volume of one service is split. Finding that out visits all of its tasks.
+type Splits = BTreeMap<String, bool>;
+
 /// The claims that are missing for a task that has used its volumes.
-fn adopted(view: &Store, service: &Service, task: &Task) -> Vec<Claim> {
+fn adopted(view: &Store, service: &Service, task: &Task, splits: &mut Splits) -> Vec<Claim> {
     let Some(node) = task.placed_on().and_then(|id| view.node(id)) else {
         return Vec::new();
     };
-    let volumes = task.local_volumes().into_iter();
+    let mut is_split = |name: &String| {
+        let known = splits.entry(name.clone());
+        *known.or_insert_with(|| view.is_split(&service.id, name))
+    };
+    let volumes = view.local_volumes(task);
     volumes
+        .iter()
         .filter(|v| v.is_claimed_by(&service.spec) && view.claim(&v.name).is_none())
-        .filter(|v| !v.is_shared_in(&service.spec) || !view.is_split(&service.id, &v.name))
-        .map(|v| Claim::new(v.name, task, node, ClaimState::Adopted))
+        .filter(|v| !v.is_shared_in(&service.spec) || !is_split(&v.name))
+        .map(|v| Claim::new(v.name.clone(), task, node, ClaimState::Adopted))
         .collect()
 }
 
@@ -129,6 +137,7 @@ fn adopted(view: &Store, service: &Service, task: &Task) -> Vec<Claim> {
 pub fn claims_to_adopt(view: &Store) -> Vec<Claim> {
     let mut claims = Vec::new();
     for service in view.services() {
+        let mut splits = Splits::new();
         for (_, tasks) in view.slots_of_service(&service.id) {
             let has_run = |task: &&Arc<Task>| {
                 let started = task.running_at.is_some() || task.status.had_process();
@@ -137,7 +146,7 @@ pub fn claims_to_adopt(view: &Store) -> Vec<Claim> {
             let ran = || tasks.iter().filter(has_run);
             let runs = ran().rfind(|task| task.is_wanted() && task.may_run());
             if let Some(task) = runs.or_else(|| ran().next_back()) {
-                claims.extend(adopted(view, service, task));
+                claims.extend(adopted(view, service, task, &mut splits));
             }
         }
     }

@@ -45,7 +45,7 @@ fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
     if view.claims().len() == 0 {
         return false;
     }
-    let volumes = task.local_volumes();
+    let volumes = view.local_volumes(task);
     volumes.iter().all(|v| !v.writable) && volumes.iter().any(|v| is_elsewhere(&v.name))
 }
 

@@ -20,7 +20,7 @@ pub fn waits_for(view: &Store, task: &Task, now: Timestamp) -> Option<Reason> {
     if task.status.state != TaskState::Pending || task.spec.held_back().is_some() {
         return None;
     }
-    let volumes = task.local_volumes();
+    let volumes = view.local_volumes(task);
     if volumes.iter().any(|it| view.doubt(&it.name).is_some()) {
         None
     } else if volumes.iter().any(|it| view.claim(&it.name).is_some()) {

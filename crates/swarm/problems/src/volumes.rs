@@ -127,7 +127,7 @@ fn unprotected(volume: &str, state: &VolumeBackups) -> Problem {
 
 /// The remedy for a task that waits for a volume on a drained or paused node.
 pub(crate) fn on_inactive_node(view: &Store, task: &Task) -> Option<String> {
-    let volumes = task.node.is_none().then(|| task.local_volumes())?;
+    let volumes = task.node.is_none().then(|| view.local_volumes(task))?;
     volumes.iter().find_map(|LocalVolume { name, .. }| {
         let node = view.node(&view.claim(name)?.node)?;
         let (host, is_up) = (node.hostname(), node.status.state == NodeState::Ready);

@@ -3,16 +3,14 @@
 use crate::explain::{Tally, refusal};
 use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::ports;
-use crate::protection::{self, Protection};
+use crate::protection::{self, Protection, VolumeGroups};
 use model::{Claim, Node, NodeId, Service, ServiceSpec, SlotKey, Task};
 use std::collections::{BTreeMap, BTreeSet};
-use store::Store;
-
-/// The slots of one service that are examined although they have no task. A job may have a million, and each pass over
-/// the moves expands their volumes' names.
-const MAX_EMPTY_SLOTS: u64 = 1_000;
+use std::sync::Arc;
+use store::{MAX_EMPTY_SLOTS, Store, templated_volumes};
 
 /// A slot of a service that mounts local volumes. It need not have a task: the service may be stopped or scheduled.
+/// Without templates, one stands for all slots that are alike.
 pub struct Mounter<'a> {
     /// The service.
     pub service: &'a Service,
@@ -26,6 +24,8 @@ pub struct Mounter<'a> {
     pub protection: Protection,
     /// Whether it has a task on some node, whose reservations move with it.
     is_placed: bool,
+    /// The slots that it stands for.
+    slots: u64,
     demand: Demand<'a>,
 }
 
@@ -39,10 +39,9 @@ pub fn mounters<'a>(view: &'a Store, volumes: &BTreeSet<String>) -> Vec<Mounter<
 
 /// The slots that mount any local volume.
 pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
-    let mut found = Vec::new();
+    let mut found = Vec::<Mounter<'_>>::new();
     for service in view.services() {
-        let specs = service.specs_in_use();
-        let first = Vec::from_iter(specs.flat_map(|spec| spec.local_volumes(&service.id)));
+        let first = view.volumes_of_slot(&service.id, 1);
         if first.is_empty() {
             continue;
         }
@@ -58,6 +57,8 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
         let mut slots: BTreeSet<u64> = (1..=last.clamp(1, MAX_EMPTY_SLOTS)).collect();
         slots.extend(view.tasks_of_service(&service.id).map(|task| task.slot));
         let asked = Protection::asked_by(&service.spec);
+        let is_plain = (service.specs_in_use()).all(|it| templated_volumes(&it.task) == 0);
+        let mut alike = BTreeMap::<_, usize>::new();
         for slot in slots {
             let tasks = view.tasks_in_slot(&service.id, &SlotKey::Replica(slot));
             let canary = service.canary.as_ref();
@@ -71,18 +72,30 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
                     .iter()
                     .filter(|task| task.is_wanted() && task.may_run())
             };
-            let specs = service.specs_in_use();
-            let volumes = specs.flat_map(|spec| spec.volumes_of_slot(&service.id, slot));
-            let volumes = volumes.chain(tasks().flat_map(|task| task.local_volumes()));
-            let volumes = Vec::from_iter(volumes);
-            let written = volumes.iter().filter(|volume| volume.writable);
+            if is_plain {
+                let templates = Vec::from_iter(tasks().map(|task| Arc::as_ptr(&task.spec)));
+                let key = (std::ptr::from_ref(spec), is_placed, slot == 0, templates);
+                if let Some(at) = alike.get(&key) {
+                    found[*at].slots += 1;
+                    continue;
+                }
+                if tasks().all(|task| templated_volumes(&task.spec) == 0) {
+                    alike.insert(key, found.len());
+                }
+            }
+            let mut lists = vec![view.volumes_of_slot(&service.id, slot)];
+            lists.extend(tasks().map(|task| view.local_volumes(task)));
+            lists.dedup();
+            let volumes = || lists.iter().flat_map(|list| list.iter());
+            let written = volumes().filter(|volume| volume.writable);
             found.push(Mounter {
                 service,
                 spec,
                 written: written.map(|volume| volume.name.clone()).collect(),
-                volumes: volumes.into_iter().map(|volume| volume.name).collect(),
+                volumes: volumes().map(|volume| volume.name.clone()).collect(),
                 protection: asked.clone(),
                 is_placed,
+                slots: 1,
                 demand: Demand::of(spec),
             });
         }
@@ -98,13 +111,22 @@ fn is_stopped_by_move(view: &Store, task: &Task) -> bool {
     stops.any(|at| task.may_run() || task.status.applied_at >= at)
 }
 
-/// The claim's volume, and the claimed volumes on its node that share a task with it, directly or through others.
-pub fn tied_volumes(view: &Store, claim: &Claim) -> BTreeSet<String> {
-    let is_there = |name: &String| view.claim(name).is_some_and(|it| it.node == claim.node);
-    let mut left = all_mounters(view);
-    let mut tied = BTreeSet::from([claim.volume.clone()]);
-    while let Some(at) = left.iter().position(|it| !it.volumes.is_disjoint(&tied)) {
-        tied.extend(left.swap_remove(at).volumes.into_iter().filter(is_there));
+/// The volumes of `claims`, which are on one node, and the claimed volumes there that share a task with one of them,
+/// directly or through others.
+pub fn tied_volumes(view: &Store, claims: &[&Claim]) -> BTreeSet<String> {
+    let is_there = |name: &&String| view.claim(name).is_some_and(|it| it.node == claims[0].node);
+    let mut tied = BTreeSet::from_iter(claims.iter().map(|it| it.volume.clone()));
+    if claims.is_empty() {
+        return tied;
+    }
+    let all = all_mounters(view);
+    let ties = all
+        .iter()
+        .map(|it| Vec::from_iter(it.volumes.iter().filter(is_there)));
+    let groups = VolumeGroups::of(ties);
+    let numbers = BTreeSet::from_iter(tied.iter().filter_map(|it| groups.number(it)));
+    for number in numbers {
+        tied.extend(groups.volumes(number).iter().map(|it| (*it).clone()));
     }
     tied
 }
@@ -126,7 +148,9 @@ fn try_node<'m, E>(
     let mut reserved = view.node_usage(&node.id).reserved;
     let mut generic = view.generic_use(&node.id).cloned().unwrap_or_default();
     let (mut added, mut added_ports) = (BTreeMap::new(), BTreeSet::new());
-    for mounter in mounters {
+    // Slots without a task reserve nothing, so one of them answers for all.
+    let slots = |it: &'m Mounter<'m>| (0..if it.is_placed { it.slots } else { 1 }).map(move |_| it);
+    for mounter in mounters.flat_map(slots) {
         let (service, demand) = (&mounter.service.id, &mounter.demand);
         let added: &mut u64 = added.entry(service).or_default();
         let seen = NodeWithUsage {

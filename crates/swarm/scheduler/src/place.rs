@@ -15,6 +15,7 @@ use model::task::GenericResource;
 use model::{
     Change, Claim, Node, NodeId, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp,
 };
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::Store;
@@ -49,6 +50,8 @@ pub(crate) struct Placer<'a> {
     /// The claims that this decision creates, by volume.
     claimed: BTreeMap<String, Claim>,
     claim_bytes: usize,
+    /// The first two hosts of each shared volume of the last group's service. Finding them visits all of its tasks.
+    shared: RefCell<BTreeMap<String, [Option<&'a Node>; 2]>>,
     pub(crate) changes: Vec<Change>,
     /// The services with tasks whose claims did not fit into this decision.
     pub(crate) postponed: Vec<ServiceId>,
@@ -70,6 +73,7 @@ impl<'a> Placer<'a> {
             placed: BTreeMap::new(),
             claimed: BTreeMap::new(),
             claim_bytes: 0,
+            shared: RefCell::default(),
             changes: Vec::new(),
             postponed: Vec::new(),
         }
@@ -82,6 +86,7 @@ impl<'a> Placer<'a> {
         };
         if self.last.replace(group.service) != Some(group.service) {
             self.placed.clear();
+            self.shared.get_mut().clear();
         }
         let demand = Demand::with(&first.spec, first.endpoint.as_ref(), group.rules.clone());
         let (mut tied, mut free) = (Vec::new(), Vec::new());

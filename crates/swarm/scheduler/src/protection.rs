@@ -60,6 +60,9 @@ fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {
     (marked.map(String::as_str)).or(stack::of(&spec.labels).filter(|_| !has_volume))
 }
 
+/// A volume of a group that a stack does not own, by the group's number and the stack.
+type Reached = BTreeMap<(usize, String), Option<String>>;
+
 /// Takes from the labels of deployers what their stacks do not own.
 pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
     let is_foreign = |stack: &str, volume: &str| {
@@ -85,19 +88,28 @@ pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
     }
     let backups = VolumeGroups::of(mounters.iter().map(Mounter::backed_up_together));
     let standbys = VolumeGroups::of(mounters.iter().map(Mounter::failing_over_together));
-    let verdicts = Vec::from_iter(labelled.into_iter().map(|(at, stack)| {
-        let reached = |groups: &VolumeGroups<'_>, own: Vec<&String>| {
-            let mut all = groups.with(own.first()?).iter();
-            all.find(|it| is_foreign(stack, it)).map(|it| (*it).clone())
+    // All slots of a service may be in one group.
+    let (mut of_backups, mut of_standbys) = (Reached::new(), Reached::new());
+    let mut verdicts = Vec::new();
+    for (at, stack) in labelled {
+        let reached = |groups: &VolumeGroups<'_>, known: &mut Reached, own: Vec<&String>| {
+            let number = groups.number(own.first()?)?;
+            let find = || {
+                let mut all = groups.volumes(number).iter();
+                all.find(|it| is_foreign(stack, it)).map(|it| (*it).clone())
+            };
+            known
+                .entry((number, stack.into()))
+                .or_insert_with(find)
+                .clone()
         };
         let mounter = &mounters[at];
-        let of_backup = reached(&backups, mounter.backed_up_together());
-        (
+        verdicts.push((
             at,
-            of_backup,
-            reached(&standbys, mounter.failing_over_together()),
-        )
-    }));
+            reached(&backups, &mut of_backups, mounter.backed_up_together()),
+            reached(&standbys, &mut of_standbys, mounter.failing_over_together()),
+        ));
+    }
     for (at, of_backup, of_standby) in verdicts {
         let own = &mut mounters[at].protection;
         if of_backup.is_some() && own.backup.take().is_some() {
@@ -147,8 +159,8 @@ impl<'a> VolumeGroups<'a> {
         self.positions.get(volume).copied()
     }
 
-    /// The volumes of its group.
-    fn with(&self, volume: &str) -> &[&'a String] {
-        self.number(volume).map_or(&[], |at| &self.groups[at])
+    /// The volumes of the group with this number.
+    pub(crate) fn volumes(&self, number: usize) -> &[&'a String] {
+        &self.groups[number]
     }
 }

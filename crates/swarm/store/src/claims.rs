@@ -10,8 +10,8 @@ impl Tables {
         if self.claims.is_empty() {
             return Vec::new();
         }
-        let volumes = task.local_volumes().into_iter();
-        volumes.filter_map(|v| self.claims.get(&v.name)).collect()
+        let volumes = self.local_volumes(task);
+        Vec::from_iter(volumes.iter().filter_map(|v| self.claims.get(&v.name)))
     }
 
     pub(crate) fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
@@ -33,14 +33,7 @@ impl Tables {
             .get(&node.id)?
             .tasks
             .values()
-            .find(|task| {
-                self.is_meant_to_run(&task.id)
-                    && task.holds_resources()
-                    && self
-                        .claims_of(task)
-                        .iter()
-                        .any(|it| it.volume == claim.volume)
-            })?;
+            .find(|task| self.is_meant_to_run(&task.id) && self.uses(task, claim))?;
         let (service, volume, host) = (&task.service_name, &claim.volume, node.hostname());
         Some(format!(
             "service {service} has a task with volume {volume} on {host}: stop or remove the service first"
@@ -50,17 +43,14 @@ impl Tables {
     /// Whether a task on the claim's node may have a process that mounts the volume.
     pub(crate) fn is_in_use(&self, claim: &Claim) -> bool {
         let node = self.indexes.nodes.get(&claim.node);
-        node.is_some_and(|node| node.tasks.values().any(|task| uses(task, claim)))
+        node.is_some_and(|node| node.tasks.values().any(|task| self.uses(task, claim)))
     }
-}
 
-fn uses(task: &Task, claim: &Claim) -> bool {
-    task.holds_resources()
-        && task.node.as_ref() == Some(&claim.node)
-        && task
-            .local_volumes()
-            .iter()
-            .any(|it| it.name == claim.volume)
+    fn uses(&self, task: &Task, claim: &Claim) -> bool {
+        task.holds_resources()
+            && task.node.as_ref() == Some(&claim.node)
+            && self.mounts(task, &claim.volume, false)
+    }
 }
 
 impl Store {
@@ -72,7 +62,7 @@ impl Store {
     /// The tasks on the claim's node that mount the volume and have not ended.
     pub fn tasks_using<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = &'a Task> {
         let tasks = self.tasks_on_node(&claim.node).map(AsRef::as_ref);
-        tasks.filter(move |task| uses(task, claim))
+        tasks.filter(move |task| self.tables.uses(task, claim))
     }
 
     /// Whether tasks stay with their local volumes in this cluster.

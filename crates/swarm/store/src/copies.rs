@@ -60,7 +60,7 @@ impl Tables {
 
     pub(crate) fn mounts_volume_in_doubt(&self, task: &Task) -> bool {
         !self.indexes.unsettled.is_empty()
-            && (task.local_volumes().iter()).any(|it| self.is_in_doubt(&it.name))
+            && (self.local_volumes(task).iter()).any(|it| self.is_in_doubt(&it.name))
     }
 
     pub(crate) fn copies_after(&self, node: &Node, report: &Copies) -> Copies {

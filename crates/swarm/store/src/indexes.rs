@@ -1,5 +1,6 @@
 //! Indexes over the tables. All are derived from the objects, so a snapshot does not carry them.
 
+use crate::local_volumes::Expansions;
 use crate::routes::RouteIndex;
 use crate::{GenericUse, Usage};
 use model::network::{Attachment, Endpoint, Protocol, PublishMode};
@@ -39,6 +40,10 @@ pub(crate) struct Indexes {
     pub(crate) copies: BTreeMap<String, BTreeSet<NodeId>>,
     /// The nodes that have unsettled copies of each volume.
     pub(crate) unsettled: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The nodes that have reported data under each volume's name.
+    pub(crate) data: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The local volumes of tasks and slots with templates.
+    pub(crate) expansions: Expansions,
     /// Wanted tasks in state NEW.
     pub(crate) new: BTreeMap<TaskId, Arc<Task>>,
     /// Wanted tasks in state PENDING, by service and spec version.
@@ -163,6 +168,7 @@ impl Indexes {
 
     pub(crate) fn service_changed(&mut self, old: Option<&Service>, new: Option<&Service>) {
         self.routes.service_changed(old, new);
+        self.expansions.service_changed(old, new);
         if let Some(old) = old {
             self.names.remove(&old.spec.name.to_ascii_lowercase());
             self.release_addresses(&old.endpoint.addresses);
@@ -219,6 +225,7 @@ impl Indexes {
     }
 
     pub(crate) fn task_changed(&mut self, old: Option<&Arc<Task>>, new: Option<&Arc<Task>>) {
+        self.expansions.task_changed(old, new);
         if let Some(old) = old {
             self.leave_queues(old);
             if old.may_run() {

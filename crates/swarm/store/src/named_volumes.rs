@@ -1,36 +1,69 @@
 //! Where the data of a volume without a claim is, and which stack owns a volume; see [`model::volume::named`].
 
 use crate::Store;
-use model::{Claim, ClaimState, Node, ServiceId, Task, stack};
+use crate::indexes::Indexes;
+use model::volume::named::NamedVolume;
+use model::{Claim, ClaimState, Node, ServiceId, stack};
 use std::collections::BTreeSet;
+use std::sync::Arc;
+
+fn named(node: Option<&Node>) -> Option<&Arc<[NamedVolume]>> {
+    Some(&node?.copies.named.as_ref()?.list)
+}
+
+impl Indexes {
+    pub(crate) fn named_volumes_changed(&mut self, old: Option<&Node>, new: Option<&Node>) {
+        if named(old).map(Arc::as_ptr) == named(new).map(Arc::as_ptr) {
+            return;
+        }
+        if let Some((node, list)) = old.zip(named(old)) {
+            for volume in list.iter() {
+                if let Some(nodes) = self.data.get_mut(&volume.name) {
+                    nodes.remove(&node.id);
+                    if nodes.is_empty() {
+                        self.data.remove(&volume.name);
+                    }
+                }
+            }
+        }
+        if let Some((node, list)) = new.zip(named(new)) {
+            for volume in list.iter().filter(|it| !it.is_empty) {
+                let nodes = self.data.entry(volume.name.clone()).or_default();
+                nodes.insert(node.id.clone());
+            }
+        }
+    }
+}
 
 impl Store {
+    /// The nodes that have reported data under this name, which never had a claim. A release has given up the copies that
+    /// earlier claims have left.
+    pub fn hosts_with_data<'a>(&'a self, volume: &str) -> impl Iterator<Item = &'a Node> {
+        let ids = self.tables.indexes.data.get(volume).into_iter().flatten();
+        let nodes = ids.filter_map(|id| self.node(id)).map(AsRef::as_ref);
+        nodes.filter(move |node: &&Node| node.copies.list.iter().all(|copy| copy.name != volume))
+    }
+
     /// The nodes that may have data of `service` in a volume with this name, each once. Those of its tasks come first.
     pub fn hosts_of_volume<'a>(
         &'a self,
         service: &ServiceId,
         volume: &str,
     ) -> impl Iterator<Item = &'a Node> {
-        let of_task = move |task: &Task| {
-            let node = self.node(task.placed_on()?)?;
+        let of_tasks = self.tasks_of_service(service).filter_map(|task| {
+            let node: &Node = self.node(task.placed_on()?)?;
             // A node's own report is better than history, since it also tells that the volume was removed.
             let has_run = task.running_at.is_some() || task.status.had_process();
             let counts = task.holds_resources() || (has_run && node.copies.named.is_none());
-            let writes =
-                || (task.local_volumes().iter()).any(|it| it.writable && it.name == volume);
-            (counts && writes()).then_some(node)
-        };
-        let of_tasks = self
-            .tasks_of_service(service)
-            .filter_map(move |task| of_task(task));
-        let reported = self.nodes().filter(move |node| {
-            // A release has given up the copies that earlier claims have left.
-            (node.copies.named.iter()).any(|named| named.has_data(volume))
-                && node.copies.list.iter().all(|copy| copy.name != volume)
+            counts.then_some((node, Some(task)))
         });
+        let reported = self.hosts_with_data(volume).map(|node| (node, None));
         let mut seen = BTreeSet::new();
-        let all = of_tasks.chain(reported).map(AsRef::as_ref);
-        all.filter(move |node: &&'a Node| seen.insert(&node.id))
+        of_tasks.chain(reported).filter_map(move |(node, task)| {
+            let is_new = !seen.contains(&node.id)
+                && task.is_none_or(|task| self.tables.mounts(task, volume, true));
+            (is_new && seen.insert(&node.id)).then_some(node)
+        })
     }
 
     /// Whether several nodes have data under this name. Only an operator may then choose the one to claim.

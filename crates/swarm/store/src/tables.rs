@@ -61,6 +61,7 @@ impl Stored for Node {
         let changed = replace(&mut tables.nodes, id, new);
         let (old, new) = (changed.old.as_deref(), changed.new.as_deref());
         tables.indexes.copies_changed(old, new);
+        tables.indexes.named_volumes_changed(old, new);
         Event::Node(changed)
     }
 }

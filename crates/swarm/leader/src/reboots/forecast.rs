@@ -8,7 +8,7 @@ use model::feature::Outdated;
 use model::reboot::{Forecast, Selection};
 use model::service::UpdateState;
 use model::{Availability, Feature, IdSource, Intent, Node, NodeState, Service, TaskState};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// The tasks that the drains of one dry run may copy, which takes some seconds. Later hosts are checked at their turns.
@@ -185,17 +185,26 @@ fn add_volumes(
     ids: &mut dyn IdSource,
 ) {
     let claims = || view.claims().filter(|claim| claim.node == node.id);
-    let mut moved = BTreeSet::new();
-    for claim in claims().filter(|claim| has_standby(claim)) {
+    let protected = Vec::from_iter(
+        claims()
+            .map(AsRef::as_ref)
+            .filter(|claim| has_standby(claim)),
+    );
+    let moved = scheduler::tied_volumes(view, &protected);
+    // The volumes of a group move together, and planning a move examines all slots.
+    let mut targets = BTreeMap::new();
+    for claim in protected {
         let volume = &claim.volume;
-        moved.extend(scheduler::tied_volumes(view, claim));
-        match begin_move(view, facts, claim, ids) {
-            Ok((host, _)) => forecast
+        let group = claim.standbys.as_ref().map(|it| &it.members[0].id);
+        let planned = || begin_move(view, facts, claim, ids).map(|(host, _)| host);
+        let is_first = !targets.contains_key(&group);
+        match targets.entry(group).or_insert_with(planned) {
+            Ok(host) => forecast
                 .actions
                 .push(format!("volume {volume} moves to {host}")),
             // The run waits for the end of that operation.
-            Err(_) if !claim.allows(Intent::Change) => {}
-            Err(why) => forecast.obstacles.push(why),
+            Err(_) if !is_first || !claim.allows(Intent::Change) => {}
+            Err(why) => forecast.obstacles.push(why.clone()),
         }
     }
     for claim in view

@@ -95,10 +95,8 @@ pub(super) fn create(
 
 /// A service that runs with the volume already, as the replicas of a split one do.
 fn running_service<'a>(view: &'a Store, volume: &str) -> Option<&'a str> {
-    let runs_with_it = |task: &Task| {
-        task.status.state == TaskState::Running
-            && task.local_volumes().iter().any(|it| it.name == volume)
-    };
+    let runs_with_it =
+        |task: &Task| task.status.state == TaskState::Running && view.mounts(task, volume);
     let mut services = view.services();
     let service = services.find(|it| view.tasks_of_service(&it.id).any(|task| runs_with_it(task)));
     service.map(|it| it.spec.name.as_str())
@@ -149,10 +147,9 @@ pub(super) fn release_unused(view: &Store, volume: String, node: &NodeId, force:
     };
     let mounters = scheduler::mounters(view, &BTreeSet::from([volume.clone()]));
     let services = BTreeMap::from_iter(mounters.iter().map(|it| (&it.spec.name, &it.service.id)));
-    let mounts = |task: &Task| task.local_volumes().iter().any(|it| it.name == volume);
     for (name, id) in &services {
         let mut tasks = view.tasks_of_service(id);
-        if tasks.any(|task| task.may_run() && mounts(task)) {
+        if tasks.any(|task| task.may_run() && view.mounts(task, &volume)) {
             return precondition(format!(
                 "service {name} has a task with the volume: stop or remove the service first"
             ));

@@ -52,7 +52,7 @@ pub(super) fn begin(
             model::volume::restore::advice(volume)
         ));
     };
-    let volumes = scheduler::tied_volumes(view, claim);
+    let volumes = scheduler::tied_volumes(view, &[claim]);
     for tied in volumes.iter().filter_map(|name| view.claim(name)) {
         let name = &tied.volume;
         refuse_if((view.doubt(name)).map(|it| format!("{}: {}", it.problem, it.remedy)))?;

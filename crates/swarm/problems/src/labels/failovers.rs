@@ -7,7 +7,7 @@ use model::volume::claim::CLAIM_LABEL;
 use model::volume::standby::{Policy, STANDBY_LABEL};
 use model::{Availability, Node, ServiceSpec, constraint};
 use scheduler::{Mounter, VolumeGroups};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// The fewest managers that keep their quorum when one is lost.
@@ -37,6 +37,7 @@ pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
         .iter()
         .filter_map(|(it, _)| it.failing_over_together().first().copied());
     let with_standbys = BTreeSet::from_iter(first.filter_map(|volume| groups.number(volume)));
+    let mut to_claim = BTreeMap::new();
     // A job that has had its only run needs no volume any more.
     for mounter in mounters
         .iter()
@@ -47,8 +48,25 @@ pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
                 .number(volume)
                 .is_some_and(|it| with_standbys.contains(&it))
         };
-        let mut volumes = mounter.volumes.iter().filter(has_standbys);
-        all.extend(volumes.find_map(|volume| left_behind(view, &groups, mounter, volume)));
+        let mut volumes = mounter.volumes.iter().filter(has_standbys).peekable();
+        if volumes.peek().is_none() {
+            continue;
+        }
+        let (spec, id) = (mounter.spec, &mounter.service.id);
+        let to_claim = to_claim.entry(std::ptr::from_ref(spec)).or_insert_with(|| {
+            let own = spec.local_volumes(id).into_iter();
+            BTreeSet::from_iter(own.filter(|it| it.is_claimed_by(spec)).map(|it| it.name))
+        });
+        let is_claimed = |name: &&String| view.claim(name).is_some() || to_claim.contains(*name);
+        let claimed = mounter.volumes.iter().filter(is_claimed);
+        let mut claimed = Vec::from_iter(claimed.map(|name| (groups.number(name), name)));
+        // Of neighbours in different groups, at most one is in that of a volume.
+        claimed.dedup_by_key(|(group, _)| *group);
+        all.extend(volumes.find_map(|volume| {
+            let own = groups.number(volume);
+            let other = claimed.iter().find(|(group, _)| *group != own);
+            left_behind(view, mounter, volume, other.map(|(_, name)| *name))
+        }));
     }
     all
 }
@@ -132,26 +150,15 @@ fn too_few_managers(
     ))
 }
 
-/// Why the slot could not run where `volume` fails over to.
+/// Why the slot could not run where `volume` fails over to. `other` is a claimed volume of the slot that does not go along.
 fn left_behind(
     view: &Store,
-    groups: &VolumeGroups<'_>,
     mounter: &Mounter<'_>,
     volume: &str,
+    other: Option<&String>,
 ) -> Option<Problem> {
     let (spec, name) = (mounter.spec, &mounter.spec.name);
-    let own = spec.local_volumes(&mounter.service.id);
-    let is_claimed = |other: &str| {
-        view.claim(other).is_some()
-            || own
-                .iter()
-                .any(|it| it.name == other && it.is_claimed_by(spec))
-    };
-    let mut others = mounter
-        .volumes
-        .iter()
-        .filter(|it| groups.number(it) != groups.number(volume));
-    let (why, remedy) = match others.find(|other| is_claimed(other)) {
+    let (why, remedy) = match other {
         Some(other) => (
             format!("its volume {other} stays behind"),
             format!(

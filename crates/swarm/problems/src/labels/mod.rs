@@ -36,14 +36,14 @@ pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
     all
 }
 
-/// Whether a deploy of the service prints this problem of the list.
-pub fn concerns(problem: &Problem, id: &ServiceId, spec: &ServiceSpec) -> bool {
-    let mounts = || (spec.local_volumes(id).iter()).any(|volume| volume.name == problem.volume);
-    match Kind::of(problem) {
+/// Tells whether a deploy of the service prints a problem of the list.
+pub fn concerns(id: &ServiceId, spec: &ServiceSpec) -> impl Fn(&Problem) -> bool {
+    let volumes = BTreeSet::from_iter(spec.local_volumes(id).into_iter().map(|it| it.name));
+    move |problem| match Kind::of(problem) {
         Some(Kind::BackupLabel | Kind::StandbyLabel | Kind::LabelDenied | Kind::FailoverAtRisk) => {
             problem.service == spec.name
         }
-        Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => mounts(),
+        Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => volumes.contains(&problem.volume),
         Some(Kind::VolumeBackupTarget) => spec.labels.volumes().has_backup,
         _ => false,
     }
@@ -75,11 +75,8 @@ pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
         view.cluster()
             .and_then(|it| crate::volumes::of_target(view, &it.volume_backups)),
     );
-    all.retain(|problem| {
-        services
-            .iter()
-            .any(|it| concerns(problem, &it.id, &it.spec))
-    });
+    let deployed = Vec::from_iter(services.iter().map(|it| concerns(&it.id, &it.spec)));
+    all.retain(|problem| deployed.iter().any(|concerns| concerns(problem)));
     // A deploy tries each of its services alone, which shows all but what lies between two of them.
     all.retain(|problem| !is_stack || Kind::of(problem) == Some(Kind::ReaderLeftBehind));
     if grant.role == UserRole::Deployer {

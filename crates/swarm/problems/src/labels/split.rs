@@ -122,13 +122,16 @@ fn note_writers_elsewhere<'a>(view: &'a Store, service: &Service, hosts: &mut Ho
         let Some(node) = task.placed_on().and_then(|id| view.node(id)) else {
             continue;
         };
-        for volume in task.local_volumes() {
+        for volume in view.local_volumes(task).iter() {
             if volume.writable
                 && view
                     .claim(&volume.name)
                     .is_some_and(|it| it.node != node.id)
             {
-                hosts.entry(volume.name).or_default().insert(&node.id, node);
+                hosts
+                    .entry(volume.name.clone())
+                    .or_default()
+                    .insert(&node.id, node);
             }
         }
     }

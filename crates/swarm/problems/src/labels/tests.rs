@@ -340,3 +340,18 @@ fn a_deployers_label_on_a_foreign_volume_is_a_problem_of_its_stack() {
     world.lists(&[("warning label-denied/shop_x", "do not apply to volume data")]);
     assert_eq!(of_swarm(&world.0)[0].stack, "shop");
 }
+
+/// Work that grows with the square of the mounts would take hours.
+#[test]
+fn the_most_mounts_in_many_slots_are_examined_in_linear_time() {
+    let mounts = String::from_iter((0..512).map(|n| format!("d{n}-{{{{.Task.Slot}}}} ")));
+    let spec = placed(service("db", 100, &mounts), 0, "node.labels.none==such");
+    let mut spec = with(with(spec, STANDBY_LABEL, "every=1m"), STACK_LABEL, "pr-1");
+    Arc::make_mut(&mut spec.task).volumes_of = Some("pr-1".into());
+    let reader = service("reader", 1, "d511-100:ro own");
+    let world = World::new("n b c", [spec, reader]);
+    world.lists(&[(
+        "warning reader-left-behind/reader",
+        "volume own stays behind",
+    )]);
+}

@@ -89,14 +89,14 @@ impl<'a> Placer<'a> {
         let mut volumes = Vec::new();
         if self.view.claims_are_on() {
             let service = self.view.service(&task.service);
-            volumes = task.local_volumes();
+            volumes = self.view.local_volumes(task).to_vec();
             volumes.retain(|volume| {
                 self.claim(&volume.name).is_some()
                     || self.view.is_in_doubt(&volume.name)
                     || service.is_some_and(|s| {
                         volume.is_claimed_by(&s.spec)
                             && !(volume.is_shared_in(&s.spec)
-                                && self.view.is_split(&s.id, &volume.name))
+                                && self.hosts_of_shared(task, &volume.name)[1].is_some())
                     })
             });
         }
@@ -122,6 +122,15 @@ impl<'a> Placer<'a> {
         known.or_else(|| self.claimed.get(volume))
     }
 
+    /// The first two hosts that may have data in a volume that the task shares with other replicas.
+    fn hosts_of_shared(&self, task: &Task, volume: &str) -> [Option<&'a Node>; 2] {
+        let (view, mut known) = (self.view, self.shared.borrow_mut());
+        *known.entry(volume.into()).or_insert_with(|| {
+            let mut hosts = view.hosts_of_volume(&task.service, volume);
+            [hosts.next(), hosts.next()]
+        })
+    }
+
     /// The claims that replicas will make where their shared volumes already have data.
     fn expected_claims(&self, ties: &PlacementTies<'_>) -> Vec<Claim> {
         let (task, service) = (ties.task, self.view.service(&ties.task.service));
@@ -130,10 +139,7 @@ impl<'a> Placer<'a> {
                 && service.is_some_and(|s| volume.is_shared_in(&s.spec))
         });
         let claim = |volume: &LocalVolume| {
-            let node = self
-                .view
-                .hosts_of_volume(&task.service, &volume.name)
-                .next()?;
+            let node = self.hosts_of_shared(task, &volume.name)[0]?;
             Some(Claim::new(volume.name.clone(), task, node, ClaimState::New))
         };
         shared.filter_map(claim).collect()
@@ -331,7 +337,7 @@ impl<'a> Placer<'a> {
             task.holds_resources()
                 && (task.desired == DesiredState::Remove
                     || self.view.service(&task.service).is_none())
-                && task.local_volumes().iter().any(is_ours)
+                && self.view.local_volumes(task).iter().any(is_ours)
         })
     }
 

@@ -106,7 +106,7 @@ fn volumes_move_together_if_a_chain_of_tasks_on_their_node_shares_them() {
     f.service("audit", "reads=logs reads=keys", 1..=1);
     f.service("other", "writes=alone", 1..=1);
     assert_eq!(
-        tied_volumes(&f.store, f.store.claim("data").unwrap()),
+        tied_volumes(&f.store, &[f.store.claim("data").unwrap()]),
         set(&["data", "keys", "logs"])
     );
 }
@@ -164,4 +164,16 @@ fn a_target_without_tasks_of_the_service_comes_before_an_idle_one() {
     f.service("web", "constraint=node.id==c", 1..=3);
     f.schedule();
     assert_eq!(f.target_of("data1"), "c");
+}
+
+#[test]
+fn slots_that_are_alike_are_examined_once_and_all_need_room() {
+    for (memory, fits) in [(2, false), (3, true)] {
+        let mut f = Fixture::with_claims(&format!("a mem=3\nb mem={memory}"));
+        f.claim("data", "a");
+        f.service("web", "writes=data mem=1", 1..=50);
+        f.schedule();
+        assert_eq!(mounters(&f.store, &set(&["data"])).len(), 2);
+        assert_eq!(f.misfit_on("b").is_empty(), fits);
+    }
 }

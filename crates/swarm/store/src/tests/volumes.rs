@@ -390,3 +390,40 @@ fn a_released_claim_is_remembered_as_a_copy_that_the_next_claim_follows() {
         assert_eq!(copies(&f, "other").len(), 1);
     }
 }
+
+#[test]
+fn the_names_of_volumes_are_expanded_once_and_follow_the_spec() {
+    let mut f = claimed();
+    let id = f.service().id.clone();
+    let rename = |f: &mut Fixture, source: &str| {
+        f.update(model::service::RevisionCause::Update, |spec| {
+            Arc::make_mut(&mut spec.task).container.mounts[0].source = source.into();
+        });
+    };
+    rename(&mut f, "old{{.Task.Slot}}");
+    f.pending("t");
+    let lists = |f: &Fixture| {
+        [
+            f.store.local_volumes(f.task("t")),
+            f.store.volumes_of_slot(&id, 1),
+        ]
+    };
+    let before = lists(&f);
+    assert_eq!(*before[0], *f.task("t").local_volumes());
+    f.must_apply([assign("t", "n2")]);
+    assert!(
+        lists(&f)
+            .iter()
+            .zip(&before)
+            .all(|(a, b)| Arc::ptr_eq(a, b))
+    );
+
+    rename(&mut f, "new{{.Task.Slot}}");
+    assert_eq!(lists(&f).map(|it| it[0].name.clone()), ["old1", "new1"]);
+    assert_eq!(f.store.volumes_of_slot(&id, 7)[0].name, "new7");
+    let other = model::Task {
+        slot: 2,
+        ..model::Task::clone(f.task("t"))
+    };
+    assert!(f.store.mounts(&other, "old2") && !f.store.mounts(&other, "old1"));
+}

@@ -188,3 +188,31 @@ fn a_volume_that_no_service_mounts_keeps_its_claim_but_not_its_standbys() {
     s.pass(5);
     assert_eq!(s.nodes(), "a");
 }
+
+/// `replicas` slots, each with the most volumes that a service may mount.
+fn with_most_mounts(replicas: u64) -> ServiceSpec {
+    let add = |spec, n| mounting(&spec, &format!("d{n}-{{{{.Task.Slot}}}}"), false);
+    labelled((0..512).fold(replicated("big", replicas), add), AUTO)
+}
+
+/// Expanding all names in each pass, or for each claim, would take these two tests many minutes.
+#[test]
+fn a_service_with_the_most_mounts_in_many_slots_delays_no_failover() {
+    let mut s = Swarm::with(AUTO);
+    let big = s.h.start(on(&with_most_mounts(100), "none"));
+    s.lose("a", 25);
+    assert_ne!(s.claim().node.as_str(), "a");
+    s.h.execute(Write::RemoveService(big)).unwrap();
+}
+
+#[test]
+fn a_service_with_the_most_mounts_fails_over() {
+    let mut s = Swarm::with(AUTO);
+    let big = s.h.start(with_most_mounts(1));
+    s.pass(5);
+    assert_eq!(s.h.placements(&big), "b:1");
+    s.lose("b", 25);
+    let node = s.h.store.claim("d511-1").unwrap().node.clone();
+    assert_ne!(node.as_str(), "b");
+    assert_eq!(s.h.placements(&big), format!("{node}:1"));
+}

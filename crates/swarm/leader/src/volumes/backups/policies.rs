@@ -43,9 +43,12 @@ impl<'a> Writers<'a> {
     pub(super) fn tied(&self, claim: &'a Claim) -> Vec<&'a Claim> {
         let node: &NodeId = &claim.node;
         let mut tied = BTreeMap::from([(&claim.volume, claim)]);
-        let mut left = vec![claim];
+        let (mut left, mut seen) = (vec![claim], BTreeSet::new());
         while let Some(next) = left.pop() {
-            for other in self.slots_of(next).flat_map(|(.., claims)| claims) {
+            let slots = self
+                .slots_of(next)
+                .filter(|it| seen.insert(std::ptr::from_ref(*it)));
+            for other in slots.flat_map(|(.., claims)| claims) {
                 if other.node == *node && tied.insert(&other.volume, other).is_none() {
                     left.push(other);
                 }

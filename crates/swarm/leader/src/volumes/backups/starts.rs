@@ -181,6 +181,8 @@ pub(super) fn begin(
     due.sort_by_key(|(at, claim, is_check)| (*is_check || !is_requested(claim), *at));
     let writers = LazyCell::new(|| Writers::of(view));
     let mut begun = BTreeSet::new();
+    // What one volume waits for, those that are tied to it wait for too.
+    let mut waiting = BTreeSet::new();
     for (_, claim, is_check) in due {
         if let Some(why) = refusal(view, claim) {
             // A schedule just waits, so that no pause after a failure delays the backup when the node is back.
@@ -194,12 +196,13 @@ pub(super) fn begin(
         }
         let on_node = running.entry(&claim.node).or_default();
         let has_turn = on_node.len() < RUNS_PER_NODE && !begun.contains(&claim.volume);
-        if !has_turn || delay(view, claim).is_some() {
+        if !has_turn || waiting.contains(&claim.volume) || delay(view, claim).is_some() {
             continue;
         }
         let mut tied = writers.tied(claim);
         tied.retain(|it| it.state != ClaimState::New && !view.is_in_doubt(&it.volume));
         if (tied.iter()).any(|it| !it.allows(Intent::Backup) || delay(view, it).is_some()) {
+            waiting.extend(tied.iter().map(|it| &it.volume));
             continue;
         }
         if is_check {

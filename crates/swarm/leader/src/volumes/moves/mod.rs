@@ -164,11 +164,10 @@ fn unclaimed_use(view: &Store, volumes: &BTreeSet<String>, source: &Node) -> Opt
     let tasks = view.tasks_on_node(&source.id);
     let mut tasks = tasks.filter(|task| task.is_wanted() && task.holds_resources());
     tasks.find_map(|task| {
-        let followed = BTreeSet::from_iter(task.local_volumes().into_iter().map(|it| it.name));
         let mount = task.spec.container.mounts.iter().find(|mount| {
             matches!(mount.kind, MountKind::Volume(_))
                 && volumes.contains(&mount.source)
-                && !followed.contains(&mount.source)
+                && !view.mounts(task, &mount.source)
         })?;
         let (service, volume, host) = (&task.service_name, &mount.source, source.hostname());
         Some(format!(
@@ -303,10 +302,7 @@ impl Group<'_> {
     /// What has changed since the request so that the tasks would not run on the target.
     fn misfit(&self, source: &Node, target: &Node) -> Option<String> {
         let volumes: BTreeSet<String> = self.claims.iter().map(|it| it.volume.clone()).collect();
-        let tied = self
-            .claims
-            .iter()
-            .flat_map(|claim| scheduler::tied_volumes(self.view, claim));
+        let tied = scheduler::tied_volumes(self.view, &self.claims).into_iter();
         let mut added = tied.filter(|name| !volumes.contains(name));
         let added = added.next().map(|name| {
             format!("a service now mounts volume {name} too, which must move with it: start the move again")
@@ -319,12 +315,12 @@ impl Group<'_> {
     /// A task that mounts one of the volumes, and does not run although it should.
     fn task_to_start(&self) -> Option<&Task> {
         self.moving.stopped_at?;
-        let is_ours = |name: &str| self.claims.iter().any(|claim| claim.volume == name);
+        let ours = BTreeSet::from_iter(self.claims.iter().map(|claim| &claim.volume));
         let mut tasks = self.view.tasks().map(AsRef::as_ref);
         tasks.find(|task: &&Task| {
             task.is_wanted()
                 && !matches!(task.status.state, TaskState::Running | TaskState::Complete)
-                && task.local_volumes().iter().any(|it| is_ours(&it.name))
+                && (self.view.local_volumes(task).iter()).any(|it| ours.contains(&it.name))
         })
     }
 }

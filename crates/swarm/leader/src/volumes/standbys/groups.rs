@@ -33,7 +33,9 @@ pub(super) fn recorded(view: &Store) -> Vec<Group<'_>> {
     let mut groups = BTreeMap::new();
     for claim in view.claims() {
         if let Some(state) = active(claim) {
-            let group = groups.entry((&state.volumes, &state.term));
+            // Other volumes get another term, so the lists, which each claim has whole, are compared only after a restore.
+            let volumes = state.is_restored().then_some(&state.volumes);
+            let group = groups.entry((state.volumes.first(), &state.term, volumes));
             group
                 .or_insert(Group {
                     state,
@@ -83,7 +85,7 @@ pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wa
     let slots = Vec::from_iter(slots);
     let mut of_volume = BTreeMap::<&String, Vec<usize>>::new();
     for (at, (_, _, volumes)) in slots.iter().enumerate() {
-        for volume in volumes {
+        for volume in volumes.iter().filter(|it| view.claim(it).is_some()) {
             of_volume.entry(volume).or_default().push(at);
         }
     }
