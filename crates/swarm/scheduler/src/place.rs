@@ -1,6 +1,7 @@
 //! Places the groups of tasks one at a time.
 
 mod tied;
+mod unclaimed;
 
 use crate::class::HostNo;
 use crate::explain::{Reasons, describe_rejections, refusal};

@@ -1,6 +1,6 @@
-//! Replicas that share a volume, which a label for backups or standbys claims for all of them.
+//! Volumes that have data before their claim, and replicas that share one because of a label for backups or standbys.
 
-use super::claims::{db, on};
+use super::claims::{db, mounting, on};
 use super::*;
 use model::Feature;
 use model::network::{Port, Protocol, PublishMode};
@@ -166,6 +166,95 @@ fn replicas_wait_for_the_only_host_with_data_and_ignore_empty_volumes() {
         (h.placements(&id).as_str(), h.claimed_on()),
         ("c:2", Some("c"))
     );
+}
+
+#[test]
+fn a_first_task_starts_where_its_volumes_have_data_or_waits() {
+    let both = || mounting(&db(1), "logs", false);
+    let slots = || mounting(&replicated("db", 2), "data{{.Task.Slot}}", false);
+    // The volumes with data on b and on c, and the placements or the start of the reason.
+    for (spec, on_b, on_c, expected) in [
+        (db(1), "", "data", "c:1"),
+        (
+            db(1),
+            "data",
+            "data",
+            "volume data has data on host-b, host-c: choose one",
+        ),
+        (on(&db(1), "c"), "data", "data", "c:1"),
+        (
+            on(&db(1), "a"),
+            "",
+            "data",
+            "volume data has data on host-c, where the task cannot",
+        ),
+        (both(), "", "logs", "c:1"),
+        (both(), "data", "data logs", "c:1"),
+        (
+            both(),
+            "data",
+            "logs",
+            "volume logs has data on host-c, where the task cannot",
+        ),
+        (slots(), "", "data1 data2", "c:2"),
+        (slots(), "data2", "data1", "b:1 c:1"),
+    ] {
+        let mut h = harness();
+        h.has_volumes("a", &[("data", "", true)]);
+        for (node, names) in [("b", on_b), ("c", on_c)] {
+            h.has_volumes(
+                node,
+                &Vec::from_iter(names.split_whitespace().map(|it| (it, "", false))),
+            );
+        }
+        let id = h.start(spec);
+        let found = h.placements(&id) + &h.reason(&id);
+        assert!(found.starts_with(expected), "{found}, not {expected}");
+    }
+}
+
+#[test]
+fn a_first_task_waits_until_an_operator_chooses_or_one_host_is_left_and_up() {
+    for chooses in [true, false] {
+        let mut h = harness();
+        for node in ["b", "c"] {
+            h.has_volumes(node, &[("data", "", false)]);
+        }
+        h.cut_off("c");
+        let id = h.start(db(1));
+        assert_eq!(h.claimed_on(), None);
+        if chooses {
+            h.execute(Write::ClaimVolume {
+                volume: "data".into(),
+                node: "c".into(),
+                mark: "chosen".into(),
+                replace: true,
+            })
+            .unwrap();
+            h.settle();
+        } else {
+            h.has_volumes("b", &[]);
+        }
+        assert!(
+            h.reason(&id).starts_with("host-c is down"),
+            "{}",
+            h.reason(&id)
+        );
+        h.reconnect("c");
+        h.settle();
+        assert_eq!(h.placements(&id), "c:1");
+    }
+}
+
+#[test]
+fn released_data_holds_no_task() {
+    let mut h = harness();
+    let id = h.start(db(1));
+    h.has_volumes("a", &[("data", "", false)]);
+    h.cut_off("a");
+    h.release().unwrap();
+    h.advance(Duration::from_secs(30));
+    assert_eq!(h.placements(&id), "b:1");
 }
 
 #[test]

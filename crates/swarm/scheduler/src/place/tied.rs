@@ -2,7 +2,7 @@
 //! still runs.
 //! They are placed one by one, by checking each candidate node.
 
-use super::{Group, Placer, assign};
+use super::{Group, Placer, assign, unclaimed};
 use crate::class::HostNo;
 use crate::explain::{Tally, refusal};
 use crate::filter::{Demand, Filter, NodeWithUsage};
@@ -131,18 +131,27 @@ impl<'a> Placer<'a> {
         })
     }
 
-    /// The claims that replicas will make where their shared volumes already have data.
-    fn expected_claims(&self, ties: &PlacementTies<'_>) -> Vec<Claim> {
+    /// The claims that the task will make where its volumes already have data, or why it waits. `claims` are those that exist.
+    fn expected_claims(
+        &self,
+        ties: &PlacementTies<'_>,
+        claims: &[&Claim],
+    ) -> Result<Vec<Claim>, String> {
         let (task, service) = (ties.task, self.view.service(&ties.task.service));
-        let shared = ties.volumes.iter().filter(|volume| {
-            self.claim(&volume.name).is_none()
-                && service.is_some_and(|s| volume.is_shared_in(&s.spec))
-        });
-        let claim = |volume: &LocalVolume| {
+        let new = ties
+            .volumes
+            .iter()
+            .filter(|it| self.claim(&it.name).is_none());
+        let (shared, own): (Vec<_>, Vec<_>) =
+            new.partition(|volume| service.is_some_and(|s| volume.is_shared_in(&s.spec)));
+        let mut expected = Vec::from_iter(shared.into_iter().filter_map(|volume| {
             let node = self.hosts_of_shared(task, &volume.name)[0]?;
             Some(Claim::new(volume.name.clone(), task, node, ClaimState::New))
-        };
-        shared.filter_map(claim).collect()
+        }));
+        let others = Vec::from_iter(claims.iter().copied().chain(&expected));
+        let of_own = unclaimed::expected_claim(self.view, task, own.into_iter(), &others)?;
+        expected.extend(of_own);
+        Ok(expected)
     }
 
     pub(super) fn place_tied(
@@ -161,13 +170,13 @@ impl<'a> Placer<'a> {
                 self.set_error(ties.task, &format!("{}: {}", doubt.problem, doubt.remedy));
                 continue;
             }
-            let claims = ties.volumes.iter().filter_map(|v| self.claim(&v.name));
-            let expected = self.expected_claims(ties);
-            let claims: Vec<&Claim> = claims.chain(&expected).collect();
-            let choice = match claims.as_slice() {
-                [] => self.choose(ties, demand, &spread, &failing),
-                claims => self.follow(ties, claims, demand, &spread),
-            };
+            let claims = Vec::from_iter(ties.volumes.iter().filter_map(|v| self.claim(&v.name)));
+            let choice = self.expected_claims(ties, &claims).and_then(|expected| {
+                match Vec::from_iter(claims.iter().copied().chain(&expected)).as_slice() {
+                    [] => self.choose(ties, demand, &spread, &failing),
+                    claims => self.follow(ties, claims, demand, &spread),
+                }
+            });
             let (no, node, given) = match choice {
                 Ok(choice) => choice,
                 Err(why) => {
