@@ -556,7 +556,10 @@ services:
         "compose -p near -f {}/stack.yaml up -d",
         host.dir().display()
     );
-    ensure_contains(host.cli_refuses(&up, &[])?, &["near_default", "with -p"])?;
+    ensure_contains(
+        host.cli_refuses(&up, &[])?,
+        &["service exec near_web", "with -p"],
+    )?;
     ensure!(!host.cli_words("ps -a", &[])?.contains("near-web"));
     host.cli_words(
         "service create --name by-hand --init --network near_default --host up:host-gateway",

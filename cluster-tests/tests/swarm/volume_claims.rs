@@ -254,3 +254,43 @@ fn a_host_keeps_claimed_volumes_without_a_manager_and_after_joining_again() -> R
     })?;
     cluster.take_down()
 }
+
+#[test]
+fn a_project_grows_into_a_stack_with_its_data_and_never_runs_beside_it() -> Result<()> {
+    let cluster = Cluster::builder().workers(1).start()?;
+    let (manager, worker) = (cluster.host("m1"), cluster.host("w1"));
+    let script = format!("echo started >>/data/starts; {RUN_UNTIL_STOPPED}").replace('$', "$$");
+    let db = json!({"image": IMAGE, "command": ["sh", "-c", script], "volumes": ["data:/data"]});
+    let project = json!({"services": {"db": db}, "volumes": {"data": {"name": "data"}}});
+    let file = cluster.dir().join("compose.yaml");
+    fs::write(&file, project.to_string())?;
+    let compose = |args: &str| format!("compose -p old -f {} {args}", file.display());
+    worker.cli_words(&compose("up -d"), &[])?;
+    has_started(worker, 1)?;
+
+    // The manager would be the better node without the data.
+    create(manager, "load", "--constraint node.role==worker")?;
+    let deploy = format!(
+        "stack deploy -d --resolve-image never -c {} shop",
+        file.display()
+    );
+    manager.cli_words(&deploy, &[])?;
+    wait_for_task_error(
+        manager,
+        "shop_db",
+        "Compose runs this service with volume data",
+    )?;
+    worker.cli_words(&compose("stop"), &[])?;
+    has_started(worker, 2)?;
+
+    for (host, args) in [
+        (worker, "start"),
+        (worker, "up -d"),
+        (manager, "run -T --rm db true"),
+    ] {
+        let refusal = host.cli_refuses(&compose(args), &[])?;
+        ensure!(refusal.contains("service exec shop_db"), "{refusal}");
+    }
+    ensure!(!volume(manager).try_exists()?);
+    has_started(worker, 2)
+}

@@ -5,6 +5,10 @@ use engine::{ContainerConfig, Engine, MountKind, VolumeError};
 use model::actor::STACK_LABEL;
 use model::stack::{self, SHARED_LABEL};
 use model::{Labels, TaskSpec};
+use std::collections::BTreeSet;
+
+const COMPOSE_SERVICE: &str = "com.docker.compose.service";
+const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
 
 /// Makes the volumes that the container creates belong to the task's stack. Returns the names of those to [`check`].
 pub(crate) fn label(spec: &TaskSpec, config: &mut ContainerConfig) -> Vec<String> {
@@ -40,6 +44,41 @@ pub(crate) fn check(engine: &Engine, spec: &TaskSpec, names: &[String]) -> Resul
         }
     }
     Ok(())
+}
+
+/// Lets the task wait while Compose runs the same service on one of its volumes, as before a stack replaces a project.
+pub(crate) fn check_no_twin(
+    engine: &Engine,
+    service: &str,
+    config: &ContainerConfig,
+) -> Result<(), ExecError> {
+    let own = BTreeSet::from_iter(written(config));
+    if own.is_empty() {
+        return Ok(());
+    }
+    for view in engine.list().iter().filter(|it| it.state.is_up()) {
+        let other = &view.record.config;
+        // Tasks inherit Compose's other labels from an image that it has built.
+        let name = other
+            .labels
+            .get(COMPOSE_SERVICE)
+            .filter(|_| other.labels.contains_key(COMPOSE_ONE_OFF));
+        if name.is_some_and(|name| service.ends_with(&format!("_{name}")))
+            && let Some(volume) = written(other).find(|it| own.contains(it))
+        {
+            return Err(ExecError::transient(format!(
+                "Compose runs this service with volume {volume} on this node: stop it with 'starling compose down' there"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn written(config: &ContainerConfig) -> impl Iterator<Item = &String> {
+    config.mounts.iter().filter_map(|mount| match &mount.kind {
+        MountKind::Volume(volume) if !mount.read_only => Some(&volume.name),
+        _ => None,
+    })
 }
 
 fn fault(stack: &str, labels: &Labels, options: &Labels) -> Option<&'static str> {

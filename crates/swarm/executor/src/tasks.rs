@@ -160,6 +160,7 @@ impl Tasks {
             let image = image.map_err(|error| failure(true, &error))?.to_string();
             // Checked before anything is written to the volumes, and again once the container keeps them from being replaced.
             check_volumes()?;
+            crate::stack_volumes::check_no_twin(&self.engine, &task.service_name, &config)?;
             crate::claims::secure(&self.engine, &config, &task.claims).await?;
             let guard = self.locks.lock(&task.id).await;
             let (tasks, id) = (self.clone(), task.id.clone());

@@ -4,6 +4,7 @@ use api_types::network::{self as api, CreateRequest, IpamConfig};
 use api_types::volume::VolumeCreateRequest;
 
 use super::{Found, UpPlan, given, labels, list};
+use crate::stack::NAMESPACE;
 use crate::{Error, Ipam, Network, Pool, Project, Remarks, Texts, Volume};
 
 /// A network to create.
@@ -97,10 +98,16 @@ pub(super) fn plan_networks(
         let changes = match found.networks.get(name) {
             // A worker does not see an overlay until a container is on it.
             None if network.external && !found.is_worker => return Err(missing("network", name)),
+            Some(there) if !network.external && there.labels.contains_key(NAMESPACE) => {
+                return Err(Error::new(format!(
+                    "network {name} belongs to the stack {}: choose another project name with -p, or run a command in \
+                     the stack with 'starling service exec'",
+                    there.labels[NAMESPACE]
+                )));
+            }
             Some(there) if there.driver == "overlay" && !there.attachable => {
                 return Err(Error::new(format!(
-                    "network {name} is only for the cluster's services: if a stack has this project's name, \
-                     choose another with -p; or make the network attachable"
+                    "network {name} is only for the cluster's services: use another, or make it attachable"
                 )));
             }
             _ if network.external => continue,
@@ -186,7 +193,9 @@ pub(super) fn plan_volumes(
                     ),
                     ("labels", within(&volume.labels, &labels)),
                 ]);
-                if labels::get(&labels, labels::PROJECT) != project.name {
+                if let Some(stack) = labels.get(NAMESPACE) {
+                    remarks.warn(key, format!("{name} was created by the stack {stack} and is used as it is; another host may have newer data"));
+                } else if labels::get(&labels, labels::PROJECT) != project.name {
                     remarks.warn(key, format!("{name} was not created by this project and is used as it is; declare it with external: true"));
                 } else if !changes.is_empty() {
                     let changes = changes.join(", ");

@@ -65,6 +65,7 @@ pub(super) async fn start(session: &Session, all: &ComposeArgs, args: &StartArgs
     let (mut ctx, containers) = ProjectContext::of_containers(session, all, names).await?;
     ctx.check_directory(&containers)?;
     ctx.project.select(names, true).map_err(invalid)?;
+    ctx.check_stacks(&containers).await?;
     let (ctx, peers) = (&ctx, &peers(&containers));
     if let Some(name) = names.iter().find(|name| !peers.contains_key(*name)) {
         return Err(Error::Failed(format!(
@@ -118,6 +119,7 @@ pub(super) async fn restart(
     let (mut ctx, containers) = ProjectContext::of_containers(session, all, names).await?;
     ctx.check_directory(&containers)?;
     ctx.select_with_dependents(names, |how| how.restart && !args.no_deps)?;
+    ctx.check_stacks(&containers).await?;
     if all.dry_run {
         let services = ctx.project.services.keys();
         let meant = services.flat_map(|name| one_of_each(&containers, name));

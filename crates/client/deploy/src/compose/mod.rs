@@ -19,6 +19,7 @@ mod printer;
 mod progress;
 mod reach;
 mod ready;
+mod stacks;
 mod up;
 mod watch;
 

@@ -237,6 +237,7 @@ impl Up {
         ctx: &'a ProjectContext,
         templates: Templates,
     ) -> Result<Convergence<'a>> {
+        ctx.check_stacks(&[]).await?;
         // Plan first, so that errors are reported before minutes of building.
         let mut convergence = self.survey(ctx, templates).await?;
         let needs = self.images.needs(ctx, &convergence.found.images)?;
@@ -249,6 +250,7 @@ impl Up {
     }
 
     async fn describe(&self, ctx: &ProjectContext, templates: Templates) -> Result<String> {
+        ctx.check_stacks(&[]).await?;
         let convergence = self.survey(ctx, templates).await?;
         let needs = self.images.needs(ctx, &convergence.found.images)?;
         warn(&convergence);

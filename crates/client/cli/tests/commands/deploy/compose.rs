@@ -1,6 +1,7 @@
 //! What `compose up` and `compose down` change, and in which order.
 
 use super::{NOTHING, Shop};
+use serde_json::json;
 
 /// The order of the dependencies is neither that of the names nor its reverse.
 const CHAIN: &str = "
@@ -252,6 +253,107 @@ fn a_directory_with_the_same_name_does_not_take_over_the_project() {
     shop.compose("down", 0, "");
     assert_eq!(
         shop.run("compose -f @/copy/shop/compose.yaml down -v", 0, "is kept"),
+        NOTHING
+    );
+}
+
+const STACK: &str = "
+services:
+  db: {image: postgres, volumes: ['data:/data']}
+  web: {image: web, depends_on: [db]}
+volumes: {data: {}}
+networks: {default: {attachable: true}}
+";
+
+fn join_swarm(shop: &Shop, is_manager: bool) {
+    shop.fake().swarm = Some(json!({"LocalNodeState": "active", "ControlAvailable": is_manager}));
+}
+
+#[test]
+fn nothing_starts_beside_the_stack_of_the_same_file() {
+    let shop = running(STACK);
+    shop.compose("stop", 0, "");
+    join_swarm(&shop, true);
+    shop.deploy("shop", 0, "");
+    for command in [
+        "run -T --rm web true",
+        "up -d",
+        "up --plan",
+        "create",
+        "scale db=2",
+        "start",
+        "restart",
+    ] {
+        let advice = "'starling service exec shop_db COMMAND'";
+        assert_eq!(shop.compose(command, 1, advice), NOTHING);
+    }
+    shop.define("services: {other: {image: web}}");
+    shop.fake().fail("GET /services", 500);
+    assert_eq!(shop.compose("up -d", 1, "injected failure"), NOTHING);
+    shop.compose("-p second up -d", 0, "Started");
+}
+
+#[test]
+fn another_project_joins_a_stacks_volume_or_network_only_on_purpose() {
+    let file = |service: &str, mode: &str, volume: &str| {
+        format!(
+            "services: {{{service}: {{image: i, volumes: ['v:/v:{mode}']}}}}\nvolumes: {{v: {{name: shop_data, {volume}}}}}"
+        )
+    };
+    let network = |more: &str| {
+        format!(
+            "services: {{tool: {{image: i}}}}\nnetworks: {{default: {{name: shop_default, {more}}}}}"
+        )
+    };
+    for (file, code, text) in [
+        (file("tool", "rw", ""), 1, "would write to volume shop_data"),
+        (
+            file("db", "rw", "external: true"),
+            1,
+            "service exec shop_db",
+        ),
+        (
+            file("tool", "rw", "external: true"),
+            0,
+            "mount it read-only",
+        ),
+        (file("db", "ro", "external: true"), 0, "Started"),
+        (network(""), 1, "belongs to the stack shop"),
+        (network("external: true"), 0, "Started"),
+    ] {
+        let shop = Shop::new(STACK);
+        join_swarm(&shop, true);
+        shop.deploy("shop", 0, "");
+        shop.fake().add("volumes", "shop_data");
+        shop.define(&file);
+        assert_eq!(
+            shop.compose("-p other up -d", code, text).is_empty(),
+            code == 1
+        );
+    }
+}
+
+#[test]
+fn a_worker_knows_a_stack_by_the_containers_of_its_tasks() {
+    let shop = Shop::new(&STACK.replace("data: {}", "data: {name: shop_data}"));
+    shop.compose("-p other create", 0, "");
+    join_swarm(&shop, false);
+    let task = json!({
+        "Image": "postgres",
+        "Labels": {"com.docker.swarm.service.name": "shop_db", "com.docker.stack.namespace": "shop"},
+        "HostConfig": {"Mounts": [{"Type": "volume", "Source": "shop_data"}]},
+    });
+    shop.fake().create("containers", "shop_db.1.t", task);
+    assert_eq!(
+        shop.compose("up -d", 1, "deployed in the stack shop"),
+        NOTHING
+    );
+    assert_eq!(
+        shop.run(
+            "compose -p other start",
+            1,
+            "would write to volume shop_data"
+        ),
         NOTHING
     );
 }

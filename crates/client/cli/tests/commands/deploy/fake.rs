@@ -23,6 +23,8 @@ pub(super) struct Fake {
     failure: Option<(&'static str, u16)>,
     /// The history of every stack. Without one, the daemon has no `/stacks`, like that of 0.3.0.
     pub(super) history: Option<Value>,
+    /// The part `Swarm` of its `/info`.
+    pub(super) swarm: Option<Value>,
     /// The writes that were carried out, as `VERB NAME`.
     pub(super) changes: Vec<String>,
 }
@@ -52,7 +54,7 @@ impl Fake {
         object.spec.pointer(pointer).cloned().unwrap_or_default()
     }
 
-    fn create(&mut self, kind: &str, name: &str, spec: Value) -> String {
+    pub(super) fn create(&mut self, kind: &str, name: &str, spec: Value) -> String {
         self.created += 1;
         let id = format!("{:012}", self.created);
         self.objects.push(Object {
@@ -98,7 +100,7 @@ impl Fake {
             self.check(&format!("GET {path}"))?;
             return Ok(match (kind, target) {
                 ("version", _) => json!({"Version": "0.4.0", "Platform": {"Name": "Starling"}}),
-                ("info", _) => json!({}),
+                ("info", _) => json!({"Swarm": self.swarm.clone().unwrap_or(json!({}))}),
                 ("images", _) => json!({"Id": format!("sha256:{target}")}),
                 (_, "" | "json") => self.list(kind, parameter("filters=").unwrap_or("{}")),
                 _ => self.objects[found?].inspect(),
@@ -183,6 +185,15 @@ impl Object {
         }
     }
 
+    fn mounts(&self) -> Value {
+        let mounts = self.spec["HostConfig"]["Mounts"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        let shown = |it: &Value| json!({"Type": it["Type"], "Name": it["Source"], "RW": it["ReadOnly"] != true});
+        mounts.map(shown).collect()
+    }
+
     fn summary(&self) -> Value {
         match self.kind.as_str() {
             "containers" => json!({
@@ -191,6 +202,7 @@ impl Object {
                 "Labels": self.spec["Labels"],
                 "ImageID": format!("sha256:{}", self.spec["Image"].as_str().unwrap()),
                 "State": self.state()["Status"],
+                "Mounts": self.mounts(),
                 "NetworkSettings": {"Networks": self.spec["NetworkingConfig"]["EndpointsConfig"]},
             }),
             _ => self.inspect(),
