@@ -28,6 +28,7 @@ mod ranking;
 mod rebalance;
 mod search;
 mod standing;
+mod sync_volumes;
 mod tree;
 
 pub use moves::{
@@ -37,6 +38,7 @@ pub use moves::{
 pub use place::next_chance;
 pub use protection::{Protection, VolumeGroups};
 pub use rebalance::rebalance;
+pub use sync_volumes::{MAX_SYNC_VOLUMES, SyncVolumes, asks_for_sync, is_sync};
 
 use filter::PlacementRules;
 use index::Index;

@@ -11,7 +11,7 @@ use crate::ranking::Ranking;
 use crate::search::{ExtraHosts, Search};
 use crate::standing::{GroupHistory, RankingCache};
 use crate::tree::Shape;
-use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES};
+use crate::{ASSIGNED_MESSAGE, FAILURE_WINDOW, MAX_FAILURES, SyncVolumes};
 use model::task::GenericResource;
 use model::{
     Change, Claim, Node, NodeId, Service, ServiceId, Task, TaskState, TaskStatus, Timestamp,
@@ -51,6 +51,8 @@ pub(crate) struct Placer<'a> {
     /// The claims that this decision creates, by volume.
     claimed: BTreeMap<String, Claim>,
     claim_bytes: usize,
+    /// Counted when the first task needs it, and with the claims of this decision.
+    sync_volumes: Option<SyncVolumes>,
     /// The first two hosts of each shared volume of the last group's service. Finding them visits all of its tasks.
     shared: RefCell<BTreeMap<String, [Option<&'a Node>; 2]>>,
     pub(crate) changes: Vec<Change>,
@@ -74,6 +76,7 @@ impl<'a> Placer<'a> {
             placed: BTreeMap::new(),
             claimed: BTreeMap::new(),
             claim_bytes: 0,
+            sync_volumes: None,
             shared: RefCell::default(),
             changes: Vec::new(),
             postponed: Vec::new(),

@@ -10,6 +10,8 @@ use model::{
     Change, ContainerSpec, Feature, Refusal, SecretOrConfigId, SecretOrConfigKind, Service,
     ServiceId, ServiceSpec, UpdateStatus, validate,
 };
+use scheduler::{SyncVolumes, asks_for_sync, is_sync};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
@@ -20,6 +22,7 @@ pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -
     validate::service(&spec)?;
     volume_backups::check_labels(context, &spec, &[])?;
     is_within_limits(context.view, &spec, &[])?;
+    has_room_for_sync(context.view, None, &spec)?;
     schedule_is_valid(&spec)?;
     let spec = routes::resolve(context, None, spec);
     create_resolved(context, spec)
@@ -58,6 +61,7 @@ pub(super) fn update(
     validate::service(&spec)?;
     volume_backups::check_labels(context, &spec, &[&service.spec])?;
     is_within_limits(context.view, &spec, &service.last_specs())?;
+    has_room_for_sync(context.view, Some(service), &spec)?;
     schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;
     let unimplemented = |text: &str| Err(Rejected(ControlError::Unimplemented(text.into())));
@@ -179,6 +183,37 @@ pub(super) fn go_back(
         status: Some(status),
     });
     Ok((changes, Written::Done))
+}
+
+/// Refuses to make more existing volumes synchronous than their node may have. The scheduler checks new volumes.
+fn has_room_for_sync(
+    view: &Store,
+    old: Option<&Service>,
+    spec: &ServiceSpec,
+) -> Result<(), Rejected> {
+    let is_unchanged = |old: &Service| {
+        asks_for_sync(&old.spec)
+            && old.spec.task.container.mounts == spec.task.container.mounts
+            && old.spec.concurrent_tasks() >= spec.concurrent_tasks()
+    };
+    if !asks_for_sync(spec) || old.is_some_and(is_unchanged) {
+        return Ok(());
+    }
+    let id = old.map_or_else(|| "new".into(), |it| it.id.clone());
+    let slots = 1..=spec.concurrent_tasks().clamp(1, store::MAX_EMPTY_SLOTS);
+    let volumes = slots.flat_map(|slot| spec.volumes_of_slot(&id, slot));
+    let mut added = BTreeMap::<_, BTreeSet<_>>::new();
+    for claim in volumes
+        .filter_map(|it| view.claim(&it.name))
+        .filter(|it| !is_sync(view, it))
+    {
+        added.entry(&claim.node).or_default().insert(&claim.volume);
+    }
+    let counts = SyncVolumes::of(view);
+    let mut lacks = added
+        .iter()
+        .filter_map(|(id, it)| counts.lack(view.node(id)?, it.len()));
+    lacks.next().map_or(Ok(()), precondition)
 }
 
 /// The spec that results from rolling back to a revision.

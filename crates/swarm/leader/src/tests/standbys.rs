@@ -7,6 +7,7 @@ mod outages;
 mod patience;
 mod reboots;
 mod remedies;
+mod sync_volumes;
 mod what_if;
 
 use super::claims::{db, harness_with_db, mounting, on};

@@ -1,6 +1,6 @@
 //! Keeps the streams of a synchronous copy connected.
 
-use crate::moves::{Moves, relay, with_engine};
+use crate::moves::{Moves, relay};
 use engine::boot_time;
 use futures_util::future::join_all;
 use isolation::lock;
@@ -133,7 +133,8 @@ impl Streams {
         lock(&self.errors).remove(name);
         let (socket, _relay) = relay(connection)?;
         let (own, order, name) = (Arc::clone(self), order.clone(), name.to_owned());
-        with_engine(&moves.engine, move |engine| {
+        let engine = moves.engine.clone();
+        on_own_thread(move || {
             let heard = || *lock(&own.heard) = boot_time();
             engine.receive_stream(
                 order.primary.copy.as_str(),
@@ -144,5 +145,42 @@ impl Streams {
             )
         })
         .await
+    }
+}
+
+/// Runs work without an end. The runtime has a limited number of blocking threads, and all access to files needs those.
+async fn on_own_thread(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
+    let (done, result) = tokio::sync::oneshot::channel();
+    let runtime = tokio::runtime::Handle::current();
+    let thread = std::thread::Builder::new().name("standby-stream".into());
+    thread.spawn(move || {
+        let _runtime = runtime.enter();
+        drop(done.send(work()));
+    })?;
+    result.await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn streams_leave_the_blocking_threads_to_others() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime
+            .max_blocking_threads(1)
+            .enable_time()
+            .build()
+            .unwrap();
+        let (end, ended) = std::sync::mpsc::channel();
+        let stream = on_own_thread(move || {
+            ended
+                .recv_timeout(test_support::DEADLINE)
+                .map_err(io::Error::other)
+        });
+        let other = isolation::plain::blocking(move || end.send(()).map_err(io::Error::other));
+        runtime
+            .block_on(futures_util::future::try_join(stream, other))
+            .unwrap();
     }
 }

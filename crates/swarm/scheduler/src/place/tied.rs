@@ -7,7 +7,7 @@ use crate::class::HostNo;
 use crate::explain::{Tally, refusal};
 use crate::filter::{Demand, Filter, NodeWithUsage};
 use crate::index::Host;
-use crate::ports;
+use crate::{SyncVolumes, asks_for_sync, ports};
 use model::task::GenericResource;
 use model::volume::claim::LocalVolume;
 use model::{
@@ -154,6 +154,24 @@ impl<'a> Placer<'a> {
         Ok(expected)
     }
 
+    /// The synchronous volumes that the task would claim. One that its slot has run with is not new, even after a release.
+    fn new_sync_volumes(&self, PlacementTies { task, volumes, .. }: &PlacementTies<'_>) -> usize {
+        let view = self.view;
+        if !view
+            .service(&task.service)
+            .is_some_and(|it| asks_for_sync(&it.spec))
+        {
+            return 0;
+        }
+        let earlier = view.tasks_in_slot(&task.service, &task.slot_key());
+        let is_new = |volume: &&LocalVolume| {
+            self.claim(&volume.name).is_none()
+                && !(earlier.iter())
+                    .any(|it| it.running_at.is_some() && view.mounts(it, &volume.name))
+        };
+        volumes.iter().filter(is_new).count()
+    }
+
     pub(super) fn place_tied(
         &mut self,
         group: &Group<'a>,
@@ -170,11 +188,19 @@ impl<'a> Placer<'a> {
                 self.set_error(ties.task, &format!("{}: {}", doubt.problem, doubt.remedy));
                 continue;
             }
+            let (view, added) = (self.view, self.new_sync_volumes(ties));
+            if added > 0 {
+                self.sync_volumes
+                    .get_or_insert_with(|| SyncVolumes::of(view));
+            }
+            let lack = |node: &Node| self.sync_volumes.as_ref()?.lack(node, added);
             let claims = Vec::from_iter(ties.volumes.iter().filter_map(|v| self.claim(&v.name)));
             let choice = self.expected_claims(ties, &claims).and_then(|expected| {
                 match Vec::from_iter(claims.iter().copied().chain(&expected)).as_slice() {
-                    [] => self.choose(ties, demand, &spread, &failing),
-                    claims => self.follow(ties, claims, demand, &spread),
+                    [] => self.choose(ties, demand, &spread, &failing, &lack),
+                    claims => self
+                        .follow(ties, claims, demand, &spread)
+                        .and_then(|it| lack(&it.1).map_or(Ok(it), Err)),
                 }
             });
             let (no, node, given) = match choice {
@@ -184,6 +210,9 @@ impl<'a> Placer<'a> {
                     continue;
                 }
             };
+            if let Some(counts) = &mut self.sync_volumes {
+                counts.add(&node.id, added);
+            }
             for LocalVolume { name, .. } in &ties.volumes {
                 if self.claim(name).is_none() {
                     let claim = Claim::new(name.clone(), ties.task, &node, ClaimState::New);
@@ -236,6 +265,7 @@ impl<'a> Placer<'a> {
         demand: &Demand<'_>,
         spread: &Spread,
         failing: &[HostNo],
+        lack: &dyn Fn(&Node) -> Option<String>,
     ) -> Choice {
         let own = ties.task.node.as_ref();
         let hosts: Vec<(HostNo, &Host)> = match own {
@@ -244,7 +274,7 @@ impl<'a> Placer<'a> {
         };
         let old_node = ties.predecessor.and_then(|old| old.node.as_ref());
         let mut tally = Tally::default();
-        let mut best = None;
+        let (mut best, mut full) = (None, None);
         for (no, host) in hosts {
             let node = &host.node;
             let rank = (
@@ -262,11 +292,14 @@ impl<'a> Placer<'a> {
             }
             let refused = |filter, seen: &NodeWithUsage<'_>| tally.add(filter, demand, seen);
             if let Ok(given) = self.try_host(ties, demand, spread, (no, host), refused) {
-                best = Some((rank, (no, node.clone(), given)));
+                match lack(node) {
+                    None => best = Some((rank, (no, node.clone(), given))),
+                    why => full = why,
+                }
             }
         }
         best.map(|(_, choice)| choice)
-            .ok_or_else(|| tally.explain())
+            .ok_or_else(|| full.unwrap_or_else(|| tally.explain()))
     }
 
     /// Chooses the node that has the task's claimed volumes. `claims` must not be empty.

@@ -8,7 +8,7 @@ use model::volume::standby::{Member, Policy, StandbyChange, Standbys};
 use model::{
     Change, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp,
 };
-use scheduler::Mounter;
+use scheduler::{Mounter, SyncVolumes};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
@@ -30,6 +30,8 @@ pub(super) struct Round<'a> {
     wall: Timestamp,
     /// The standby copies on each node.
     load: BTreeMap<&'a NodeId, usize>,
+    /// Counted when the first group needs it.
+    sync_volumes: Option<SyncVolumes>,
 }
 
 /// Why a node can neither get a standby copy nor be promoted now, whatever the services need.
@@ -79,6 +81,7 @@ impl<'a> Round<'a> {
             ids,
             wall,
             load,
+            sync_volumes: None,
         }
     }
 
@@ -87,6 +90,31 @@ impl<'a> Round<'a> {
         unsuited(node)
             .or_else(|| outdated(node, wanted.policy))
             .or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
+    }
+
+    /// Counts a new standby against the node's limit, or says why it has no room. A group that has had synchronous
+    /// standbys always gets the next one, and so does one whose commits wait for it.
+    fn take_room(&mut self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
+        if !wanted.is_sync() {
+            return None;
+        }
+        let (view, volumes) = (self.view, wanted.claims.len());
+        let has_had_one = |claim: &&Claim| {
+            let mut state = claim.standbys.iter().filter(|it| it.policy.is_sync);
+            state.any(|it| !it.members.is_empty() || it.failover.is_some() || claim.moved.is_some())
+        };
+        // Only an earlier release has accepted a group above the limit.
+        let is_exempt = wanted.claims.iter().any(has_had_one)
+            || wanted.policy.is_some_and(|it| it.needs_standby)
+            || volumes > scheduler::MAX_SYNC_VOLUMES;
+        let counts = self
+            .sync_volumes
+            .get_or_insert_with(|| SyncVolumes::of(view));
+        let lack = counts.lack(node, volumes).filter(|_| !is_exempt);
+        if lack.is_none() {
+            counts.add(&node.id, volumes);
+        }
+        lack
     }
 
     /// `is_urgent` says that writers wait for it, or that it has no copy to return with.
@@ -143,7 +171,10 @@ impl<'a> Round<'a> {
             .next()
             .unwrap_or("the swarm has no further node: join one".into());
         for node in nodes {
-            let Some(why) = self.misfit(wanted, node) else {
+            let Some(why) = self
+                .misfit(wanted, node)
+                .or_else(|| self.take_room(wanted, node))
+            else {
                 *self.load.entry(&node.id).or_default() += 1;
                 let id = StandbyId::generate(self.ids);
                 return Ok(Member {
