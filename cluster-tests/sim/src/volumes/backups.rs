@@ -25,20 +25,11 @@ impl Hosts {
         if let Order::Check { id, volumes, .. } = &order
             && self.rng.chance(10)
         {
-            let error = if self.goes_wrong(20) {
-                "the target is away"
-            } else {
-                ""
-            }
-            .into();
-            let (id, volume, news) = (
-                id.clone(),
-                volumes[0].name.clone(),
-                News::Checked(CheckOutcome {
-                    error,
-                    ..CheckOutcome::default()
-                }),
-            );
+            let news = News::Checked(match self.goes_wrong(20) {
+                true => CheckOutcome::NotPassed("the target is away".into()),
+                false => CheckOutcome::Passed { is_restored: false },
+            });
+            let (id, volume) = (id.clone(), volumes[0].name.clone());
             self.note("checked", host);
             self.tell(host, exchange::News::Backup(Report { id, volume, news }));
         }
@@ -73,7 +64,7 @@ impl Hosts {
         };
         let failed = |error: &str| News::Ended {
             saved: None,
-            error: error.into(),
+            error: Some(error.into()),
         };
         let disk = &mut self.all[host].disk;
         let news =
@@ -86,8 +77,7 @@ impl Hosts {
                     id: "5".repeat(64),
                     ..Saved::default()
                 });
-                let error = String::new();
-                News::Ended { saved, error }
+                News::Ended { saved, error: None }
             } else {
                 if phase == Phase::Saving && volume == VOLUME {
                     self.stored = self[host].disk.volumes[VOLUME].clone();

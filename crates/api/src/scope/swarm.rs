@@ -127,13 +127,12 @@ impl Swarm for Scoped {
             .filter_map(|it| Arc::make_mut(it).backups.as_deref_mut())
         {
             // A reason may name the bucket or a path of the host, or have the output of someone else's command.
-            let reasons = backups
-                .failure
-                .iter_mut()
-                .map(|it| &mut it.error)
-                .chain([&mut backups.damage, &mut backups.checks.error]);
-            for reason in reasons.filter(|reason| !reason.is_empty()) {
-                *reason = "ask an admin to run 'starling volume backup ls'".into();
+            let hidden = "ask an admin to run 'starling volume backup ls'";
+            if let Some(failure) = &mut backups.failure {
+                failure.error = failure.error.clone().map_text(|_| hidden.into());
+            }
+            for reason in backups.damage.iter_mut().chain(&mut backups.checks.error) {
+                *reason = hidden.into();
             }
         }
         super::standbys::confine(&mut found);

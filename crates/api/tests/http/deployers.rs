@@ -195,9 +195,11 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
             model::volume::claim::ClaimState::Marked,
         );
         let backups = claim.backups.get_or_insert_default();
-        backups.failure.get_or_insert_default().error = "s3://bank is full".into();
-        backups.damage = "s3://bank is damaged".into();
-        backups.checks.error = "the command of bank_x has failed".into();
+        let error = Some("s3://bank is full".into());
+        backups.failure =
+            model::volume::backup::Failure::after(None, "run".into(), Default::default(), error);
+        backups.damage = Some("s3://bank is damaged".into());
+        backups.checks.error = Some("the command of bank_x has failed".into());
         let standbys = claim.standbys.get_or_insert_default();
         standbys.policy.copies = 1;
         standbys.volumes = vec!["bank_claimed".into(), "shop_claimed".into()];

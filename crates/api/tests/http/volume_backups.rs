@@ -185,12 +185,9 @@ fn last_line(response: TestResponse) -> Value {
 #[tokio::test]
 async fn the_state_is_shown_without_keys() {
     let (server, fake) = swarm().await;
-    let failure = Failure {
-        error: "full".into(),
-        ..Failure::default()
-    };
+
     let backups = ClaimBackups {
-        failure: Some(failure),
+        failure: Failure::after(None, "run".into(), Timestamp(0), Some("full".into())),
         ..ClaimBackups::default()
     };
     Arc::make_mut(&mut fake.state().claims[0]).backups = Some(Box::new(backups));
@@ -333,7 +330,7 @@ async fn only_damage_that_a_node_reports_is_recorded() {
         last_line(server.post(path, json!({})).await);
         let checked = Write::VolumeBackups(VolumeBackupChange::Checked {
             volume: "data".into(),
-            damage: "on beta: cut".into(),
+            damage: Some("on beta: cut".into()),
         });
         let writes = fake.state().writes.clone();
         assert_eq!(writes.iter().filter(|it| **it == checked).count(), expected);

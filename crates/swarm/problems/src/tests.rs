@@ -123,7 +123,7 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
     );
     let (id, volumes, phase) = ("r".into(), vec![volume()], Phase::Snapshot);
     change(&mut store, VolumeBackupChange::Begin { id, volumes, phase });
-    let (id, volume, saved, error) = ("r".into(), volume(), None, "full".into());
+    let (id, volume, saved, error) = ("r".into(), volume(), None, Some("full".into()));
     change(
         &mut store,
         VolumeBackupChange::End {
@@ -155,7 +155,10 @@ fn damage_to_the_backups_of_images_counts_even_if_all_are_stored_again() {
     let mut store = swarm();
     change(&mut store, VolumeBackupChange::SetTarget(Box::default()));
     let remedies = |store: &mut Store, images: &[&str], error: &str| {
-        let (images, error) = (images.iter().map(|it| (*it).into()).collect(), error.into());
+        let (images, error) = (
+            images.iter().map(|it| (*it).into()).collect(),
+            (!error.is_empty()).then(|| error.into()),
+        );
         change(store, VolumeBackupChange::ImagesSaved { images, error });
         let all = list(store, &Facts::default(), HOUR).into_iter();
         let ours = all.filter(|it| Kind::of(it) == Some(Kind::ImageBackup) && it.counts());

@@ -3,7 +3,7 @@
 use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
 use leader::volumes::backups::{check_obstacle, images, obstacle};
 use model::problem::Problem;
-use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, VolumeBackups};
+use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, RunError, VolumeBackups};
 use model::volume::claim::LocalVolume;
 use model::volume::copies::Doubt;
 use model::volume::restore::{advice, import_command};
@@ -181,15 +181,15 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let Some(backups) = &claim.backups else {
         return all;
     };
-    if !backups.damage.is_empty() {
-        let (text, remedy) = model::volume::backup::damage_problem(volume, &backups.damage);
+    if let Some(damage) = &backups.damage {
+        let (text, remedy) = model::volume::backup::damage_problem(volume, damage);
         all.push(Kind::VolumeBackupDamaged.warning(volume, text, remedy));
     }
     if let Some((text, remedy)) = model::volume::backup::shrink_problem(volume, backups) {
         all.push(Kind::VolumeShrunk.warning(volume, text, remedy));
     }
     if let Some((text, remedy)) = backups.check_problem(volume, now) {
-        let kind = if backups.checks.error.is_empty() {
+        let kind = if backups.checks.error.is_none() {
             Kind::VolumeCheckOverdue
         } else {
             Kind::VolumeCheckFailed
@@ -209,8 +209,11 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
         };
         all.push(on_host(&claim.host, kind.warning(volume, text, remedy)));
     };
-    if let Some(Failure { run, error, .. }) = &backups.failure
-        && error != Failure::CANCELED
+    if let Some(Failure {
+        run,
+        error: RunError::Failed(error),
+        ..
+    }) = &backups.failure
     {
         let text = match backups.last_good.iter().any(|good| good.run == *run) {
             true => format!(

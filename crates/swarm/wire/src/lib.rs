@@ -22,7 +22,7 @@ mod redacted;
 pub mod routing;
 pub mod standbys;
 mod template;
-mod volume_backups;
+pub mod volume_backups;
 pub mod volume_orders;
 
 pub use error::DecodeError;

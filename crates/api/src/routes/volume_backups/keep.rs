@@ -71,12 +71,12 @@ pub(crate) async fn hold(
     backend(&call.api)?
         .hold(access, ids.clone(), is_held)
         .await?;
-    if ids.contains(&last.shrunk_from) {
+    if let Some(backup) = last.shrunk_from.filter(|id| ids.contains(id)) {
         apply(
             &call.api,
             VolumeBackupChange::Reviewed {
                 volume: volume.into(),
-                backup: last.shrunk_from,
+                backup,
             },
         )
         .await?;

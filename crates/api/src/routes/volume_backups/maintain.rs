@@ -63,9 +63,9 @@ pub(crate) async fn run(
         };
         let is_damaged = reporter.borrow().damaged;
         match &mut ended {
-            Ok(()) if has_read_all => record(&api, volume, String::new()).await?,
+            Ok(()) if has_read_all => record(&api, volume, None).await?,
             Err(error) if is_damaged => {
-                if let Err(why) = record(&api, volume, error.message.clone()).await {
+                if let Err(why) = record(&api, volume, Some(error.message.clone())).await {
                     error.message += &format!(" (this is not in the list of problems: {why})");
                 }
             }
@@ -77,11 +77,13 @@ pub(crate) async fn run(
 }
 
 /// Records damage, or its end, unless the volume has no state or that would stay the same.
-async fn record(api: &Api, volume: String, damage: String) -> Result<(), ApiError> {
+async fn record(api: &Api, volume: String, damage: Option<String>) -> Result<(), ApiError> {
     let known = if volume == IMAGES_REPOSITORY && !has_no_swarm(api) {
         let settings = settings(api).await?;
-        let failure = settings.images_failure.clone().unwrap_or_default();
-        settings.active_target().map(|_| failure.error)
+        let failure = settings.images_failure.as_ref();
+        settings
+            .active_target()
+            .map(|_| failure.map(|it| it.error.to_string()))
     } else {
         super::state_of(api, &volume)
             .await?

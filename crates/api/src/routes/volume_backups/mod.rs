@@ -245,7 +245,9 @@ pub(crate) async fn overview(call: Call) -> Result<Response<Body>, ApiError> {
     if settings.active_target().is_none() {
         (answer.volumes.iter_mut()).for_each(|it| it.backups.next_run = None);
     }
-    answer.images_error = settings.images_failure.unwrap_or_default().error;
+    if let Some(failure) = settings.images_failure {
+        answer.images_error = failure.error.to_string();
+    }
     Ok(json(&answer))
 }
 
@@ -308,23 +310,23 @@ pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
             run: failure.run.to_string(),
             time: time(failure.at),
             count: failure.count,
-            error: failure.error.clone(),
+            error: failure.error.to_string(),
         }),
         next_run: it.next_run(now).map(time),
-        damage: it.damage.clone(),
+        damage: it.damage.clone().unwrap_or_default(),
         overdue: it.is_overdue(now),
         checks: (it.checks != Default::default()).then(|| types::Checks {
             requested: it.checks.is_requested,
             passed: it.checks.passed.map(time),
             restored: it.checks.restored.map(time),
-            error: it.checks.error.clone(),
+            error: it.checks.error.clone().unwrap_or_default(),
             next: it.next_check(now).map(|at| time(at.max(now))),
             overdue: it.is_check_overdue(now),
         }),
         shrunk_from: it
             .last_good
             .as_ref()
-            .map(|saved| saved.shrunk_from.clone())
+            .and_then(|saved| saved.shrunk_from.clone())
             .unwrap_or_default(),
     }
 }

@@ -5,13 +5,15 @@
 
 mod checks;
 mod choice;
+mod outcome;
 mod policy;
 mod state;
 
-pub use checks::{CheckOutcome, CheckPolicy, CheckedVolume, Checks, Share};
+pub use checks::{CheckPolicy, CheckedVolume, Checks, Share};
 pub use choice::{Chosen, Hold, Owner, StoredBackup, local_lineage};
+pub use outcome::{CheckOutcome, MAX_ERROR_CHARS, RunError};
 pub use policy::MAX_PAUSE;
-pub use state::{MAX_ERROR_CHARS, damage_problem, shrink_problem};
+pub use state::{damage_problem, shrink_problem};
 
 use crate::backup::S3Access;
 use crate::{BackupRunId, Claim, NodeId, Timestamp};
@@ -155,8 +157,8 @@ pub struct ClaimBackups {
     pub last_good: Option<Saved>,
     /// Why the last run failed, or could not prune; absent if it succeeded.
     pub failure: Option<Failure>,
-    /// Why a check has failed; empty again after a repair, or a check of all data. Nothing is pruned meanwhile.
-    pub damage: String,
+    /// Why a check has failed, until a repair or a check of all data. Nothing is pruned meanwhile.
+    pub damage: Option<String>,
     /// Its scheduled checks.
     pub checks: Checks,
 }
@@ -223,12 +225,12 @@ pub struct Saved {
     pub added: u64,
     /// How long the writers were frozen.
     pub pause: Duration,
-    /// The ID of a backup that is held because the volume has shrunk since, until someone has looked; or empty.
-    pub shrunk_from: String,
+    /// The ID of a backup that is held because the volume has shrunk since, until someone has looked.
+    pub shrunk_from: Option<String>,
 }
 
 /// A run that has failed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The run.
     pub run: BackupRunId,
@@ -236,8 +238,8 @@ pub struct Failure {
     pub at: Timestamp,
     /// The failures in a row, which lengthen the pause before the next run.
     pub count: u32,
-    /// Why, in words.
-    pub error: String,
+    /// Why.
+    pub error: RunError,
 }
 
 /// A change to the backups of volumes. Clients may send only the first seven; each later step names its run, so a late
@@ -257,7 +259,7 @@ pub enum VolumeBackupChange {
         /// The volume.
         volume: String,
         /// The new value of [`ClaimBackups::damage`].
-        damage: String,
+        damage: Option<String>,
     },
     /// Asks for the check of this claimed volume that its schedule would make.
     RequestCheck(String),
@@ -304,8 +306,8 @@ pub enum VolumeBackupChange {
         volume: String,
         /// The backup, if it was stored.
         saved: Option<Saved>,
-        /// Why storing or pruning failed; empty otherwise.
-        error: String,
+        /// Why storing or pruning failed.
+        error: Option<RunError>,
     },
     /// Ends the check of one volume.
     EndCheck {
@@ -320,8 +322,8 @@ pub enum VolumeBackupChange {
     ImagesSaved {
         /// The new value of [`VolumeBackups::images`].
         images: BTreeSet<String>,
-        /// Why some are missing; empty otherwise.
-        error: String,
+        /// Why some are missing.
+        error: Option<String>,
     },
 }
 
@@ -377,8 +379,8 @@ pub enum News {
     Ended {
         /// The backup, if it was stored.
         saved: Option<Saved>,
-        /// Why storing or pruning failed; empty otherwise.
-        error: String,
+        /// Why storing or pruning failed.
+        error: Option<RunError>,
     },
     /// The volume's check has ended.
     Checked(CheckOutcome),
@@ -386,7 +388,7 @@ pub enum News {
     Images {
         /// Those of the order's images that the repository has.
         images: BTreeSet<String>,
-        /// Why some are missing; empty otherwise.
-        error: String,
+        /// Why some are missing.
+        error: Option<String>,
     },
 }

@@ -189,7 +189,7 @@ impl Claim {
         }
         if let Some(backups) = &mut self.backups {
             let since = backups.run.as_ref().map(|it| it.since);
-            backups.end_run(None, WHY, since.unwrap_or_default());
+            backups.end_run(None, Some(WHY.into()), since.unwrap_or_default());
             backups.requested = None;
         }
         if let Some(it) = self.moved.as_mut().filter(|it| it.is_under_way()) {

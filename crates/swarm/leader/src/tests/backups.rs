@@ -58,12 +58,12 @@ fn stored() -> News {
         id: "a".repeat(64),
         ..Saved::default()
     };
-    let (saved, error) = (Some(saved), String::new());
+    let (saved, error) = (Some(saved), None);
     News::Ended { saved, error }
 }
 
 fn failed() -> News {
-    let (saved, error) = (None, "the disk is full".into());
+    let (saved, error) = (None, Some("the disk is full".into()));
     News::Ended { saved, error }
 }
 
@@ -103,7 +103,8 @@ impl Harness {
     }
 
     fn backup_error(&self, volume: &str) -> String {
-        self.backups(volume).failure.unwrap_or_default().error
+        let failure = self.backups(volume).failure;
+        failure.map(|it| it.error.to_string()).unwrap_or_default()
     }
 
     fn backup_report(&self, volume: &str, news: News) -> Report {
@@ -144,7 +145,7 @@ fn a_failed_check_withdraws_the_retention_until_it_is_repaired() {
     h.start(writer("db", &["data"], &[HOURLY]));
     let checked = |damage: &str| VolumeBackupChange::Checked {
         volume: "data".into(),
-        damage: damage.into(),
+        damage: (!damage.is_empty()).then(|| damage.into()),
     };
     assert!(h.ask_backups(checked("cut")).contains("upgrade"));
     let format = Feature::BackupChecks.format();
@@ -317,7 +318,7 @@ fn only_the_runs_node_reports_and_only_pruning_is_always_logged() {
     assert_eq!(h.backup_phase("data"), Some(Phase::Saving));
     assert!((0..3).all(|_| h.tell_backup("data", at(Phase::Pruning, 0))));
     assert_eq!(orders(&h.store), order);
-    let (saved, error) = (Some(Saved::default()), String::new());
+    let (saved, error) = (Some(Saved::default()), None);
     h.tell_backup("data", News::Ended { saved, error });
     assert!(h.backup_error("data").contains("valid backup"));
     assert_eq!(report(&h.store, h.now, &"a".into(), prune), Err(NotOrdered));

@@ -188,9 +188,7 @@ impl Loss<'_> {
         if self.before.is_ideal {
             return backups.policy.every;
         }
-        let is_trusted = backups.damage.is_empty()
-            && backups.checks.error.is_empty()
-            && !backups.is_misdated(now);
+        let is_trusted = !backups.has_failed_check() && !backups.is_misdated(now);
         let saved = backups.last_good.as_ref().filter(|_| is_trusted)?;
         Some(now.since(saved.at)).max(backups.policy.every)
     }

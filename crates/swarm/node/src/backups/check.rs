@@ -46,31 +46,33 @@ impl Check {
         let (id, reported, backups) = (self.id.clone(), parts.clone(), backups.clone());
         let check = Box::pin(async move {
             let turns = Vec::from_iter(backups.turns.take(names).await.into_iter().map(Arc::new));
-            let (mut bytes, mut outcome) = (0_u64, CheckOutcome::default());
+            let (mut bytes, mut lacked) = (0_u64, None);
             let has_command = !self.policy.command.is_empty();
             for ((volume, part), turn) in self.volumes.iter().zip(&parts).zip(&turns) {
                 match examine(volume, part.on_progress(Arc::clone(turn))).await {
                     Ok(size) => bytes = bytes.saturating_add(size),
                     Err(repository::Error { kind, text: error }) => {
-                        part.announce(News::Checked(CheckOutcome {
-                            error,
-                            is_damaged: kind == ErrorKind::Damaged,
-                            is_restored: false,
+                        part.announce(News::Checked(match kind {
+                            ErrorKind::Damaged => CheckOutcome::Damaged(error),
+                            _ => CheckOutcome::NotPassed(error.into()),
                         }));
-                        if has_command {
-                            outcome.error = format!(
-                                "its command also needs volume {}, whose check has failed",
-                                part.name
-                            );
-                        }
+                        lacked = Some(&part.name);
                     }
                 }
             }
-            if has_command && outcome.error.is_empty() {
-                let tested = self.test_restore(&backups.engine, bytes, work).await;
-                (outcome.is_restored, outcome.error) =
-                    (tested.is_ok(), tested.err().unwrap_or_default());
-            }
+            let tested = match lacked {
+                _ if !has_command => Ok(()),
+                Some(name) => Err(format!(
+                    "its command also needs volume {name}, whose check has failed"
+                )),
+                None => self.test_restore(&backups.engine, bytes, work).await,
+            };
+            let outcome = match tested {
+                Ok(()) => CheckOutcome::Passed {
+                    is_restored: has_command,
+                },
+                Err(why) => CheckOutcome::NotPassed(why.into()),
+            };
             parts
                 .iter()
                 .for_each(|part| part.announce(News::Checked(outcome.clone())));

@@ -65,7 +65,7 @@ pub(super) async fn save(
     let (mut backups, damage) = match examine(here, &access, progress.clone()).await {
         Ok(found) => (found.backups, found.damage),
         Err(error) => {
-            let images = BTreeSet::new();
+            let (images, error) = (BTreeSet::new(), Some(error));
             return News::Images { images, error };
         }
     };
@@ -95,7 +95,7 @@ pub(super) async fn save(
         match store("pins.txt", data, lineage, labels).await {
             Ok(list) => backups.push(list),
             Err(error) => {
-                let (images, error) = (BTreeSet::new(), error.text);
+                let (images, error) = (BTreeSet::new(), Some(error.text));
                 return News::Images { images, error };
             }
         }
@@ -131,7 +131,7 @@ pub(super) async fn save(
     }
     News::Images {
         images: saved,
-        error: summary(errors),
+        error: (!errors.is_empty()).then(|| summary(errors)),
     }
 }
 

@@ -209,7 +209,7 @@ mod tests {
             may_go.await.unwrap();
             part.enter_with_consent(Phase::Pruning).await;
             prune.send(()).unwrap();
-            let (saved, error) = (None, "full".into());
+            let (saved, error) = (None, Some("full".into()));
             part.announce(News::Ended { saved, error });
         });
         let job = Job::start("run".into(), parts, Arc::new(Asked(ask)), work);

@@ -6,7 +6,7 @@ use super::turns::Turn;
 use engine::{Engine, Snapshot, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
 use model::volume::backup::{
-    Access, News, Phase, Retention, Saved, SnapshotOptions, local_lineage,
+    Access, News, Phase, Retention, RunError, Saved, SnapshotOptions, local_lineage,
 };
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
@@ -92,11 +92,12 @@ struct Member {
 }
 
 impl Member {
-    fn end(&self, saved: Option<Saved>, error: String) {
-        if !error.is_empty() {
+    fn end(&self, saved: Option<Saved>, error: Option<String>) {
+        if let Some(error) = &error {
             let (volume, is_stored) = (&self.part.name, saved.is_some());
             tracing::warn!(volume, is_stored, error, "a volume's backup has failed");
         }
+        let error = error.map(RunError::Failed);
         self.part.announce(News::Ended { saved, error });
     }
 
@@ -113,7 +114,7 @@ async fn keep_verified(engine: &Engine, members: &mut Vec<Member>) {
         let verified = isolation::plain::spawn_blocking(move || identity.verify(&engine, &name));
         match verified.await.unwrap_or_else(|it| Err(it.to_string())) {
             Ok(labels) => member.labels = labels,
-            Err(error) => member.end(None, error),
+            Err(error) => member.end(None, Some(error)),
         }
     }
     members.retain(|it| it.part.is_open());
@@ -154,7 +155,11 @@ impl Run {
         }
         let snapshot = match self.take_snapshot(engine, &members, work).await {
             Ok(snapshot) => snapshot,
-            Err(error) => return members.iter().for_each(|it| it.end(None, error.clone())),
+            Err(error) => {
+                return members
+                    .iter()
+                    .for_each(|it| it.end(None, Some(error.clone())));
+            }
         };
         // A volume may have been replaced meanwhile, and its files must not enter the other one's lineage.
         keep_verified(engine, &mut members).await;
@@ -164,8 +169,8 @@ impl Run {
             let store = self.store(&member, &snapshot);
             match member.part.while_wanted(store).await {
                 Some(Ok((saved, None))) => stored.push((member, saved)),
-                Some(Ok((saved, Some(damage)))) => member.end(Some(saved), damage),
-                Some(Err(error)) => member.end(None, error),
+                Some(Ok((saved, Some(damage)))) => member.end(Some(saved), Some(damage)),
+                Some(Err(error)) => member.end(None, Some(error)),
                 None => {}
             }
         }
@@ -174,8 +179,8 @@ impl Run {
         for (member, saved) in stored {
             let prune = self.prune(&member, saved.id.clone());
             match member.part.while_wanted(prune).await {
-                Some(Ok(())) => member.end(Some(saved), String::new()),
-                Some(Err(error)) => member.end(Some(saved), error.text),
+                Some(Ok(())) => member.end(Some(saved), None),
+                Some(Err(error)) => member.end(Some(saved), Some(error.text)),
                 None => {}
             }
         }
@@ -242,7 +247,7 @@ impl Run {
             bytes: backup.bytes,
             added: backup.added,
             pause: snapshot.pause(),
-            shrunk_from: backup.shrunk_from.unwrap_or_default(),
+            shrunk_from: backup.shrunk_from,
         };
         Ok((saved, backup.damage))
     }

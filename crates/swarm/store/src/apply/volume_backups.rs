@@ -8,7 +8,7 @@ use super::Run;
 use crate::guard::ensure;
 use crate::object::Stored;
 use model::volume::backup::{
-    self as volume_backup, ClaimBackups, Failure, Phase, Policy, Progress, Saved, Target,
+    self as volume_backup, ClaimBackups, Failure, Phase, Policy, Progress, RunError, Saved, Target,
     VolumeBackupChange,
 };
 use model::{BackupRunId, Claim, ClaimState, Cluster, Intent, NodeId, Refusal};
@@ -52,13 +52,13 @@ impl Run<'_> {
                 }
                 self.write_backups(claim, |it| {
 (it.requested, it.checks.is_requested) = (None, false);
-                    it.end_run(None, Failure::CANCELED, now);
+                    it.end_run(None, Some(RunError::Canceled), now);
                 });
                 Ok(())
             }
             VolumeBackupChange::Checked { volume, damage } => {
                 let claim = self.known_claim(volume)?;
-                self.write_backups(claim, |it| it.set_damage(damage));
+                self.write_backups(claim, |it| it.set_damage(damage.as_deref()));
                 Ok(())
             }
             VolumeBackupChange::RequestCheck(volume) => {
@@ -92,12 +92,13 @@ impl Run<'_> {
                 volume,
                 saved,
                 error,
-            } => self.end_run(id, volume, saved.as_ref(), error),
+            } => self.end_run(id, volume, saved.as_ref(), error.clone()),
             VolumeBackupChange::ImagesSaved { images, error } => {
                 self.ensure_active_target()?;
                 let mut cluster = Cluster::clone(&*self.tables.known_cluster()?);
                 let state = &mut cluster.volume_backups;
                 let last = state.images_failure.as_ref();
+                let error = error.clone().map(RunError::Failed);
                 state.images_failure = Failure::after(last, BackupRunId::default(), self.at, error);
                 state.images.clone_from(images);
                 self.put(cluster);
@@ -141,11 +142,15 @@ impl Run<'_> {
                 if is_elsewhere {
                     // They were about other repositories, so the first backup is due now.
                     (it.last_good, it.failure) = (None, None);
-                    it.damage.clear();
+                    it.damage = None;
                     it.scheduled_since = it.scheduled_since.map(|_| now);
                 }
                 if is_elsewhere || !is_active {
-                    it.end_run(None, "the target of backups was changed or removed", now);
+                    it.end_run(
+                        None,
+                        Some("the target of backups was changed or removed".into()),
+                        now,
+                    );
                 }
                 it.requested = it.requested.filter(|_| is_active);
             });
@@ -240,7 +245,7 @@ impl Run<'_> {
         id: &BackupRunId,
         volume: &str,
         saved: Option<&Saved>,
-        error: &str,
+        error: Option<RunError>,
     ) -> Result<(), Refusal> {
         let ((claim, run), now) = (self.known_run(id, volume)?, self.at);
         match saved {
@@ -252,7 +257,7 @@ impl Run<'_> {
                 )?;
                 self.ensure_tasks_have_stopped(&claim, &run)?;
             }
-            None => ensure(!error.is_empty(), "a run ends with a backup or an error")?,
+            None => ensure(error.is_some(), "a run ends with a backup or an error")?,
         }
         self.write_backups(claim, |it| it.end_run(saved.cloned(), error, now));
         Ok(())
@@ -262,7 +267,9 @@ impl Run<'_> {
     pub(super) fn end_runs_on(&mut self, node: &NodeId) {
         let (claims, now) = (self.claims_with_backups(), self.at);
         for claim in claims.into_iter().filter(|it| it.node == *node) {
-            self.write_backups(claim, |it| it.end_run(None, "its node was removed", now));
+            self.write_backups(claim, |it| {
+                it.end_run(None, Some("its node was removed".into()), now)
+            });
         }
     }
 

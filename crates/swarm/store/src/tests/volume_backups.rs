@@ -5,7 +5,7 @@ use crate::testing::*;
 use model::backup::S3Access;
 use model::volume::backup::VolumeBackupChange::{self as Step, Cancel, RemoveTarget, Request};
 use model::volume::backup::{
-    ClaimBackups, Failure, MAX_ERROR_CHARS, Phase, Policy, Progress, Saved, Target,
+    ClaimBackups, MAX_ERROR_CHARS, Phase, Policy, Progress, RunError, Saved, Target,
 };
 use model::{Availability, Change, ClaimState, NodeState, TaskState};
 use std::time::Duration;
@@ -58,12 +58,15 @@ fn end(id: &str, backup: Option<&str>, error: &str) -> [Change; 1] {
             id: it.into(),
             ..Saved::default()
         }),
-        error: error.into(),
+        error: (!error.is_empty()).then(|| error.into()),
     })
 }
 
 fn images(error: &str) -> [Change; 1] {
-    let (images, error) = (["image".to_owned()].into(), error.into());
+    let (images, error) = (
+        ["image".to_owned()].into(),
+        (!error.is_empty()).then(|| error.into()),
+    );
     step(Step::ImagesSaved { images, error })
 }
 
@@ -83,7 +86,7 @@ fn running(phase: Phase) -> Fixture {
 #[track_caller]
 fn assert_failed(f: &mut Fixture, why: &str) {
     let failure = state(f).failure.as_ref().expect("a failure");
-    assert!(failure.error.contains(why), "{failure:?}");
+    assert!(failure.error.to_string().contains(why), "{failure:?}");
     assert_eq!((failure.run.as_str(), data(f).is_paused()), ("run", false));
     f.assert_refused(advance("run", Phase::Pruning, 0), "has ended");
     f.assert_refused(end("run", Some("late"), ""), "has ended");
@@ -167,7 +170,7 @@ fn a_run_only_goes_forward_and_refuses_the_steps_of_another() {
     f.must_apply(begin(&["data"], Phase::Snapshot));
     f.must_apply(end("run", None, &"\n".repeat(2 * MAX_ERROR_CHARS)));
     let failure = state(&f).failure.clone().unwrap();
-    assert_eq!(failure.error, " ".repeat(MAX_ERROR_CHARS));
+    assert_eq!(failure.error.to_string(), " ".repeat(MAX_ERROR_CHARS));
     assert_eq!((failure.count, &state(&f).last_good), (2, &Some(saved)));
 
     f.must_apply(begin(&["data"], Phase::Snapshot));
@@ -225,7 +228,11 @@ fn a_request_lasts_until_a_run_begins_or_it_is_withdrawn() {
     for withdrawal in [cancel.clone(), step(RemoveTarget)] {
         f.must_apply(request.clone());
         f.must_apply(withdrawal);
-        assert_failed(&mut f, Failure::CANCELED);
+        assert_failed(&mut f, "was canceled");
+        assert_eq!(
+            state(&f).failure.as_ref().unwrap().error,
+            RunError::Canceled
+        );
         f.assert_refused(cancel.clone(), "no backup that is requested");
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! A check is a [run](super::Run) of its own, so it never meets a prune. It gives way to a move and to a requested backup.
 
-use super::state::stored_error;
-use super::{ClaimBackups, Failure, Phase, Policy};
+use super::outcome::stored_error;
+use super::{CheckOutcome, ClaimBackups, Phase, Policy, RunError};
 use crate::Timestamp;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ pub struct Checks {
     /// When the last of those ended.
     pub attempted: Option<Timestamp>,
     /// Why the last of them that was not canceled has failed, if any has.
-    pub error: String,
+    pub error: Option<String>,
 }
 
 /// A part of a repository's packs, which are divided into 100 by their IDs.
@@ -68,17 +68,6 @@ pub struct CheckedVolume {
     pub backup: String,
     /// The data to read.
     pub share: Share,
-}
-
-/// The result of a check.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CheckOutcome {
-    /// Why it has failed; empty if it has passed.
-    pub error: String,
-    /// Whether that is because the repository is damaged.
-    pub is_damaged: bool,
-    /// Whether the command has succeeded on a restored copy.
-    pub is_restored: bool,
 }
 
 impl Policy {
@@ -170,8 +159,8 @@ impl ClaimBackups {
                 .filter(|at| !at.is_future(now))
                 .map(|at| at + delay.min(every))
             {
-                Some(retry) if checks.error.is_empty() => retry.max(due),
-                None if checks.error.is_empty() => due,
+                Some(retry) if checks.error.is_none() => retry.max(due),
+                None if checks.error.is_none() => due,
                 retry => retry.unwrap_or_default(),
             },
         )
@@ -206,22 +195,26 @@ impl ClaimBackups {
             return;
         };
         let checks = &mut self.checks;
-        if outcome.error.is_empty() {
-            (checks.passed, checks.passes) = (Some(run.began), checks.passes.wrapping_add(1));
-            checks.restored = outcome.is_restored.then_some(run.began).or(checks.restored);
-            (checks.attempts, checks.attempted, checks.error) = Default::default();
-            if self.policy.check_percent() >= 100 {
-                self.damage.clear();
+        match outcome {
+            CheckOutcome::Passed { is_restored } => {
+                (checks.passed, checks.passes) = (Some(run.began), checks.passes.wrapping_add(1));
+                checks.restored = is_restored.then_some(run.began).or(checks.restored);
+                (checks.attempts, checks.attempted, checks.error) = Default::default();
+                if self.policy.check_percent() >= 100 {
+                    self.damage = None;
+                }
+                return;
             }
-            return;
+            CheckOutcome::NotPassed(RunError::Canceled) => {}
+            CheckOutcome::NotPassed(RunError::Failed(why)) => {
+                checks.error = Some(stored_error(why))
+            }
+            CheckOutcome::Damaged(why) => {
+                checks.error = Some(stored_error(why));
+                self.damage.clone_from(&checks.error);
+            }
         }
         (checks.attempts, checks.attempted) = (checks.attempts.saturating_add(1), Some(now));
-        if outcome.error != Failure::CANCELED {
-            checks.error = stored_error(&outcome.error);
-        }
-        if outcome.is_damaged {
-            self.set_damage(&outcome.error);
-        }
     }
 
     /// The problem of a check that has failed or is overdue, and its remedy. Damage is a problem of its own.
@@ -231,13 +224,13 @@ impl ClaimBackups {
         } else {
             "restore test"
         };
-        let how = match self.checks.error.as_str() {
-            "" => self
+        let how = match &self.checks.error {
+            None => self
                 .is_check_overdue(now)
                 .then(|| "is overdue".to_owned())?,
-            error => self
+            Some(error) => self
                 .damage
-                .is_empty()
+                .is_none()
                 .then(|| format!("has failed ({error})"))?,
         };
         Some((
@@ -295,13 +288,7 @@ mod tests {
 
     fn pass(backups: &mut ClaimBackups, at: i64, is_restored: bool) {
         begin(backups, at);
-        backups.end_check(
-            &CheckOutcome {
-                is_restored,
-                ..CheckOutcome::default()
-            },
-            minute(at + 1),
-        );
+        backups.end_check(&CheckOutcome::Passed { is_restored }, minute(at + 1));
     }
 
     #[test]
@@ -361,25 +348,25 @@ mod tests {
         let mut backups = backed_up("true");
         backups.policy.retention.last = 1;
         for (error, known, retry) in [
-            (Failure::CANCELED, "", 20),
-            ("code 1", "code 1", 30),
-            (Failure::CANCELED, "code 1", 50),
+            (RunError::Canceled, None, 20),
+            ("code 1".into(), Some("code 1"), 30),
+            (RunError::Canceled, Some("code 1"), 50),
         ] {
             begin(&mut backups, 9);
-            backups.end_run(None, error, minute(10));
+            backups.end_run(None, Some(error), minute(10));
             assert_eq!(
                 (
-                    backups.checks.error.as_str(),
+                    backups.checks.error.as_deref(),
                     backups.next_check(minute(10))
                 ),
                 (known, Some(minute(retry)))
             );
-            assert_eq!(backups.retention().keeps_all(), !known.is_empty());
+            assert_eq!(backups.retention().keeps_all(), known.is_some());
             assert_eq!(
                 backups.check_problem("data", minute(10)).is_some(),
-                !known.is_empty()
+                known.is_some()
             );
-            assert!(backups.failure.is_none() && backups.damage.is_empty());
+            assert!(backups.failure.is_none() && backups.damage.is_none());
         }
         backups.set_policy(Policy {
             check: CheckPolicy::default(),
@@ -395,17 +382,10 @@ mod tests {
             !backups.retention().keeps_all() && backups.check_problem("data", minute(61)).is_none()
         );
         begin(&mut backups, 70);
-        backups.end_check(
-            &CheckOutcome {
-                error: "cut".into(),
-                is_damaged: true,
-                is_restored: true,
-            },
-            minute(71),
-        );
+        backups.end_check(&CheckOutcome::Damaged("cut".into()), minute(71));
         assert_eq!(
-            (backups.damage.as_str(), backups.checks.restored),
-            ("cut", Some(minute(60)))
+            (backups.damage.as_deref(), backups.checks.restored),
+            (Some("cut"), Some(minute(60)))
         );
         assert_eq!(
             (
@@ -414,5 +394,16 @@ mod tests {
             ),
             (Some(minute(81)), None)
         );
+    }
+
+    #[test]
+    fn a_failure_counts_whatever_its_text_is() {
+        for text in [String::new(), RunError::Canceled.to_string()] {
+            let mut backups = backed_up("");
+            backups.policy.retention.last = 1;
+            begin(&mut backups, 9);
+            backups.end_run(None, Some(text.into()), minute(10));
+            assert!(backups.retention().keeps_all() && backups.checks.passed.is_none());
+        }
     }
 }

@@ -1,6 +1,10 @@
 //! What follows from the stored state of backups: when a run is due, and what its end leaves.
 
-use super::{ClaimBackups, Failure, Phase, Saved, Target, VolumeBackupChange, VolumeBackups};
+use super::outcome::stored_error;
+use super::{
+    CheckOutcome, ClaimBackups, Failure, Phase, RunError, Saved, Target, VolumeBackupChange,
+    VolumeBackups,
+};
 use crate::{BackupRunId, Claim, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +15,6 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 /// The least time that a backup may be late before it is overdue. It covers a restart and the first retries.
 const MIN_GRACE: Duration = Duration::from_secs(300);
-/// The maximum characters of a stored error, which comes from a node and is part of each snapshot of the state.
-pub const MAX_ERROR_CHARS: usize = 1024;
 
 impl Phase {
     /// The name in the API.
@@ -73,7 +75,7 @@ pub fn damage_problem(volume: &str, damage: &str) -> (String, String) {
 
 /// The problem of a volume with [`Saved::shrunk_from`], and its remedy.
 pub fn shrink_problem(volume: &str, backups: &ClaimBackups) -> Option<(String, String)> {
-    let id = backups.last_good.as_ref()?.shrunk_from.get(..8)?;
+    let id = backups.last_good.as_ref()?.shrunk_from.as_ref()?.get(..8)?;
     Some((
         format!("volume {volume} has suddenly shrunk, so its last large backup {id} is held"),
         format!(
@@ -82,27 +84,19 @@ pub fn shrink_problem(volume: &str, backups: &ClaimBackups) -> Option<(String, S
     ))
 }
 
-pub(super) fn stored_error(text: &str) -> String {
-    let printable = |it: char| if it.is_control() { ' ' } else { it };
-    text.chars().take(MAX_ERROR_CHARS).map(printable).collect()
-}
-
 impl Failure {
-    /// The error of a run that a user has canceled.
-    pub const CANCELED: &str = "the backup was canceled";
-
-    /// The failure that follows `last`; `None` if `error` is empty.
+    /// The failure that follows `last`, if there is an error.
     pub fn after(
         last: Option<&Failure>,
         run: BackupRunId,
         at: Timestamp,
-        error: &str,
+        error: Option<RunError>,
     ) -> Option<Failure> {
-        (!error.is_empty()).then(|| Failure {
+        error.map(|error| Failure {
             run,
             at,
             count: last.map_or(0, |it| it.count).saturating_add(1),
-            error: stored_error(error),
+            error: error.map_text(stored_error),
         })
     }
 
@@ -154,37 +148,35 @@ impl ClaimBackups {
     }
 
     /// Records what a check has found.
-    pub fn set_damage(&mut self, damage: &str) {
-        self.damage = stored_error(damage);
+    pub fn set_damage(&mut self, damage: Option<&str>) {
+        self.damage = damage.map(stored_error);
+    }
+
+    /// Whether a check has failed, and neither a repair nor a later check has ended that.
+    pub fn has_failed_check(&self) -> bool {
+        self.damage.is_some() || self.checks.error.is_some()
     }
 
     /// Which backups stay: all, after a failed check. The repository records that too, but a check may lack the right
     /// to write, and nodes of 0.4.0 ignore that record.
     pub fn retention(&self) -> super::Retention {
-        match self.damage.is_empty() && self.checks.error.is_empty() {
-            true => self.policy.retention,
-            false => self.policy.retention.unlimited(),
+        match self.has_failed_check() {
+            true => self.policy.retention.unlimited(),
+            false => self.policy.retention,
         }
     }
 
     /// Ends the problem of a backup that was held because the volume had shrunk.
     pub fn review(&mut self, backup: &str) {
-        if let Some(saved) = self
-            .last_good
-            .as_mut()
-            .filter(|saved| saved.shrunk_from == backup)
-        {
-            saved.shrunk_from.clear();
+        if let Some(saved) = &mut self.last_good {
+            saved.shrunk_from.take_if(|id| id == backup);
         }
     }
 
     /// Ends the run, if there is one. With both a backup and an error, pruning has failed.
-    pub fn end_run(&mut self, saved: Option<Saved>, error: &str, now: Timestamp) {
+    pub fn end_run(&mut self, saved: Option<Saved>, error: Option<RunError>, now: Timestamp) {
         if self.is_checking() {
-            let outcome = super::CheckOutcome {
-                error: error.into(),
-                ..Default::default()
-            };
+            let outcome = CheckOutcome::NotPassed(error.unwrap_or(RunError::Canceled));
             return self.end_check(&outcome, now);
         }
         let Some(run) = self.run.take() else {
@@ -214,11 +206,11 @@ impl Claim {
         if let Some(backups) = &mut self.backups {
             // An interrupted check says nothing about the backups.
             let why = if backups.is_checking() {
-                Failure::CANCELED
+                RunError::Canceled
             } else {
-                why
+                why.into()
             };
-            backups.end_run(None, why, now);
+            backups.end_run(None, Some(why), now);
         }
     }
 
@@ -239,6 +231,15 @@ mod tests {
 
     fn minute(minutes: i64) -> Timestamp {
         Timestamp(minutes * 60_000_000_000)
+    }
+
+    fn failure(at: Timestamp, count: u32) -> Option<Failure> {
+        Some(Failure {
+            run: "run".into(),
+            at,
+            count,
+            error: "full".into(),
+        })
     }
 
     fn every(minutes: u64) -> ClaimBackups {
@@ -265,8 +266,7 @@ mod tests {
     fn failures_delay_the_schedule_ever_longer_but_not_a_request() {
         for (interval, count, delay) in [(999, 1, 1), (999, 3, 4), (999, u32::MAX, 60), (5, 9, 5)] {
             let mut backups = every(interval);
-            let failure = backups.failure.get_or_insert_default();
-            (failure.at, failure.count) = (minute(100), count);
+            backups.failure = failure(minute(100), count);
             assert_eq!(backups.next_run(minute(100)), Some(minute(100 + delay)));
             backups.requested = Some(minute(100));
             assert_eq!(backups.next_run(minute(100)), Some(minute(100)));
@@ -280,11 +280,11 @@ mod tests {
         assert_eq!(backups.next_run(now), Some(minute(81)), "tolerated");
         assert!(!backups.is_overdue(now));
         backups.last_good.get_or_insert_default().at = ahead;
-        backups.failure.get_or_insert_default().at = ahead;
+        backups.failure = failure(ahead, 1);
         backups.scheduled_since = Some(ahead);
         assert_eq!(backups.next_run(now), Some(now));
         assert!(backups.is_overdue(now));
-        backups.failure.get_or_insert_default().at = now;
+        backups.failure = failure(now, 1);
         assert_eq!(backups.next_run(now), Some(minute(21)), "no tight loop");
         (backups.policy.every, backups.requested) = (None, Some(ahead));
         assert_eq!(backups.next_run(now), Some(now));

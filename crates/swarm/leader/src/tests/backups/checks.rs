@@ -23,10 +23,9 @@ fn checking() -> (Harness, ServiceId) {
 }
 
 fn checked(error: &str) -> News {
-    News::Checked(CheckOutcome {
-        error: error.into(),
-        is_damaged: false,
-        is_restored: error.is_empty(),
+    News::Checked(match error {
+        "" => CheckOutcome::Passed { is_restored: true },
+        error => CheckOutcome::NotPassed(error.into()),
     })
 }
 
@@ -139,7 +138,7 @@ fn a_check_gives_way_without_failing_but_one_that_stalls_fails() {
             "{backups:?}"
         );
         assert_eq!(
-            (backups.checks.attempts, !backups.checks.error.is_empty()),
+            (backups.checks.attempts, backups.checks.error.is_some()),
             (1, fails)
         );
     }
@@ -188,16 +187,10 @@ fn older_managers_refuse_the_new_options_and_older_nodes_prune_nothing_that_thos
         h.start(labeled(db(1), &[label]));
         let saved = Some(Saved {
             id: "a".repeat(64),
-            shrunk_from: shrunk_from.into(),
+            shrunk_from: (!shrunk_from.is_empty()).then(|| shrunk_from.into()),
             ..Saved::default()
         });
-        h.tell_backup(
-            "data",
-            News::Ended {
-                saved,
-                error: String::new(),
-            },
-        );
+        h.tell_backup("data", News::Ended { saved, error: None });
         h.ask_backup("data");
         assert!(prunes(&h));
         downgrade(&mut h);

@@ -57,7 +57,10 @@ impl Case {
         let Some((node, Order::Images { id, .. })) = self.images.order(target) else {
             panic!("no order");
         };
-        let (images, error) = (saved.iter().map(|it| (*it).into()).collect(), error.into());
+        let (images, error) = (
+            saved.iter().map(|it| (*it).into()).collect(),
+            (!error.is_empty()).then(|| error.into()),
+        );
         let told = Report {
             id: id.clone(),
             volume: IMAGES_REPOSITORY.into(),
@@ -141,7 +144,7 @@ fn images_that_the_target_has_lost_are_stored_again() {
     case.finish(&["2"], "");
     let state = &case.h.store.cluster().unwrap().volume_backups;
     let failure = state.images_failure.clone().unwrap();
-    assert_eq!(failure.error, "the repository lacks image 1");
+    assert_eq!(failure.error, "the repository lacks image 1".into());
     case.h.skip(failure.retry_delay());
     assert_eq!(case.ordered(), "a");
 
@@ -155,8 +158,8 @@ fn damage_is_a_failure_until_a_repair_even_if_an_image_is_nowhere() {
     let mut case = Case::new(&[("a", "1")]);
     let state = |case: &Case| {
         let state = case.h.store.cluster().unwrap().volume_backups.clone();
-        let failure = state.images_failure.unwrap_or_default();
-        (state.images.len(), failure.error)
+        let error = state.images_failure.map(|it| it.error.to_string());
+        (state.images.len(), error.unwrap_or_default())
     };
     case.decide();
     case.finish(&["1"], "a pack is missing");
@@ -164,7 +167,7 @@ fn damage_is_a_failure_until_a_repair_even_if_an_image_is_nowhere() {
     for damage in ["", "a check has failed"] {
         let checked = VolumeBackupChange::Checked {
             volume: IMAGES_REPOSITORY.into(),
-            damage: damage.into(),
+            damage: (!damage.is_empty()).then(|| damage.into()),
         };
         assert_eq!(case.h.ask_backups(checked), "");
         assert_eq!(state(&case), (1, damage.into()));

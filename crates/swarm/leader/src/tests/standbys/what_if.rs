@@ -173,13 +173,13 @@ fn a_backup_limits_the_loss_unless_it_is_in_doubt() {
         id,
         volume: "data".into(),
         saved,
-        error: String::new(),
+        error: None,
     })]);
     assert_eq!(brief(&s.what_if()), "a volume data 3600!, a service db !");
     assert_eq!(s.worse(UserRole::Admin, db(1)), "a volume data !");
     s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::Checked {
         volume: "data".into(),
-        damage: "cut".into(),
+        damage: Some("cut".into()),
     })]);
     assert_eq!(s.first_effect("data").bound, None);
 }

@@ -57,7 +57,7 @@ pub fn pinned(view: &Store) -> BTreeSet<String> {
     ids.map(str::to_owned).collect()
 }
 
-pub(crate) fn result(images: BTreeSet<String>, error: String) -> Change {
+pub(crate) fn result(images: BTreeSet<String>, error: Option<String>) -> Change {
     Change::VolumeBackups(VolumeBackupChange::ImagesSaved { images, error })
 }
 
@@ -92,7 +92,7 @@ impl ImageBackups {
             };
             // The attempt may have pruned the images that are no longer pinned.
             let kept = &state.images & &attempt.images;
-            return Next::Fail(attempt.id.clone(), Box::new(result(kept, error)));
+            return Next::Fail(attempt.id.clone(), Box::new(result(kept, Some(error))));
         }
         let images = pinned(view);
         let missing = &images - &state.images;
@@ -175,14 +175,14 @@ impl ImageBackups {
                 }
                 return Ok(None);
             }
-            News::Images { images, error } => (&images & &attempt.images, reason(&error)),
+            News::Images { images, error } => {
+                (&images & &attempt.images, error.as_deref().map(reason))
+            }
             News::Ended { .. } | News::Checked(_) => return Err(NotOrdered),
         };
         // Each attempt either adds an image and loses none, or fails and is followed by a pause.
-        let error = match attempt.expected.difference(&images).next() {
-            Some(id) if error.is_empty() => format!("the repository lacks image {id}"),
-            _ => error,
-        };
+        let lacked = attempt.expected.difference(&images).next();
+        let error = error.or_else(|| lacked.map(|id| format!("the repository lacks image {id}")));
         Ok(Some(result(images, error)))
     }
 

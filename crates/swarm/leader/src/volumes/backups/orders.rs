@@ -4,7 +4,8 @@ use super::active_target;
 use super::runs::{by_run, cannot_stop, enter, failure};
 use crate::volumes::moves::reason;
 use model::volume::backup::{
-    News, Order, Phase, Progress, Report, Retention, Run, SnapshotOptions, VolumeBackupChange,
+    CheckOutcome, News, Order, Phase, Progress, Report, Retention, Run, SnapshotOptions,
+    VolumeBackupChange,
 };
 use model::{Change, Claim, Feature, Meta, NodeId, Timestamp};
 use std::collections::BTreeMap;
@@ -75,7 +76,7 @@ fn retention(view: &Store, claim: &Claim) -> Option<Retention> {
         || backups
             .last_good
             .iter()
-            .any(|saved| !saved.shrunk_from.is_empty());
+            .any(|saved| saved.shrunk_from.is_some());
     (!needs_guards || view.node(&claim.node)?.has(Feature::BackupGuards))
         .then(|| backups.retention())
 }
@@ -115,27 +116,22 @@ pub(crate) fn report(
             let is_id =
                 |id: &str| id.len() == ID_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit());
             let mut saved = saved.filter(|it| may_snapshot && is_id(&it.id));
-            if let Some(saved) = saved
-                .as_mut()
-                .filter(|it| !is_id(&it.shrunk_from) || !view.has(Feature::BackupGuards))
-            {
-                saved.shrunk_from.clear();
-            }
-            // An older node knows no holds.
-            if let Some(saved) = saved.as_mut().filter(|_| {
-                view.node(node)
+            if let Some(saved) = &mut saved {
+                (saved.shrunk_from).take_if(|id| !is_id(id) || !view.has(Feature::BackupGuards));
+                // An older node knows no holds.
+                if view
+                    .node(node)
                     .is_none_or(|it| !it.has(Feature::BackupGuards))
-            }) {
-                saved.shrunk_from = claim
-                    .backups
-                    .iter()
-                    .flat_map(|it| &it.last_good)
-                    .map(|last| last.shrunk_from.as_str())
-                    .collect();
+                {
+                    let last = claim.backups.as_ref().and_then(|it| it.last_good.as_ref());
+                    saved.shrunk_from = last.and_then(|last| last.shrunk_from.clone());
+                }
             }
-            let error = match (&saved, error.as_str()) {
-                (None, "") => "the node reported neither a valid backup nor an error".to_owned(),
-                _ => reason(&error),
+            let error = match (&saved, error) {
+                (None, None) => {
+                    Some("the node reported neither a valid backup nor an error".into())
+                }
+                (_, error) => error.map(|error| error.map_text(reason)),
             };
             // A backup shows that the snapshot is taken, even if the report of that was lost.
             let others = saved
@@ -150,8 +146,12 @@ pub(crate) fn report(
             });
             changes
         }
-        News::Checked(mut outcome) => {
-            outcome.error = reason(&outcome.error);
+        News::Checked(outcome) => {
+            let outcome = match outcome {
+                CheckOutcome::Passed { .. } => outcome,
+                CheckOutcome::NotPassed(error) => CheckOutcome::NotPassed(error.map_text(reason)),
+                CheckOutcome::Damaged(why) => CheckOutcome::Damaged(reason(&why)),
+            };
             vec![VolumeBackupChange::EndCheck {
                 id,
                 volume,
@@ -191,7 +191,7 @@ fn advance(
         if phase == Phase::Stopping
             && let Some(why) = cannot_stop(view, &others)
         {
-            return failure(&run.id, &others, &why);
+            return failure(&run.id, &others, &why.into());
         }
     } else if reported == Phase::Pruning {
         // The store refuses an entry that changes nothing.

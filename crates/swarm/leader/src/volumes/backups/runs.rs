@@ -2,7 +2,7 @@
 
 use super::{Decided, active_target};
 use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running};
-use model::volume::backup::{Failure, Phase, Progress, Run, VolumeBackupChange};
+use model::volume::backup::{Phase, Progress, Run, RunError, VolumeBackupChange};
 use model::{BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,12 +27,16 @@ pub(super) fn by_run<'a>(
 }
 
 /// The changes that end a run with an error.
-pub(super) fn failure(id: &BackupRunId, claims: &[&Claim], error: &str) -> Vec<VolumeBackupChange> {
+pub(super) fn failure(
+    id: &BackupRunId,
+    claims: &[&Claim],
+    error: &RunError,
+) -> Vec<VolumeBackupChange> {
     let end = |claim: &&Claim| VolumeBackupChange::End {
         id: id.clone(),
         volume: claim.volume.clone(),
         saved: None,
-        error: error.into(),
+        error: Some(error.clone()),
     };
     claims.iter().map(end).collect()
 }
@@ -99,7 +103,10 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
             _ if run.phase == Phase::Checking
                 && claims.iter().any(|claim| displaces_check(view, claim)) =>
             {
-                (now, Failure::CANCELED.to_owned())
+                decided
+                    .proposals
+                    .push(failure(id, &claims, &RunError::Canceled));
+                continue;
             }
             None => (now, format!("node {host} was removed")),
             Some(_) if claims.iter().any(|it| view.is_in_doubt(&it.volume)) => {
@@ -132,7 +139,7 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
             }
         };
         if decided.has_come(deadline, now) {
-            decided.proposals.push(failure(id, &claims, &error));
+            decided.proposals.push(failure(id, &claims, &error.into()));
         }
     }
 }

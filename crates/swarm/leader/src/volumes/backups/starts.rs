@@ -131,7 +131,7 @@ pub(super) fn is_requested(claim: &Claim) -> bool {
 /// A run that fails at once, which tells a waiting client and the doctor why.
 fn failed(id: BackupRunId, claims: &[&Claim], error: &str) -> Vec<VolumeBackupChange> {
     let mut changes = vec![run(id.clone(), claims)];
-    changes.extend(super::runs::failure(&id, claims, error));
+    changes.extend(super::runs::failure(&id, claims, &error.into()));
     changes
 }
 

@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
+use wire::volume_backups::{read_error, write_error};
 
 pub(super) const NAME: &str = "volume-backups.json";
 const FORMAT: u32 = 1;
@@ -68,8 +69,8 @@ struct StoredVolume {
     requested: Option<i64>,
     last_good: Option<StoredSaved>,
     failure: Option<StoredFailure>,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    damage: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    damage: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     checks: Option<StoredChecks>,
 }
@@ -84,6 +85,7 @@ struct StoredChecks {
     passes: u32,
     attempts: u32,
     attempted: Option<i64>,
+    /// Empty for none.
     error: String,
 }
 
@@ -95,8 +97,8 @@ struct StoredSaved {
     bytes: u64,
     added: u64,
     pause: Duration,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    shrunk_from: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shrunk_from: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -130,7 +132,10 @@ impl StoredVolume {
                     passes: it.passes,
                     attempts: it.attempts,
                     attempted: nanos(it.attempted),
-                    error: it.error,
+                    error: it
+                        .error
+                        .map(|why| write_error(&why.into()))
+                        .unwrap_or_default(),
                 }),
             scheduled_since: backups.scheduled_since.map(|it| it.0),
             requested: requested.map(|it| it.0),
@@ -147,7 +152,7 @@ impl StoredVolume {
                 run: it.run.to_string(),
                 at: it.at.0,
                 count: it.count,
-                error: it.error,
+                error: write_error(&it.error),
             }),
         }
     }
@@ -163,7 +168,7 @@ impl StoredVolume {
                 passes: checks.passes,
                 attempts: checks.attempts,
                 attempted: checks.attempted.map(Timestamp),
-                error: checks.error,
+                error: Some(checks.error).filter(|why| !why.is_empty()),
             },
             scheduled_since: self.scheduled_since.map(Timestamp),
             requested: self.requested.map(Timestamp),
@@ -180,7 +185,7 @@ impl StoredVolume {
                 run: it.run.into(),
                 at: Timestamp(it.at),
                 count: it.count,
-                error: it.error,
+                error: read_error(it.error),
             }),
             damage: self.damage,
             ..ClaimBackups::default()

@@ -8,7 +8,8 @@ use leader::volumes::backups::STALL_LIMIT;
 use model::doctor::Problem;
 use model::volume::backup::{
     BACKUP_LABEL, CheckPolicy, CheckedVolume, ClaimBackups, Failure, News, Phase, Progress, Report,
-    Retention, Run, SnapshotOptions, Target, VolumeBackupChange, damage_problem, shrink_problem,
+    Retention, Run, RunError, SnapshotOptions, Target, VolumeBackupChange, damage_problem,
+    shrink_problem,
 };
 use model::{BackupRunId, Timestamp};
 use std::collections::BTreeMap;
@@ -114,7 +115,7 @@ impl State {
                     .values_mut()
                     .filter(|it| it.backups.is_checking())
                 {
-                    entry.backups.end_run(None, Failure::CANCELED, now);
+                    entry.backups.end_run(None, Some(RunError::Canceled), now);
                 }
             }
             VolumeBackupChange::RequestCheck(name) => match self
@@ -140,12 +141,12 @@ impl State {
             VolumeBackupChange::Cancel(name) => {
                 if let Some(Entry { backups, .. }) = self.volumes.get_mut(&name) {
                     (backups.requested, backups.checks.is_requested) = (None, false);
-                    backups.end_run(None, Failure::CANCELED, now);
+                    backups.end_run(None, Some(RunError::Canceled), now);
                 }
             }
             VolumeBackupChange::Checked { volume, damage } => {
                 if let Some(backups) = self.entry(&volume) {
-                    backups.set_damage(&damage);
+                    backups.set_damage(damage.as_deref());
                 }
             }
             _ => {
@@ -164,8 +165,8 @@ impl State {
         if !both.is_some_and(|(old, new)| old.has_repositories_of(new)) {
             for Entry { backups, .. } in self.volumes.values_mut() {
                 (backups.last_good, backups.failure, backups.scheduled_since) = (None, None, None);
-                backups.damage.clear();
-                backups.end_run(None, "the target was changed or removed", now);
+                backups.damage = None;
+                backups.end_run(None, Some("the target was changed or removed".into()), now);
                 backups.checks = Default::default();
                 backups.requested = backups.requested.filter(|_| target.is_some());
             }
@@ -225,7 +226,8 @@ impl State {
         }
         if self.deadline().is_some_and(|it| it <= now) {
             let error = "it has stopped making progress: check the target and the command that runs before it";
-            (self.volumes.values_mut()).for_each(|it| it.backups.end_run(None, error, now));
+            (self.volumes.values_mut())
+                .for_each(|it| it.backups.end_run(None, Some(error.into()), now));
         }
     }
 
@@ -290,7 +292,7 @@ impl State {
             News::Progress(phase, progress) if (phase, progress) != (run.phase, run.progress) => {
                 (run.phase, run.progress, run.since) = (phase, progress, now);
             }
-            News::Ended { saved, error } => backups.end_run(saved, &error, now),
+            News::Ended { saved, error } => backups.end_run(saved, error, now),
             News::Checked(outcome) => backups.end_check(&outcome, now),
             News::Progress(..) | News::Images { .. } => {}
         }
@@ -305,8 +307,7 @@ impl State {
             .volumes
             .iter()
             .flat_map(|(name, Entry { backups, .. })| {
-                let damage =
-                    (!backups.damage.is_empty()).then(|| damage_problem(name, &backups.damage));
+                let damage = backups.damage.as_ref().map(|why| damage_problem(name, why));
                 [
                     damage,
                     backups.check_problem(name, now),

@@ -76,7 +76,10 @@ fn tell(state: &mut State, id: &str, volume: &str, news: News, at: i64) -> Answe
 }
 
 fn stored(error: &str) -> News {
-    let (saved, error) = (Some(Saved::default()), error.into());
+    let (saved, error) = (
+        Some(Saved::default()),
+        (!error.is_empty()).then(|| error.into()),
+    );
     News::Ended { saved, error }
 }
 
@@ -191,7 +194,7 @@ fn the_file_is_private_and_keeps_the_target_the_results_and_an_unfinished_run() 
     *lock(&local.0.state) = hourly();
     begin(&mut lock(&local.0.state), "one", 5);
     tell(&mut lock(&local.0.state), "one", "data", stored("full"), 6);
-    let (volume, damage) = ("data".into(), "cut".into());
+    let (volume, damage) = ("data".into(), Some("cut".into()));
     (local.apply(VolumeBackupChange::Checked { volume, damage })).unwrap();
     local.save();
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);

@@ -19,6 +19,15 @@ fn data() -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..3)
 }
 
+/// The formats have the empty text for none.
+fn words() -> BoxedStrategy<String> {
+    "[a-z ]{1,8}".boxed()
+}
+
+fn error() -> BoxedStrategy<RunError> {
+    prop_oneof![Just(RunError::Canceled), words().prop_map(RunError::Failed)].boxed()
+}
+
 fn images() -> impl Strategy<Value = BTreeSet<String>> {
     btree_set(text(), 0..3)
 }
@@ -79,7 +88,7 @@ fn checks() -> BoxedStrategy<Checks> {
     let parts = (
         [(); 4].map(|()| of(time())),
         any::<(bool, u32, u32)>(),
-        text(),
+        of(words()),
     );
     parts
         .prop_map(
@@ -100,13 +109,12 @@ fn checks() -> BoxedStrategy<Checks> {
 }
 
 fn outcome() -> BoxedStrategy<CheckOutcome> {
-    (text(), any::<[bool; 2]>())
-        .prop_map(|(error, [is_damaged, is_restored])| CheckOutcome {
-            error,
-            is_damaged,
-            is_restored,
-        })
-        .boxed()
+    prop_oneof![
+        any::<bool>().prop_map(|is_restored| CheckOutcome::Passed { is_restored }),
+        error().prop_map(CheckOutcome::NotPassed),
+        words().prop_map(CheckOutcome::Damaged),
+    ]
+    .boxed()
 }
 
 fn policy() -> BoxedStrategy<Policy> {
@@ -137,20 +145,28 @@ pub fn target() -> BoxedStrategy<Target> {
 }
 
 fn saved() -> BoxedStrategy<Saved> {
-    let saved = (id(), text(), time(), any::<[u64; 2]>(), nanos(), text()).prop_map(|it| Saved {
-        shrunk_from: it.5,
-        run: it.0,
-        id: it.1,
-        at: it.2,
-        bytes: it.3[0],
-        added: it.3[1],
-        pause: it.4,
-    });
+    let saved = (
+        id(),
+        text(),
+        time(),
+        any::<[u64; 2]>(),
+        nanos(),
+        of(words()),
+    )
+        .prop_map(|it| Saved {
+            shrunk_from: it.5,
+            run: it.0,
+            id: it.1,
+            at: it.2,
+            bytes: it.3[0],
+            added: it.3[1],
+            pause: it.4,
+        });
     saved.boxed()
 }
 
 fn failure() -> BoxedStrategy<Failure> {
-    let failure = (id(), time(), any::<u32>(), text()).prop_map(|it| Failure {
+    let failure = (id(), time(), any::<u32>(), error()).prop_map(|it| Failure {
         run: it.0,
         at: it.1,
         count: it.2,
@@ -194,7 +210,7 @@ pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
         of(run),
         of(saved()),
         of(failure()),
-        text(),
+        of(words()),
         checks(),
     );
     let state = state.prop_map(|it| ClaimBackups {
@@ -224,7 +240,7 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
             volume,
             outcome
         }),
-        (text(), text()).prop_map(|(volume, damage)| Checked { volume, damage }),
+        (text(), of(words())).prop_map(|(volume, damage)| Checked { volume, damage }),
         (text(), policy()).prop_map(|(volume, policy)| SetPolicy { volume, policy }),
         (id(), texts(), phase()).prop_map(|(id, volumes, phase)| Begin { id, volumes, phase }),
         (id(), text(), phase(), progress()).prop_map(|it| Advance {
@@ -233,13 +249,13 @@ pub fn change() -> BoxedStrategy<VolumeBackupChange> {
             phase: it.2,
             progress: it.3,
         }),
-        (id(), text(), of(saved()), text()).prop_map(|it| End {
+        (id(), text(), of(saved()), of(error())).prop_map(|it| End {
             id: it.0,
             volume: it.1,
             saved: it.2,
             error: it.3,
         }),
-        (images(), text()).prop_map(|(images, error)| ImagesSaved { images, error }),
+        (images(), of(words())).prop_map(|(images, error)| ImagesSaved { images, error }),
     ]
     .boxed()
 }
@@ -282,8 +298,8 @@ pub fn report() -> BoxedStrategy<Report> {
     let news = prop_oneof![
         outcome().prop_map(News::Checked),
         (phase(), progress()).prop_map(|(phase, progress)| News::Progress(phase, progress)),
-        (of(saved()), text()).prop_map(|(saved, error)| News::Ended { saved, error }),
-        (images(), text()).prop_map(|(images, error)| News::Images { images, error }),
+        (of(saved()), of(error())).prop_map(|(saved, error)| News::Ended { saved, error }),
+        (images(), of(words())).prop_map(|(images, error)| News::Images { images, error }),
     ];
     (id(), text(), news)
         .prop_map(|(id, volume, news)| Report { id, volume, news })
