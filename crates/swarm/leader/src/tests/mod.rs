@@ -109,6 +109,8 @@ struct Agent {
     stuck: bool,
     /// Whether every task that it starts fails.
     fails: bool,
+    /// Whether the tasks that it starts have yet to pass their health checks.
+    is_unhealthy: bool,
     /// An image that it cannot pull.
     missing_image: Option<&'static str>,
     /// The number of messages received.
@@ -227,7 +229,9 @@ impl Agent {
                 {
                     TaskState::Complete
                 }
-                DesiredState::Running if is_out_of_reach => TaskState::Starting,
+                DesiredState::Running if is_out_of_reach || self.is_unhealthy => {
+                    TaskState::Starting
+                }
                 DesiredState::Running if self.fails => TaskState::Failed,
                 DesiredState::Running => TaskState::Running,
                 DesiredState::Complete if state == TaskState::Running => TaskState::Complete,
@@ -236,7 +240,7 @@ impl Agent {
             };
             if next > state {
                 let mut status = TaskStatus::new(next, now, next.name());
-                if next == TaskState::Starting {
+                if next == TaskState::Starting && is_out_of_reach {
                     (status.unready, status.error) = (true, "/never answers 404".into());
                 }
                 statuses.push((id.clone(), status));

@@ -13,6 +13,11 @@ const DEFAULT_EVERY: Duration = Duration::from_secs(7 * 86_400);
 const DEFAULT_PERCENT: u32 = 10;
 /// The delay after the first failed attempt. It doubles up to the interval, since each may download the whole volume.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(600);
+/// The failures of a volume's first restore test that are each followed by a backup and another test. The first backups
+/// may precede the service's first writes.
+const EARLY_FAILURES: u32 = 3;
+/// The delay before the first of those backups, in which a database initializes itself. It doubles each time.
+const EARLY_BACKUP_DELAY: Duration = Duration::from_secs(60);
 /// The least and the most time that a check may be late before it is overdue; otherwise that is its interval.
 const GRACE: (Duration, Duration) = (Duration::from_secs(3600), Duration::from_secs(86_400));
 
@@ -143,6 +148,26 @@ impl ClaimBackups {
         Some((due, every))
     }
 
+    /// When the first restore test failed, if its backup may have been made too early.
+    fn early_failure(&self, now: Timestamp) -> Option<Timestamp> {
+        let checks = &self.checks;
+        let is_early = !self.policy.check.command.is_empty()
+            && (checks.passes == 0 && checks.attempts <= EARLY_FAILURES)
+            && (checks.error.is_some() && self.damage.is_none());
+        checks.attempted.filter(|at| is_early && !at.is_future(now))
+    }
+
+    fn has_backup_after(&self, at: Timestamp) -> bool {
+        self.last_good.as_ref().is_some_and(|saved| saved.at > at)
+    }
+
+    /// When the schedule makes a backup out of turn, for the next attempt of the first restore test.
+    pub(super) fn backup_for_test(&self, now: Timestamp) -> Option<Timestamp> {
+        let failed = self.early_failure(now)?;
+        let delay = EARLY_BACKUP_DELAY * 2_u32.pow(self.checks.attempts.saturating_sub(1));
+        (!self.has_backup_after(failed)).then(|| failed + delay)
+    }
+
     /// When the next check is to begin; `None` during a run, and without a request or a schedule.
     pub fn next_check(&self, now: Timestamp) -> Option<Timestamp> {
         let checks = &self.checks;
@@ -151,6 +176,12 @@ impl ClaimBackups {
             return Some(Timestamp::default());
         }
         let (due, every) = self.check_due(now)?;
+        if let Some(failed) = self
+            .early_failure(now)
+            .filter(|at| self.has_backup_after(*at))
+        {
+            return Some(failed.min(now));
+        }
         let delay = FIRST_RETRY_DELAY
             .saturating_mul(2_u32.saturating_pow(checks.attempts.saturating_sub(1)));
         Some(
@@ -219,10 +250,19 @@ impl ClaimBackups {
 
     /// The problem of a check that has failed or is overdue, and its remedy. Damage is a problem of its own.
     pub fn check_problem(&self, volume: &str, now: Timestamp) -> Option<(String, String)> {
-        let what = if self.policy.check.command.is_empty() {
-            "check"
-        } else {
-            "restore test"
+        // One failure with the first backup says little, and the schedule soon provides another.
+        let awaits_retest = self.checks.attempts == 1
+            && self.policy.every.is_some()
+            && self.early_failure(now).is_some();
+        if awaits_retest && !self.is_check_overdue(now) {
+            return None;
+        }
+        let (what, backup) = match self.policy.check.command.is_empty() {
+            true => ("check", String::new()),
+            false => (
+                "restore test",
+                format!("'starling volume backup create {volume}' and then "),
+            ),
         };
         let how = match &self.checks.error {
             None => self
@@ -235,7 +275,7 @@ impl ClaimBackups {
         };
         Some((
             format!("the {what} of the backups of volume {volume} {how}"),
-            format!("remove the cause, and run 'starling volume backup verify {volume}'"),
+            format!("remove the cause, and run {backup}'starling volume backup verify {volume}'"),
         ))
     }
 }
@@ -404,6 +444,53 @@ mod tests {
             begin(&mut backups, 9);
             backups.end_run(None, Some(text.into()), minute(10));
             assert!(backups.retention().keeps_all() && backups.checks.passed.is_none());
+        }
+    }
+
+    #[test]
+    fn a_first_restore_test_that_fails_gets_new_backups_and_is_a_problem_from_the_second_time() {
+        let mut backups = backed_up("true");
+        backups.policy.every = Some(Duration::from_secs(86_400));
+        let mut at = 6;
+        for (delay, is_problem) in [(1, false), (2, true), (4, true)] {
+            begin(&mut backups, at);
+            backups.end_run(None, Some("code 1".into()), minute(at));
+            assert_eq!(
+                backups.check_problem("data", minute(at)).is_some(),
+                is_problem
+            );
+            assert!(
+                backups.check_problem("data", minute(at + 1440)).is_some(),
+                "overdue"
+            );
+            assert_eq!(backups.next_run(minute(at)), Some(minute(at + delay)));
+            at += delay;
+            assert!(backups.next_check(minute(at)) > Some(minute(at)));
+            backups.last_good.get_or_insert_default().at = minute(at);
+            assert!(backups.next_check(minute(at)).unwrap() <= minute(at));
+            assert_eq!(backups.next_run(minute(at)), Some(minute(at + 1440)));
+            at += 1;
+        }
+        begin(&mut backups, at);
+        backups.end_run(None, Some("code 1".into()), minute(at));
+        assert_eq!(backups.next_run(minute(at)), Some(minute(at - 1 + 1440)));
+        assert_eq!(backups.next_check(minute(at)), Some(minute(at + 80)));
+    }
+
+    #[test]
+    fn any_other_failure_is_a_problem_at_once() {
+        let others: [fn(&mut ClaimBackups); 3] = [
+            |backups| pass(backups, 6, true),
+            |backups| backups.policy.every = None,
+            |backups| backups.policy.check.command.clear(),
+        ];
+        for prepare in others {
+            let mut backups = backed_up("true");
+            prepare(&mut backups);
+            begin(&mut backups, 8);
+            backups.end_run(None, Some("code 1".into()), minute(9));
+            assert!(backups.check_problem("data", minute(9)).is_some());
+            assert_ne!(backups.next_run(minute(9)), Some(minute(10)));
         }
     }
 }

@@ -120,6 +120,7 @@ impl ClaimBackups {
             return None;
         }
         let scheduled = self.due(now).map(|(due, every)| {
+            let due = self.backup_for_test(now).map_or(due, |at| at.min(due));
             let retry = self.failure.as_ref().and_then(|it| it.retry_at(every, now));
             retry.map_or(due, |at| at.max(due))
         });
@@ -132,6 +133,15 @@ impl ClaimBackups {
     pub fn is_overdue(&self, now: Timestamp) -> bool {
         (self.due(now))
             .is_some_and(|(due, every)| self.is_misdated(now) || now > due + every.max(MIN_GRACE))
+    }
+
+    /// Until when the first scheduled backup waits for tasks that are starting, if it is the next one.
+    pub fn awaits_tasks_until(&self, now: Timestamp) -> Option<Timestamp> {
+        let is_first = self.last_good.is_none() && self.requested.is_none();
+        let since = self
+            .scheduled_since
+            .filter(|at| is_first && !at.is_future(now))?;
+        Some(since + MIN_GRACE)
     }
 
     /// Whether the last backup is dated in the future.

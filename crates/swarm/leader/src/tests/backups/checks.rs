@@ -227,3 +227,41 @@ fn among_services_the_strictest_options_win() {
         (Some(HOUR), 30, 2 * HOUR, 60)
     );
 }
+
+#[test]
+fn the_first_backup_waits_for_a_healthy_task_but_neither_for_ever_nor_against_a_request() {
+    let ends: [fn(&mut Harness); 3] = [
+        |h| {
+            h.agents.get_mut("a").unwrap().is_unhealthy = false;
+            h.settle();
+        },
+        |h| h.advance(SECOND * 300),
+        |h| drop(h.ask_backup("data")),
+    ];
+    for end in ends {
+        let mut h = current();
+        h.agents.get_mut("a").unwrap().is_unhealthy = true;
+        h.start(writer("db", &["data"], &VERIFIED));
+        h.advance(SECOND * 10);
+        assert_eq!(
+            h.store.claim("data").unwrap().state,
+            model::ClaimState::Marked
+        );
+        assert_eq!(h.backup_phase("data"), None);
+        end(&mut h);
+        assert_eq!(h.backup_phase("data"), Some(Phase::Snapshot));
+    }
+}
+
+#[test]
+fn a_first_restore_test_that_fails_is_repeated_with_a_new_backup() {
+    let (mut h, _) = checking();
+    h.tell_backup("data", checked("no such file"));
+    assert_eq!(h.backups("data").check_problem("data", h.now), None);
+    h.advance(SECOND * 61);
+    assert_eq!(h.backup_phase("data"), Some(Phase::Snapshot));
+    h.tell_backup("data", stored());
+    h.tell_backup("data", checked(""));
+    let backups = h.backups("data");
+    assert!(backups.checks.restored.is_some() && !backups.has_failed_check());
+}

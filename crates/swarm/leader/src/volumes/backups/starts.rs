@@ -7,7 +7,7 @@ use model::feature::Outdated;
 use model::node::Away;
 use model::volume::backup::{CheckPolicy, Phase, VolumeBackupChange};
 use model::{
-    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, TaskState,
+    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, Task, TaskState,
     Timestamp,
 };
 use std::cell::LazyCell;
@@ -192,6 +192,17 @@ pub(super) fn begin(
                     _ => failed(BackupRunId::generate(ids), &[claim], &why),
                 });
             }
+            continue;
+        }
+        // A volume has nothing to save before its first task is healthy.
+        let is_starting = |task: &Task| task.is_wanted() && task.status.state < TaskState::Running;
+        if let Some(until) = claim
+            .backups
+            .as_ref()
+            .and_then(|it| it.awaits_tasks_until(now))
+            && view.tasks_using(claim).any(is_starting)
+            && !decided.has_come(until, now)
+        {
             continue;
         }
         let on_node = running.entry(&claim.node).or_default();
