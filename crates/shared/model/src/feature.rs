@@ -158,6 +158,7 @@ features! {
     FailoverOptions:  "failover-after, and max-loss with sync", V0_6, Managers | AllNodes;
     UnsyncedWrites:   "the record of writes that were not synced", V0_6, Managers;
     ConvertedCopies:  "standby copies that outlast a change of sync", V0_6, OwnNode;
+    BackupHistories:  "the histories of backups",             V0_6, Managers | OwnNode;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -216,6 +216,8 @@ pub fn take_place(
         if is_adopted || held.contains(&(volume.as_str(), mark.as_str())) {
             let own = Claim {
                 follows: VolumeCopy::of(claim).follows,
+                unrelated: claim.unrelated.clone(),
+                origin: claim.origin.clone(),
                 ..Claim::with_mark(volume.clone(), mark.clone(), service, new, *state)
             };
             let volume = volume.clone();

@@ -1,7 +1,7 @@
 //! Which backups a policy no longer keeps.
 
 use crate::Backup;
-use model::volume::backup::Retention;
+use model::volume::backup::{Retention, whole_lineage};
 use std::collections::BTreeSet;
 
 /// In nanoseconds.
@@ -28,18 +28,20 @@ pub(crate) fn own<'a>(backups: &'a [Backup], swarm: &str, lineage: &[String]) ->
     let described = backups.iter().map(|it| &it.description);
     let foreign = described.filter(|it| !it.swarm.is_empty() && it.swarm != swarm);
     let foreign = BTreeSet::from_iter(foreign.map(|it| &it.lineage));
-    let ours = backups.iter().rev().filter(
-        |Backup {
-             description: it, ..
-         }| {
-            let is_own = match it.swarm.as_str() {
-                "" => !foreign.contains(&it.lineage),
-                named => named == swarm,
-            };
-            is_own && lineage.contains(&it.lineage)
-        },
-    );
-    ours.collect()
+    let mut ours =
+        Vec::from_iter(
+            backups
+                .iter()
+                .filter(|backup| match backup.description.swarm.as_str() {
+                    "" => !foreign.contains(&backup.description.lineage),
+                    named => named == swarm,
+                }),
+        );
+    let described = ours.iter().map(|backup| &backup.description);
+    let lineage = whole_lineage(lineage, described.map(|it| (&it.lineage, &it.follows[..])));
+    ours.retain(|backup| lineage.contains(&backup.description.lineage));
+    ours.reverse();
+    ours
 }
 
 /// The IDs of the backups of `swarm` and `lineage` that `restic forget` would remove, in UTC. `backups` is oldest first.
@@ -161,6 +163,26 @@ mod tests {
             expired(&backups, "", &[String::new()], LAST_TWO, "c"),
             ["a"]
         );
+    }
+
+    #[test]
+    fn backups_expire_after_their_marks_have_left_the_chain() {
+        let recent = (0..=model::volume::copies::MAX_CHAIN).map(|number| format!("m{number}"));
+        let lineage = Vec::from_iter(recent.chain(["first".to_owned()]));
+        let backups = [
+            ("a", "first", &[][..]),
+            ("x", "other", &[][..]),
+            ("b", "forgotten", &["first".to_owned()][..]),
+            ("c", "m0", &lineage[1..]),
+            ("d", "m0", &lineage[1..]),
+        ]
+        .map(|(id, mark, follows)| {
+            let mut backup = Backup::default();
+            (backup.id, backup.description.lineage) = (id.into(), mark.into());
+            backup.description.follows = follows.to_vec();
+            backup
+        });
+        assert_eq!(expired(&backups, "", &lineage, LAST_TWO, "d"), ["a", "b"]);
     }
 
     #[test]

@@ -5,12 +5,14 @@
 
 mod checks;
 mod choice;
+mod lineage;
 mod outcome;
 mod policy;
 mod state;
 
 pub use checks::{CheckPolicy, CheckedVolume, Checks, Share};
 pub use choice::{Chosen, Hold, Owner, StoredBackup, local_lineage};
+pub use lineage::whole_lineage;
 pub use outcome::{CheckOutcome, MAX_ERROR_CHARS, RunError};
 pub use policy::MAX_PAUSE;
 pub use state::{damage_problem, shrink_problem};

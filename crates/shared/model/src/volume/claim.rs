@@ -42,6 +42,8 @@ pub struct Claim {
     pub follows: Vec<String>,
     /// Those of them that were released before the volume was created again. Written by the store.
     pub unrelated: Vec<String>,
+    /// The first mark of its data, which identifies its backups after `follows` has forgotten it. Written with the second mark.
+    pub origin: Option<String>,
     /// Written by the orchestrator.
     pub state: ClaimState,
     /// Its current or last move. Written by the steps of moves, like the two lists.
@@ -96,6 +98,7 @@ impl Claim {
             mark,
             follows: Vec::new(),
             unrelated: Vec::new(),
+            origin: None,
             state,
             moved: None,
             retired: Vec::new(),

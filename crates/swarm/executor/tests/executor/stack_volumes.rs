@@ -125,6 +125,7 @@ fn claim() -> Claim {
         retired: Vec::new(),
         discarded: Vec::new(),
         unrelated: Vec::new(),
+        origin: None,
         backups: None,
         standbys: None,
     }

@@ -81,6 +81,9 @@ pub(super) fn create(
         changes.extend(remove(view, old, old.node == node.id)?);
         new.service.clone_from(&old.service);
         new.unrelated.clone_from(&old.unrelated);
+        new.origin = old
+            .next_origin()
+            .filter(|_| view.has(Feature::BackupHistories));
         if view.has(Feature::Copies) {
             // The node reopens a copy that a move has left only if the chain has its mark, for which a full one has no room.
             let chosen = node.copies.list.iter().find(|copy| copy.name == volume);

@@ -373,3 +373,37 @@ fn a_run_outlasts_a_short_absence_of_its_node_and_a_waiting_request_fails_with_t
     h.settle();
     assert_eq!(h.backup_phase("data"), Some(Phase::Snapshot));
 }
+
+#[test]
+fn a_claim_keeps_its_first_mark_through_moves_and_restores_once_all_managers_know_of_that() {
+    for is_current in [false, true] {
+        let mut h = harness();
+        if is_current {
+            let format = Feature::BackupHistories.format();
+            h.write(vec![Change::RaiseFormat { format }]);
+        }
+        let id = h.start(db(1));
+        let claim = |h: &Harness| h.store.claim("data").unwrap().clone();
+        let first = claim(&h).mark.to_string();
+        for _ in 0..=model::volume::copies::MAX_CHAIN {
+            h.move_data_to(if claim(&h).node.as_str() == "a" {
+                "b"
+            } else {
+                "a"
+            });
+        }
+        assert_eq!(claim(&h).lineage().last() == Some(&first), is_current);
+        h.update(&id, db(0)).unwrap();
+        h.settle();
+        let (volume, node, mark) = ("data".into(), claim(&h).node.clone(), "restored".into());
+        h.execute(Write::ClaimVolume {
+            volume,
+            node,
+            mark,
+            replace: true,
+        })
+        .unwrap();
+        assert_eq!(claim(&h).mark.as_str(), "restored");
+        assert_eq!(claim(&h).origin, is_current.then_some(first));
+    }
+}

@@ -80,7 +80,7 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
                     *count += 1;
                     // A node must not fill the state with claims.
                     match *count <= MAX_COPIES {
-                        true => claim_copy(FOUND, *held),
+                        true => claim_copy(view, None, *held),
                         false => Vec::new(),
                     }
                 }
@@ -134,11 +134,13 @@ fn follow(view: &Store, claim: &Claim, held: Held<'_>, is_recovering: bool) -> V
     }
     let volume = claim.volume.clone();
     changes.push(Change::RemoveClaim { volume });
-    changes.extend(claim_copy(&claim.service, held));
+    changes.extend(claim_copy(view, Some(claim), held));
     changes
 }
 
-fn claim_copy(service: &str, (node, copy): Held<'_>) -> Vec<Change> {
+/// Claims a copy, which continues the data of the `replaced` claim.
+fn claim_copy(view: &Store, replaced: Option<&Claim>, (node, copy): Held<'_>) -> Vec<Change> {
+    let service = replaced.map_or(FOUND, |claim| claim.service.as_str());
     // A copy that is known only from a task may lack its mark.
     let state = match node.has(Feature::Copies) && node.copies.is_reported {
         true => ClaimState::Marked,
@@ -147,6 +149,12 @@ fn claim_copy(service: &str, (node, copy): Held<'_>) -> Vec<Change> {
     let (volume, mark) = (copy.volume.clone(), copy.mark.as_str().into());
     let claim = Claim {
         follows: copy.follows.clone(),
+        unrelated: replaced
+            .map(|claim| claim.unrelated.clone())
+            .unwrap_or_default(),
+        origin: replaced
+            .and_then(Claim::next_origin)
+            .filter(|_| view.has(Feature::BackupHistories)),
         ..Claim::with_mark(volume, mark, service, node, state)
     };
     let settled = settle(&copy.volume, [(node, copy)]).into_iter();

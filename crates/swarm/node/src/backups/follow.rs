@@ -207,6 +207,7 @@ mod tests {
             retired: Vec::new(),
             discarded: Vec::new(),
             unrelated: Vec::new(),
+            origin: None,
             backups: None,
             standbys: None,
         };

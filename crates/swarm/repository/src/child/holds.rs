@@ -67,7 +67,7 @@ pub(super) fn guard(
     bytes: u64,
     max_shrink: u32,
 ) -> Result<Option<String>> {
-    let lineage = Vec::from_iter(new.follows.iter().chain([&new.lineage]).cloned());
+    let lineage = Vec::from_iter([&new.lineage].into_iter().chain(&new.follows).cloned());
     let own = retention::own(stored, &new.swarm, &lineage);
     if let Some(last) = own
         .first()

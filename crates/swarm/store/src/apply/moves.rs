@@ -170,6 +170,9 @@ impl Run<'_> {
             is_handed_over,
             ..leftover(claim, id, &claim.node, from)
         });
+        if Feature::BackupHistories.is_in(self.format) {
+            claim.origin = claim.next_origin();
+        }
         (claim.node, claim.host) = (node.clone(), host.into());
         (claim.mark, claim.state) = (id.as_str().into(), ClaimState::Marked);
         if Feature::Copies.is_in(self.format) {

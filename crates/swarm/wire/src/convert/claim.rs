@@ -9,7 +9,7 @@ use model::volume::named::{NamedVolume, NamedVolumes};
 messages! {
     Claim = pb::Claim {
         volume, meta: Required("the metadata of a claim"), node, host, service, mark = task, follows, state, moved, retired,
-        discarded, unrelated, backups, standbys,
+        discarded, unrelated, origin, backups, standbys,
     }
     Copies = pb::VolumeCopies { is_reported, list, named }
     NamedVolumes = pb::NamedVolumes { list }

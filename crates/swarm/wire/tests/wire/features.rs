@@ -52,6 +52,7 @@ fn evidence(feature: Feature) -> &'static str {
         Unready => "TaskStatus.unready ",
         Notifications => "Change.receivers ",
         BackupChecks => "ClaimBackups.damage ",
+        BackupHistories => "Claim.origin ",
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
         NamedVolumes => "VolumeCopies.named ",

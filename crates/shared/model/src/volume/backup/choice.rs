@@ -4,6 +4,8 @@
 //! of other swarms and hosts. The volume's own come first. The others are mentioned, and the operator has to choose if
 //! one of them is likely to be the one that is wanted.
 
+use super::whole_lineage;
+use crate::volume::copies::MAX_CHAIN;
 use crate::{Labels, Timestamp};
 use std::time::Duration;
 
@@ -92,6 +94,13 @@ impl StoredBackup {
         is_linked && (self.swarm.is_empty() || !other.is_by_other_swarm(&self.swarm))
     }
 
+    /// Whether both continue the same data, if this one has more moves behind it than its chain has marks.
+    fn shares_origin(&self, other: &StoredBackup) -> bool {
+        self.follows.len() > MAX_CHAIN
+            && self.swarm == other.swarm
+            && other.follows.iter().any(|mark| self.follows.contains(mark))
+    }
+
     fn describe(&self) -> String {
         let id = self.id.get(..8).unwrap_or(&self.id);
         let at = notation::time::format_nanos(self.at.0 - self.at.0.rem_euclid(1_000_000_000));
@@ -108,6 +117,15 @@ impl Owner {
     pub fn continues(&self, backup: &StoredBackup) -> bool {
         let own = self.lineage.first();
         self.lineage.contains(&backup.lineage) || own.is_some_and(|it| backup.follows.contains(it))
+    }
+
+    /// The same owner, with the marks that only its backups remember.
+    pub(super) fn completed(&self, all: &[StoredBackup]) -> Owner {
+        let ours = all.iter().filter(|it| !it.is_by_other_swarm(&self.swarm));
+        Owner {
+            swarm: self.swarm.clone(),
+            lineage: whole_lineage(&self.lineage, ours.map(|it| (&it.lineage, &it.follows[..]))),
+        }
     }
 
     /// The higher, the more a backup is preferred. From 2 on it is the owner's own.
@@ -127,14 +145,24 @@ impl Owner {
         all: &'a [StoredBackup],
         until: Option<Timestamp>,
     ) -> Option<Chosen<'a>> {
+        self.completed(all).choose_lineage(all, until)
+    }
+
+    fn choose_lineage<'a>(
+        &self,
+        all: &'a [StoredBackup],
+        until: Option<Timestamp>,
+    ) -> Option<Chosen<'a>> {
         let has_own = all.iter().any(|it| self.rank(it) >= 2);
         let fitting = all.iter().enumerate();
         let fitting = fitting.filter(|(_, it)| until.is_none_or(|until| it.at <= until));
         let allowed = (fitting.clone()).filter(|(_, it)| !has_own || self.rank(it) >= 2);
         let (position, backup) = allowed.max_by_key(|(_, it)| self.rank(it))?;
         let rank = self.rank(backup);
-        let is_same =
-            |it: &StoredBackup| backup.is_related(it) || (rank == 3 && self.rank(it) == 3);
+        let is_same = |it: &StoredBackup| match rank {
+            3 => backup.is_related(it) || self.rank(it) == 3,
+            _ => backup.is_related(it) || backup.shares_origin(it),
+        };
         // The newest of each other lineage, newest first.
         let mut others: Vec<(usize, &StoredBackup)> = Vec::new();
         for (at, it) in fitting.rev() {
@@ -248,6 +276,16 @@ mod tests {
         let backups = ["x t x 1 5", "a s old 2 5", "b s m 3 5", "c s m 4 5"];
         for (until, expected) in [(1, ""), (2, "a!"), (3, "b!")] {
             assert_eq!(chosen("s m", &backups, Some(until)), expected);
+        }
+    }
+
+    #[test]
+    fn no_number_of_moves_makes_a_backup_another_volumes() {
+        let marks = Vec::from_iter((0..=MAX_CHAIN).map(|number| format!("m{number}")));
+        let newest = format!("c s {}<first 3 5", marks.join("<"));
+        let backups = ["a s first 1 9", "b s forgotten<first 2 9", &newest];
+        for owner in [format!("s {} first", marks.join(" ")), "s".into()] {
+            assert_eq!(chosen(&owner, &backups, None), "c", "{owner}");
         }
     }
 }

@@ -201,16 +201,6 @@ impl ClaimBackups {
 }
 
 impl Claim {
-    /// Its mark, and then those of the copies whose data it continues. The backups with these are the volume's own.
-    pub fn lineage(&self) -> Vec<String> {
-        let earlier = self
-            .follows
-            .iter()
-            .filter(|it| !self.unrelated.contains(it));
-        let own = std::iter::once(self.mark.to_string());
-        own.chain(earlier.cloned()).collect()
-    }
-
     /// Fails its backup in progress, if it has one.
     pub fn fail_backup(&mut self, why: &str, now: Timestamp) {
         if let Some(backups) = &mut self.backups {

@@ -81,6 +81,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
             retired: Vec::new(),
             discarded: Vec::new(),
             unrelated: Vec::new(),
+            origin: None,
             backups: None,
             standbys: None,
             volume,

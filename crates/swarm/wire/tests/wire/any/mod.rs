@@ -543,6 +543,7 @@ pub fn claim() -> impl Strategy<Value = Claim> {
         retired: c.7.1,
         discarded: c.7.2,
         unrelated: c.7.3.iter().skip(1).cloned().collect(),
+        origin: c.7.3.first().cloned(),
         follows: c.7.3,
         backups: c.7.4,
         standbys: c.7.5,
