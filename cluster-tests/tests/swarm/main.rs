@@ -57,6 +57,7 @@ mod users;
 mod volume_backups;
 mod volume_claims;
 mod volume_copies;
+mod volume_history;
 mod volume_labels;
 mod volume_retention;
 mod volume_use;

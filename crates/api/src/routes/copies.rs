@@ -1,5 +1,6 @@
 //! The copies of claimed volumes on all nodes: how they are shown, and claiming one of them.
 
+use super::volume_backups::history::{Files, Replacement};
 use super::{claims, nodes};
 use crate::body::{self, Body};
 use crate::router::Call;
@@ -197,12 +198,18 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let is_kept = claim.is_some_and(|it| it.mark == mark);
     let is_behind = all(&found.nodes)
         .any(|(_, it)| it.volume == volume && it.follows.iter().any(|old| old == mark.as_str()));
-    if is_behind || (is_kept && copy.is_some() && !is_in_doubt) {
-        let renewal = write(new_mark(&call.api));
-        if call.api.write(renewal).await.is_ok() {
-            return Ok(body::empty(StatusCode::NO_CONTENT));
+    let replacement = match is_kept {
+        true => Replacement::default(),
+        false => {
+            Replacement::begin(&call.api, volume, copy.map_or(Files::Other, Files::Copy)).await
         }
+    };
+    let renews = is_behind || (is_kept && copy.is_some() && !is_in_doubt);
+    if !renews || call.api.write(write(new_mark(&call.api))).await.is_err() {
+        call.api.write(write(mark)).await?;
     }
-    call.api.write(write(mark)).await?;
+    for warning in replacement.end().await {
+        tracing::warn!("{warning}");
+    }
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

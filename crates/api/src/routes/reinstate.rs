@@ -1,6 +1,7 @@
 //! `/volumes/{name}/reinstate`: an old copy becomes the volume. It is renamed on its node, so no data is copied.
 
 use super::volume_archives::{Import, forward, import_options, loss};
+use super::volume_backups::history::{Files, Replacement};
 use super::{copies, nodes};
 use crate::backend::LocalState;
 use crate::body::{self, Body};
@@ -20,6 +21,7 @@ const MAX_ANSWER_BYTES: usize = 4096;
 /// Route `volume.reinstate`: Gives a retired copy the volume's name and, in a swarm, its claim. A volume of that name on
 /// the same host is retired. One on another host stays as a released copy.
 /// - Query `copy` (`Required<String>`): The name of the retired volume.
+/// - Query `backup` (`String`): The full ID of the backup that it was restored from. The later backups are held.
 /// - Query `node` (`String`): The node that has it; required in a swarm.
 /// - Query `force` (`bool`): Takes the claim from a node that is lost.
 /// - Query `noClaim` (`bool`): Is refused in a swarm, where the copy always gets the claim.
@@ -44,6 +46,17 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
         return Ok(body::json(&VolumeReinstated::default()));
     }
     let import = Import::with_new_claim(&mut call, name).await?;
+    let files = match call.query.get("backup") {
+        "" => import.copy(&copy).map_or(Files::Other, Files::Copy),
+        id => Files::Backup {
+            id,
+            is_of_swarm: false,
+        },
+    };
+    let replacement = match is_forwarded {
+        true => Replacement::default(),
+        false => Replacement::begin(&call.api, name, files).await,
+    };
     let retired = match import.remote_node() {
         Some(node) => {
             let response = forward(call, node).await?;
@@ -57,7 +70,7 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
             call.engine()?.reinstate_volume(name, &copy, how).await?
         }
     };
-    let claimed = import.finish().await?;
+    let claimed = import.finish(replacement).await?;
     Ok(body::json(&VolumeReinstated {
         retired: retired.unwrap_or_default(),
         claimed_on: claimed.claimed_on,

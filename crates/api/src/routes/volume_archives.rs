@@ -1,5 +1,6 @@
 //! `/volumes/{name}/export` and `/import`. A manager passes the request on to the node that has the volume.
 
+use super::volume_backups::history::{Files, Replacement, has_backup};
 use super::{container_files, copies, node_engine, nodes};
 use crate::backend::LocalState;
 use crate::body::{self, Body};
@@ -158,6 +159,10 @@ fn max_pause(text: &str) -> Result<Option<Duration>, ApiError> {
 /// - Response 200 (`starling::VolumeImported`)
 pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let import = Import::prepare(&mut call, name).await?;
+    let api = call.api.clone();
+    let is_alone = api.swarm.local().state == LocalState::Inactive;
+    let has_history = (is_alone || import.to.as_ref().is_some_and(|to| to.claim.is_some()))
+        && has_backup(&api, name).await;
     if let Some(node) = import.remote_node() {
         let response = forward(call, node).await?;
         if !response.status().is_success() {
@@ -168,7 +173,11 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
         let tar = SyncIoBridge::new(StreamReader::new(Box::pin(body::incoming(call.body))));
         engine.import_volume(name, how, tar).await?;
     }
-    Ok(body::json(&import.finish().await?))
+    let replacement = match has_history {
+        true => Replacement::begin(&api, name, Files::Other).await,
+        false => Replacement::default(),
+    };
+    Ok(body::json(&import.finish(replacement).await?))
 }
 
 /// The swarm's part of an import or a restore, before and after the files are written.
@@ -251,8 +260,28 @@ impl Import {
         Some(&to.node)
     }
 
-    /// Claims the volume, once its files are in place.
-    pub(super) async fn finish(self) -> Result<VolumeImported, ApiError> {
+    /// The old copy with this name on the node that gets the volume, if the swarm knows it.
+    pub(super) fn copy(&self, name: &str) -> Option<&VolumeCopy> {
+        self.to
+            .as_ref()?
+            .node
+            .copies
+            .list
+            .iter()
+            .find(|copy| copy.name == name)
+    }
+
+    /// Claims the volume and tells its backups, once its files are in place.
+    pub(super) async fn finish(self, replacement: Replacement) -> Result<VolumeImported, ApiError> {
+        let claimed = self.claim().await;
+        let warnings = replacement.end().await;
+        claimed.map(|mut answer| {
+            answer.warnings.extend(warnings);
+            answer
+        })
+    }
+
+    async fn claim(self) -> Result<VolumeImported, ApiError> {
         let (Some(to), Some(mark)) = (self.to, self.new_mark) else {
             return Ok(self.answer);
         };

@@ -8,8 +8,9 @@ use futures_util::stream;
 use http::StatusCode;
 use model::actor::UserRole;
 use model::control::Write;
+use model::feature::Release;
 use model::volume::backup::{
-    Access, ClaimBackups, Failure, KeyBytes, Location, Progress, StoredBackup, Target,
+    Access, ClaimBackups, Departure, Failure, KeyBytes, Location, Progress, StoredBackup, Target,
     VolumeBackupChange,
 };
 use model::{Claim, ClaimState, Feature, NodeState, Timestamp};
@@ -27,6 +28,11 @@ pub(crate) struct FakeBackups {
     opened: Vec<Access>,
     /// The swarm that has made the backup.
     maker: String,
+    /// The backups that were made after it.
+    later: Vec<StoredBackup>,
+    is_read_only: bool,
+    /// What restores have written to the repository.
+    written: Vec<String>,
     saved_states: Vec<api_types::backup::SavedState>,
 }
 
@@ -67,7 +73,7 @@ impl VolumeBackups for Fake {
         };
         match access.name.as_str() {
             "data" => Ok(StoredBackups {
-                backups: vec![backup],
+                backups: [vec![backup], self.state().backups.later.clone()].concat(),
                 damaged: vec!["cd34".into()],
             }),
             _ => Err(Error::Status(StatusCode::NOT_FOUND, "no repository".into())),
@@ -115,6 +121,22 @@ impl VolumeBackups for Fake {
     }
     async fn hold(&self, _: Access, _: Vec<String>, _: bool) -> Result<(), Error> {
         unreachable!("only refusals are tested")
+    }
+    async fn pass_over(&self, _: Access, ids: Vec<String>) -> Result<(), Error> {
+        let backups = &mut self.state().backups;
+        if backups.is_read_only {
+            return Err(Error::Status(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "read-only".into(),
+            ));
+        }
+        backups.written.push(format!("hold {}", ids.concat()));
+        Ok(())
+    }
+    async fn record_restore(&self, _: Access, departure: Departure) -> Result<(), Error> {
+        let from = departure.restore.from.unwrap_or_default();
+        self.state().backups.written.push(format!("record {from}"));
+        Ok(())
     }
     async fn forget(&self, _: Access, _: Vec<String>, _: OnProgress) -> Result<(), Error> {
         unreachable!("only refusals are tested")
@@ -546,5 +568,70 @@ async fn older_nodes_and_clones_rule_out_holds_removals_and_a_new_passphrase() {
             )
             .await
             .expect(400);
+    }
+}
+
+/// As [`swarm`], with two backups of the claim, and nodes of this release.
+async fn with_history(release: Release) -> (Server, Fake) {
+    let (server, fake) = swarm().await;
+    let mut state = fake.state();
+    state.backups.later = Vec::from(["old", "new"].map(|id| StoredBackup {
+        id: id.into(),
+        lineage: "t1".into(),
+        ..StoredBackup::default()
+    }));
+    let beta = Arc::make_mut(&mut state.nodes[1].node);
+    beta.description.as_mut().expect("a description").features = release.features();
+    state.node_answer = Some(r#"{"Backup":{"ID":"old"},"Done":true}"#.into());
+    drop(state);
+    (server, fake)
+}
+
+#[tokio::test]
+async fn a_manager_keeps_the_history_for_an_older_node_and_a_clone_writes_none() {
+    for (release, is_clone, by_node, by_manager) in [
+        (Release::CURRENT, false, true, &[][..]),
+        (Release::V0_5, false, true, &["hold new", "record old"][..]),
+        (Release::V0_5, true, false, &[][..]),
+    ] {
+        let (server, fake) = with_history(release).await;
+        let mut cluster = fake.state().cluster.clone().expect("a cluster");
+        let target = Arc::make_mut(&mut cluster).volume_backups.target.as_mut();
+        target.expect("a target").paused = is_clone;
+        fake.state().cluster = Some(cluster);
+        let path = "/volume-backups/data/restore?force=1&id=old";
+        let last = last_line(server.post(path, json!({})).await);
+        let (_, sent) = fake.state().node_requests.remove(0);
+        let sent: Value = serde_json::from_slice(&sent).expect("JSON");
+        assert_eq!(sent["KeepsHistory"] == true, by_node);
+        assert_eq!(fake.state().backups.written, by_manager);
+        assert_eq!(
+            last.to_string().contains("leaves behind backup new"),
+            !by_manager.is_empty()
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_switch_to_a_copy_holds_the_later_backups_or_says_that_it_cannot() {
+    for (is_read_only, said, written) in [
+        (
+            false,
+            "leaves behind backup new",
+            &["hold new", "record old"][..],
+        ),
+        (true, "are not held", &["record old"][..]),
+    ] {
+        let (server, fake) = with_history(Release::CURRENT).await;
+        fake.state().backups.is_read_only = is_read_only;
+        let path = "/volumes/data/reinstate?node=beta&copy=data.retired-1&backup=old";
+        server
+            .post(&format!("{path}&dryRun=1"), json!({}))
+            .await
+            .expect(200);
+        assert!(fake.state().backups.written.is_empty());
+        let answer = server.post(path, json!({})).await.expect(200).text();
+        assert!(answer.contains(said), "{answer}");
+        assert_eq!(fake.state().backups.written, written);
     }
 }

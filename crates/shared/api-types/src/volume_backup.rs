@@ -160,7 +160,8 @@ go_json! {
         swarm: String = "Swarm" omitempty,
         /// Its snapshot file cannot be read, so only its ID is known. Only with `damaged=1`.
         damaged: bool = "Damaged" omitempty,
-        /// Why nothing may delete it, if so: `manual`, or `shrunk` if the next one was much smaller.
+        /// Why nothing may delete it, if so: `manual`, `shrunk` if the next one was much smaller, or `passed-over` by a
+        /// restore.
         hold: String = "Hold" omitempty,
         /// The volume's labels; only in lists.
         labels: StringMap = "Labels" omitempty,
@@ -204,5 +205,7 @@ go_json! {
         swarm: String = "Swarm" omitempty,
         /// For a restore: the marks of the volume's own backups.
         lineage: Vec<String> = "Lineage" omitempty,
+        /// For a restore: it replaces the volume that was backed up, so the node holds the backups that it passes over.
+        keeps_history: bool = "KeepsHistory" omitempty,
     }
 }

@@ -5,7 +5,8 @@ use api_types::backup::SavedState;
 use api_types::volume_backup::Files;
 use async_trait::async_trait;
 use model::volume::backup::{
-    Access, ClaimBackups, KeyBytes, Location, Progress, StoredBackup, Target, VolumeBackupChange,
+    Access, ClaimBackups, Departure, KeyBytes, Location, Progress, StoredBackup, Target,
+    VolumeBackupChange,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -95,6 +96,10 @@ pub trait VolumeBackups: Send + Sync + 'static {
     async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error>;
     /// Holds the backups with these full IDs, or releases them.
     async fn hold(&self, access: Access, ids: Vec<String>, is_held: bool) -> Result<(), Error>;
+    /// Holds the backups that a restore passes over.
+    async fn pass_over(&self, access: Access, ids: Vec<String>) -> Result<(), Error>;
+    /// Writes the record of a restore that has replaced the volume's files.
+    async fn record_restore(&self, access: Access, departure: Departure) -> Result<(), Error>;
     /// Deletes backups, and the data that no other needs. Fails with 409 if one is held.
     async fn forget(
         &self,

@@ -23,8 +23,8 @@ use engine::Engine;
 use http::StatusCode;
 use model::Timestamp;
 use model::volume::backup::{
-    Access, ClaimBackups, Hold, KeyBytes, Location, StoredBackup, Target, VolumeBackupChange,
-    local_lineage,
+    Access, ClaimBackups, Departure, Hold, KeyBytes, Location, Restore, StoredBackup, Target,
+    VolumeBackupChange, local_lineage,
 };
 use repository::ErrorKind;
 use std::collections::BTreeMap;
@@ -89,6 +89,12 @@ pub(crate) fn shown(backup: repository::Backup) -> StoredBackup {
         hold: backup.hold.map(|hold| match hold {
             repository::Hold::Manual => Hold::Manual,
             repository::Hold::Shrunk => Hold::Shrunk,
+            repository::Hold::PassedOver => Hold::PassedOver,
+        }),
+        restore: backup.restore.map(|restore| Restore {
+            at: restore.at,
+            from: restore.from,
+            is_of_swarm: restore.is_of_swarm,
         }),
     }
 }
@@ -195,6 +201,26 @@ impl backend::VolumeBackups for Backups {
         repository::hold(access, ids, is_held)
             .await
             .map_err(refused)
+    }
+
+    async fn pass_over(&self, access: Access, ids: Vec<String>) -> Result<(), Error> {
+        repository::pass_over(access, ids).await.map_err(refused)
+    }
+
+    async fn record_restore(&self, access: Access, departure: Departure) -> Result<(), Error> {
+        let Restore {
+            at,
+            from,
+            is_of_swarm,
+        } = departure.restore;
+        let restore = repository::Restore {
+            at,
+            from,
+            is_of_swarm,
+        };
+        let recorded =
+            repository::record_restore(access, departure.newest, restore, departure.outdated);
+        recorded.await.map_err(refused)
     }
 
     async fn forget(

@@ -218,6 +218,36 @@ pub fn hold(access: Access, ids: Vec<String>, is_held: bool) -> BoxFuture<'stati
     })
 }
 
+/// Holds the backups that a restore passes over. Like the restore, this does without a lock if need be.
+///
+/// # Errors
+/// If the repository cannot be changed. The first ones may be held then.
+pub fn pass_over(access: Access, ids: Vec<String>) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        run(access, Work::PassOver(ids), None, Arc::new(drop))
+            .await
+            .map(drop)
+    })
+}
+
+/// Records a restore with the volume's `newest` backup, and deletes the records of the `outdated` ones.
+///
+/// # Errors
+/// If the repository cannot be changed.
+pub fn record_restore(
+    access: Access,
+    newest: String,
+    restore: crate::Restore,
+    outdated: Vec<String>,
+) -> BoxFuture<'static, Result<()>> {
+    let work = Work::RecordRestore {
+        newest,
+        restore,
+        outdated,
+    };
+    Box::pin(async move { run(access, work, None, Arc::new(drop)).await.map(drop) })
+}
+
 fn receive(access: Access, work: Work) -> BoxFuture<'static, Result<Reader>> {
     Box::pin(async move {
         let (mut process, input) = Process::start(access, work, Arc::new(drop)).await?;

@@ -14,6 +14,7 @@ mod maintain;
 mod open;
 mod packs;
 mod repair;
+mod restores;
 mod save;
 mod session;
 mod snapshots;
@@ -77,6 +78,12 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
             maintain::check(session, model::volume::backup::Share { first, percent })?
         }
         Work::Hold { ids, is_held } => holds::set(session, &ids, is_held)?,
+        Work::PassOver(ids) => holds::pass_over(session, &ids)?,
+        Work::RecordRestore {
+            newest,
+            restore,
+            outdated,
+        } => restores::record(session, &newest, restore, &outdated)?,
         Work::Files { id, path } => found.files = archive::list(session, &id, &path)?,
         Work::Repair { force } => found.damaged = repair::repair(session, force)?,
         Work::Read { id, path, as_tar } => archive::send(session, &id, &path, as_tar)?,

@@ -20,8 +20,8 @@ mod retention;
 mod tests;
 
 pub use call::{
-    back_up, check, check_share, examine, files, forget, hold, inventory, list, read, read_path,
-    repair,
+    back_up, check, check_share, examine, files, forget, hold, inventory, list, pass_over, read,
+    read_path, record_restore, repair,
 };
 pub use child::main;
 pub use retention::expired;
@@ -140,6 +140,8 @@ pub struct Backup {
     pub damage: Option<String>,
     /// Why it is held, if it is.
     pub hold: Option<Hold>,
+    /// What [`record_restore`] has recorded with it.
+    pub restore: Option<Restore>,
     /// Only in the result of [`back_up`]: the ID of the volume's oldest backup with [`Hold::Shrunk`].
     pub shrunk_from: Option<String>,
 }
@@ -151,6 +153,20 @@ pub enum Hold {
     Manual,
     /// By [`back_up`].
     Shrunk,
+    /// By [`pass_over`].
+    PassedOver,
+}
+
+/// See [`model::volume::backup::Restore`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    /// When the volume's files were replaced.
+    #[serde(with = "protocol::Nanoseconds")]
+    pub at: Timestamp,
+    /// The ID of the backup that the new ones are or continue.
+    pub from: Option<String>,
+    /// Whether `swarm restore` has chosen it.
+    pub is_of_swarm: bool,
 }
 
 /// An entry of a directory in a backup.

@@ -4,7 +4,7 @@
 //! sends a request, and for a stream its data and an empty frame. The child sends progress or data, and one outcome.
 //! The backup of a directory also needs an empty frame, which answers [`Message::HasRead`].
 
-use crate::{Description, Inventory, Result};
+use crate::{Description, Inventory, Restore, Result};
 use model::Timestamp;
 use model::backup::S3Access;
 use model::volume::backup::{Access, KeyBytes, Location, Progress};
@@ -51,6 +51,12 @@ pub(crate) enum Work {
     Hold {
         ids: Vec<String>,
         is_held: bool,
+    },
+    PassOver(Vec<String>),
+    RecordRestore {
+        newest: String,
+        restore: Restore,
+        outdated: Vec<String>,
     },
     Files {
         id: String,

@@ -1,6 +1,6 @@
 //! Which backups a policy no longer keeps.
 
-use crate::Backup;
+use crate::{Backup, Hold};
 use model::volume::backup::{Retention, whole_lineage};
 use std::collections::BTreeSet;
 
@@ -56,7 +56,9 @@ pub fn expired(
     if retention.keeps_all() {
         return Vec::new();
     }
-    let ours = own(backups, swarm, lineage);
+    let mut ours = own(backups, swarm, lineage);
+    // They are another history, which must not displace the backups of the present one.
+    ours.retain(|backup| backup.hold != Some(Hold::PassedOver));
     let Retention {
         last,
         hourly,
@@ -216,7 +218,7 @@ mod tests {
             let backups = Vec::from_iter(hours.iter().map(|hour| {
                 let mut backup = Backup {
                     id: hour.to_string(),
-                    hold: (*hour == 1).then_some(crate::Hold::Manual),
+                    hold: (*hour == 1).then_some(Hold::Manual),
                     ..Backup::default()
                 };
                 backup.description.at.0 = hour * HOUR * SECOND;

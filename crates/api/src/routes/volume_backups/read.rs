@@ -56,8 +56,16 @@ fn check_repository(name: &str) -> Result<(), ApiError> {
     }
 }
 
-/// The access that a manager has sent, and whose backups it wants.
-pub(super) async fn received(call: &mut Call) -> Result<(Access, Owner), ApiError> {
+/// What a manager tells the reader of a backup about its volume.
+pub(super) struct Wanted {
+    /// Whose backups are preferred.
+    pub(super) owner: Owner,
+    /// Whether the restore replaces that volume, and may write to its repository.
+    pub(super) keeps_history: bool,
+}
+
+/// The access that a manager has sent, and what it wants of a restore.
+pub(super) async fn received(call: &mut Call) -> Result<(Access, Wanted), ApiError> {
     let sent: types::Access = read_json(&call.headers, call.body.detach()).await?;
     check_repository(&sent.name)?;
     let decode = |key: &str| {
@@ -74,7 +82,14 @@ pub(super) async fn received(call: &mut Call) -> Result<(Access, Owner), ApiErro
         name: sent.name,
     };
     let (swarm, lineage) = (sent.swarm, sent.lineage);
-    Ok((access, Owner { swarm, lineage }))
+    let (owner, keeps_history) = (Owner { swarm, lineage }, sent.keeps_history);
+    Ok((
+        access,
+        Wanted {
+            owner,
+            keeps_history,
+        },
+    ))
 }
 
 /// What a node gets. Only a repair writes a key file.
@@ -170,6 +185,7 @@ pub(super) fn shown(backup: &StoredBackup) -> types::Backup {
         hold: match backup.hold {
             Some(Hold::Manual) => "manual",
             Some(Hold::Shrunk) => "shrunk",
+            Some(Hold::PassedOver) => "passed-over",
             None => "",
         }
         .into(),

@@ -1,7 +1,9 @@
 //! A restore is an import whose archive comes from a repository. The node that gets the volume chooses and reads the
 //! backup, so no data passes through a manager.
 
+use super::history::{Files, History, Replacement, has_backup};
 use super::progress::{self, Reporter};
+use super::read::Wanted;
 use super::{backend, has_no_swarm, owner, read};
 use crate::backend::StoredBackups;
 use crate::body::Body;
@@ -12,9 +14,10 @@ use crate::{Api, ApiError};
 use api_types::volume_backup::Progress;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Response, StatusCode};
-use model::Timestamp;
 use model::control::Query;
 use model::volume::backup::{Access, Owner, StoredBackup};
+use model::volume::copies::RETIRED_LABEL;
+use model::{Feature, Timestamp};
 use std::io;
 use tokio::sync::watch;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
@@ -95,7 +98,8 @@ impl Choice {
 }
 
 /// Route `volume.restore`: Fills a volume from a backup, as an import does from an archive. A new volume gets the labels
-/// in the backup. Without `id`, the volume's own backups come first, and a doubt about the choice is a 409.
+/// in the backup. Without `id`, the volume's own backups come first, and a doubt about the choice is a 409. The
+/// backups that a restore in place passes over are held.
 /// - Query `from` (`String`): The volume that was backed up, if its name differs.
 /// - Query `at` (`String`): Takes the newest backup at or before this time, instead of the newest of all.
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
@@ -103,25 +107,44 @@ impl Choice {
 /// - Query `force` (`bool`): Replaces the volume's files, and takes the claim from a node that is lost.
 /// - Query `noClaim` (`bool`): Ignores the volume's claim, and makes none.
 /// - Query `label` (`Vec<String>`): More labels for a new volume, each as `KEY=VALUE`.
+/// - Query `ofSwarm` (`bool`): It is part of a swarm's restore. If it passes over backups, the next restore needs `id`.
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     read::check_name(name)?;
     let choice = Choice::of(&call)?;
     let source = match call.query.get("from") {
-        "" => name,
-        source => source,
+        "" => name.to_owned(),
+        source => source.to_owned(),
     };
-    let access = read::access(&call.api, source).await?;
+    let source = source.as_str();
+    read::check_name(source)?;
+    let (access, target) = read::access_and_target(&call.api, source).await?;
     if call.query.get("node").is_empty() && !has_no_swarm(&call.api) {
         refuse_lost_node(&call.api, name).await?;
     }
     let owner = owner::of(&call.api, source).await?;
     let import = Import::prepare(&mut call, name).await?;
+    let (api, is_of_swarm) = (call.api.clone(), call.query.flag("ofSwarm"));
+    let is_the_volume = !call.query.flag("noClaim") || has_no_swarm(&api);
+    let is_in_place = source == name && is_the_volume;
+    // `volume use` restores a backup as a retired copy, which then becomes the volume.
+    let is_staged = import_options(&call)
+        .labels
+        .get(RETIRED_LABEL)
+        .is_some_and(|of| of == source);
+    let keeps_history = (is_in_place || is_staged) && !target.paused;
+    let is_left_to_manager = match is_in_place {
+        true => import
+            .remote_node()
+            .is_some_and(|node| !node.has(Feature::BackupHistories)),
+        false => is_the_volume && has_backup(&api, name).await,
+    };
     let (reporter, reported) = watch::channel(Progress::default());
     let mut remote = None;
     if let Some(node) = import.remote_node() {
         let mut sent = read::to_send(&access, false);
         (sent.swarm, sent.lineage) = (owner.swarm.clone(), owner.lineage.clone());
+        sent.keeps_history = keeps_history;
         let response = read::send(&call, node, name, "restore", &sent).await?;
         if !response.status().is_success() {
             return Ok(response);
@@ -135,9 +158,24 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
                 let effect = ", so the volume has either its old files or all restored ones";
                 progress::relay(lines, &host, effect, &reporter).await?;
             }
-            None => restore_here(call, &name, access, (choice, owner), reporter).await?,
+            None => {
+                let wanted = Wanted {
+                    owner,
+                    keeps_history,
+                };
+                restore_here(call, &name, access, (choice, wanted), reporter.clone()).await?;
+            }
         }
-        import.finish().await.map(Some)
+        let mut replacement = Replacement::default();
+        if is_left_to_manager {
+            let taken = reporter.borrow().backup.clone().filter(|_| is_in_place);
+            let files = taken.as_ref().map_or(Files::Other, |backup| Files::Backup {
+                id: &backup.id,
+                is_of_swarm,
+            });
+            replacement = Replacement::begin(&api, &name, files).await;
+        }
+        import.finish(replacement).await.map(Some)
     };
     progress::respond(Box::pin(work), reported).await
 }
@@ -160,14 +198,15 @@ async fn refuse_lost_node(api: &Api, name: &str) -> Result<(), ApiError> {
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
 /// - Query `force` (`bool`): Replaces the volume's files.
 /// - Query `label` (`Vec<String>`): More labels for a new volume, each as `KEY=VALUE`.
+/// - Query `ofSwarm` (`bool`): It is part of a swarm's restore. If it passes over backups, the next restore needs `id`.
 /// - Body (`volume_backup::Access`)
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn for_manager(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let (choice, name) = (Choice::of(&call)?, name.to_owned());
-    let (access, owner) = read::received(&mut call).await?;
+    let (access, wanted) = read::received(&mut call).await?;
     let (reporter, reported) = watch::channel(Progress::default());
     let work = async move {
-        restore_here(call, &name, access, (choice, owner), reporter).await?;
+        restore_here(call, &name, access, (choice, wanted), reporter).await?;
         Ok(None)
     };
     progress::respond(Box::pin(work), reported).await
@@ -177,11 +216,22 @@ async fn restore_here(
     call: Call,
     name: &str,
     access: Access,
-    (choice, owner): (Choice, Owner),
+    (choice, wanted): (Choice, Wanted),
     reporter: Reporter,
 ) -> Result<(), ApiError> {
     let backups = read::stored(&call.api, access.clone()).await?;
-    let (backup, warnings) = choice.among(&backups, &owner, &access.name)?;
+    let (backup, mut warnings) = choice.among(&backups, &wanted.owner, &access.name)?;
+    let files = Files::Backup {
+        id: &backup.id,
+        is_of_swarm: call.query.flag("ofSwarm"),
+    };
+    let history = History::plan(&call.api, &access, &wanted.owner, &backups.backups, files)
+        .filter(|_| wanted.keeps_history);
+    // A retired copy is not the volume yet.
+    let (to_record, recorder) = (
+        history.clone().filter(|_| name == access.name),
+        reporter.clone(),
+    );
     let parent = access.location.destination.trim_end_matches('/');
     let source = format!("{parent}/{}", access.name);
     let mut how = import_options(&call);
@@ -190,6 +240,9 @@ async fn restore_here(
     let (backend, shown, counter) = (backend(&call.api)?, read::shown(backup), reporter.clone());
     // This runs at the engine's first read, which follows its refusals.
     let open = async move {
+        if let Some(history) = history {
+            warnings.extend(history.hold().await);
+        }
         let id = shown.id.clone();
         reporter.send_modify(|it| {
             (it.source, it.warnings) = (source, warnings);
@@ -212,7 +265,13 @@ async fn restore_here(
         Ok(chunk)
     });
     let tar = SyncIoBridge::new(StreamReader::new(Box::pin(chunks)));
-    Ok(call.engine()?.import_volume(name, how, tar).await?)
+    call.engine()?.import_volume(name, how, tar).await?;
+    if let Some(history) = to_record
+        && let Some(warning) = history.record().await
+    {
+        recorder.send_modify(|it| it.warnings.push(warning));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

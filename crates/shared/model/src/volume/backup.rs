@@ -5,6 +5,7 @@
 
 mod checks;
 mod choice;
+mod history;
 mod lineage;
 mod outcome;
 mod policy;
@@ -12,6 +13,7 @@ mod state;
 
 pub use checks::{CheckPolicy, CheckedVolume, Checks, Share};
 pub use choice::{Chosen, Hold, Owner, StoredBackup, local_lineage};
+pub use history::{Departure, Restore};
 pub use lineage::whole_lineage;
 pub use outcome::{CheckOutcome, MAX_ERROR_CHARS, RunError};
 pub use policy::MAX_PAUSE;

@@ -1,6 +1,7 @@
 //! Backups that nothing may delete.
 //!
-//! The folder `held` has an empty file for each: its ID, with an ending if the volume has shrunk since. restic ignores it.
+//! The folder `held` has an empty file for each: its ID, with an ending if the volume has shrunk since or a restore
+//! has passed it over. restic ignores it.
 //! Holds are written under a shared lock and read under a prune's exclusive one, so none is overlooked.
 
 use super::lock::{self, Purpose};
@@ -8,20 +9,52 @@ use super::open::check_key;
 use super::session::{Session, base_name, is_id};
 use super::snapshots;
 use crate::{Backup, Description, Error, ErrorKind, Hold, Result, retention};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const FOLDER: &str = "held";
 const SHRUNK: &str = ".shrunk";
+const PASSED: &str = ".passed";
+/// 0.5.0 does not know [`PASSED`], so such a backup also has a file without an ending. This content tells it from a manual hold.
+const STAND_IN: &str = "passed over by a restore\n";
 
+/// Of several holds of one backup, this has the one that the next release ends.
 pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Hold>> {
-    let mut all = BTreeMap::new();
-    for (file, _) in session.list(FOLDER)? {
-        match base_name(&file).strip_suffix(SHRUNK) {
-            Some(id) => drop(all.insert(id.into(), Hold::Shrunk)),
-            None => drop(all.entry(base_name(&file).into()).or_insert(Hold::Manual)),
-        }
+    let (files, mut all) = (session.list(FOLDER)?, BTreeMap::new());
+    for (ending, hold) in [
+        ("", Hold::Manual),
+        (PASSED, Hold::PassedOver),
+        (SHRUNK, Hold::Shrunk),
+    ] {
+        let ids = files
+            .iter()
+            .filter_map(|(file, _)| base_name(file).strip_suffix(ending));
+        all.extend(ids.map(|id| (id.to_owned(), hold)));
     }
     Ok(all)
+}
+
+/// The names of the empty files, among which are the manual holds.
+fn manual(session: &Session) -> Result<BTreeSet<String>> {
+    let files = session.list(FOLDER)?.into_iter();
+    let empty = files.filter(|(_, bytes)| *bytes == 0);
+    Ok(empty.map(|(file, _)| base_name(&file).to_owned()).collect())
+}
+
+pub(super) fn pass_over(session: &'static Session, ids: &[String]) -> Result<()> {
+    if !ids.iter().all(|id| is_id(id)) {
+        return Err(Error::other("a hold must name the full ID of a backup"));
+    }
+    check_key(session)?;
+    lock::acquire(session, Purpose::Restore)?;
+    let manual = manual(session)?;
+    for id in ids {
+        let _changing = isolation::read_lock(&session.changing);
+        session.write(&format!("{FOLDER}/{id}{PASSED}"), Vec::new())?;
+        if !manual.contains(id) {
+            session.write(&format!("{FOLDER}/{id}"), STAND_IN.into())?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn refuse_held(session: &Session, ids: &[String]) -> Result<()> {
@@ -45,15 +78,22 @@ pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> R
     for id in ids.iter().filter(|id| is_held || !is_id(id)) {
         snapshots::get(session, id)?;
     }
-    let held = all(session)?;
+    let (held, manual) = (all(session)?, manual(session)?);
     for id in ids {
-        match is_held {
-            true => write(session, id, "")?,
-            // A manual hold from before the shrink stays.
-            false if held.get(id) == Some(&Hold::Shrunk) => {}
-            false => lock::remove(session, &format!("{FOLDER}/{id}"))?,
+        if is_held {
+            write(session, id, "")?;
         }
-        lock::remove(session, &format!("{FOLDER}/{id}{SHRUNK}"))?;
+        // A release ends one hold, so a manual one from before a shrink or a restore stays.
+        let ended: &[&str] = match held.get(id) {
+            _ if is_held => &[SHRUNK, PASSED],
+            Some(Hold::Shrunk) => &[SHRUNK],
+            Some(Hold::PassedOver) if manual.contains(id) => &[PASSED],
+            Some(Hold::PassedOver) => &["", PASSED],
+            Some(Hold::Manual) | None => &[""],
+        };
+        for ending in ended {
+            lock::remove(session, &format!("{FOLDER}/{id}{ending}"))?;
+        }
     }
     Ok(())
 }
@@ -69,10 +109,18 @@ pub(super) fn guard(
 ) -> Result<Option<String>> {
     let lineage = Vec::from_iter([&new.lineage].into_iter().chain(&new.follows).cloned());
     let own = retention::own(stored, &new.swarm, &lineage);
-    if let Some(last) = own
-        .first()
-        .filter(|last| retention::has_shrunk(last.bytes, bytes, max_shrink))
-    {
+    let last = own.first().map(|&newest| {
+        // After a restore, the volume has continued from the restored backup.
+        let from = newest
+            .restore
+            .as_ref()
+            .and_then(|restore| restore.from.as_ref());
+        stored
+            .iter()
+            .find(|backup| Some(&backup.id) == from)
+            .unwrap_or(newest)
+    });
+    if let Some(last) = last.filter(|last| retention::has_shrunk(last.bytes, bytes, max_shrink)) {
         write(session, &last.id, SHRUNK)?;
     }
     // Someone may have released one during the backup.

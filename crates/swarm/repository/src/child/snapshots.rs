@@ -141,10 +141,12 @@ pub(super) fn all(session: &Session) -> Result<(Inventory, Timestamp)> {
     damaged.sort();
     let last = Timestamp(read.last().map_or(i64::MIN, |it| it.0));
     let holds = super::holds::all(session)?;
+    let mut restores = super::restores::all(session)?;
     let backups = read
         .into_iter()
         .map(|(.., it)| Backup {
             hold: holds.get(&it.id).copied(),
+            restore: restores.remove(&it.id),
             ..it
         })
         .collect();

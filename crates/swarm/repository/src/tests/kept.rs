@@ -50,6 +50,90 @@ async fn the_last_backup_before_a_shrink_is_held_until_someone_releases_it() {
 }
 
 #[tokio::test]
+async fn what_a_restore_passes_over_stays_until_it_is_released_and_displaces_nothing() {
+    let it = Fixture::new();
+    let mut ids = Vec::new();
+    for content in ["", "b", "c"] {
+        it.write("rows", content);
+        ids.push(it.back_up().await.unwrap().id);
+    }
+    let set = async |ids: &[String], is_held| {
+        hold(it.access.clone(), ids.to_vec(), is_held)
+            .await
+            .unwrap()
+    };
+    set(&ids[1..2], true).await;
+    pass_over(it.access.clone(), ids[1..].to_vec())
+        .await
+        .unwrap();
+    // The second record replaces the first, although its host's clock is behind.
+    for (at, from) in [(9, None), (5, Some(ids[0].clone()))] {
+        let restore = Restore {
+            at: Timestamp(at),
+            from,
+            is_of_swarm: true,
+        };
+        record_restore(it.access.clone(), ids[2].clone(), restore, Vec::new())
+            .await
+            .unwrap();
+    }
+    let restore = it.list().await.unwrap()[2].restore.clone().unwrap();
+    assert_eq!(
+        (restore.from.as_ref(), restore.is_of_swarm),
+        (Some(&ids[0]), true)
+    );
+    assert_eq!(it.stored("restores").len(), 1);
+    let knows_0_5 = |id: &str| it.stored("held").iter().any(|file| file.ends_with(id));
+    assert!(knows_0_5(&ids[2]));
+
+    it.write("rows", "");
+    let new = it.back_up().await.unwrap();
+    assert_eq!(new.shrunk_from, None, "the restored backup was empty too");
+    let expired = async || {
+        let retention = model::volume::backup::Retention {
+            last: 2,
+            ..Default::default()
+        };
+        expired(
+            &it.list().await.unwrap(),
+            "swarm",
+            &["mark".into()],
+            retention,
+            &new.id,
+        )
+    };
+    assert_eq!(expired().await, [""; 0]);
+    let refused = forget(it.access.clone(), ids[2..].to_vec(), quiet()).await;
+    assert_eq!(kind(refused), Some(ErrorKind::Locked));
+    set(&ids[1..], false).await;
+    let holds = Vec::from_iter(it.list().await.unwrap().iter().map(|backup| backup.hold));
+    assert_eq!(holds, [None, Some(Hold::Manual), None, None]);
+    assert_eq!(expired().await, ids[..1]);
+
+    record_restore(
+        it.access.clone(),
+        new.id.clone(),
+        restore,
+        ids[2..].to_vec(),
+    )
+    .await
+    .unwrap();
+    let recorded = Vec::from_iter(
+        it.list()
+            .await
+            .unwrap()
+            .iter()
+            .map(|backup| backup.restore.is_some()),
+    );
+    assert_eq!(recorded, [false, false, false, true]);
+    assert!(
+        pass_over(it.access.clone(), vec!["../config".into()])
+            .await
+            .is_err()
+    );
+}
+
+#[tokio::test]
 async fn single_files_are_listed_and_read_without_following_symlinks() {
     let it = Fixture::new();
     fs::create_dir(it.volume.join("images")).unwrap();

@@ -135,7 +135,15 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
     holes.write_all_at(b"end", 33 << 20).unwrap();
     let old = it.back_up().await.unwrap();
     let held = it.back_up().await.unwrap().id;
-    hold(it.access.clone(), vec![held], true).await.unwrap();
+    hold(it.access.clone(), vec![held.clone()], true)
+        .await
+        .unwrap();
+    pass_over(it.access.clone(), vec![held.clone()])
+        .await
+        .unwrap();
+    record_restore(it.access.clone(), held, Restore::default(), Vec::new())
+        .await
+        .unwrap();
     it.forget(&[&old]).await.unwrap();
     repair(it.access.clone(), false, quiet()).await.unwrap();
     let restic = |passphrase: &str, arguments: &[&str]| {

@@ -99,6 +99,7 @@ pub(super) async fn restore(session: &mut Session, restored: &Restored) -> Resul
                 id: Some(saved.backup_id.clone()),
                 node: Some(restored.node_id.clone()),
                 force: true,
+                is_of_swarm: true,
                 ..RestoreArgs::default()
             };
             if let Err(error) = restore_volume(session, &args).await {

@@ -72,7 +72,7 @@ pub enum BackupCommand {
     Cat(files::CatArgs),
     /// Keep backups whatever the retention says, or release them
     #[command(
-        after_help = "Examples:\n  starling volume backup hold data 4f2a91c3\n  starling volume backup hold --release data 4f2a91c3"
+        after_help = "Examples:\n  starling volume backup hold data 4f2a91c3\n  starling volume backup hold --release data 4f2a91c3\n  starling volume backup hold --release --passed-over data"
     )]
     Hold(keep::HoldArgs),
     /// Delete backups

@@ -66,6 +66,9 @@ pub struct RestoreArgs {
     /// Replace all files of a volume that is not empty, or the volume of a lost host
     #[arg(short, long)]
     pub force: bool,
+    /// Whether `swarm restore` has chosen the backup.
+    #[arg(skip)]
+    pub is_of_swarm: bool,
 }
 
 pub(super) async fn check(session: &mut Session, args: &CheckArgs) -> Result<()> {
@@ -126,6 +129,7 @@ pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) ->
     let values = values.into_iter();
     let mut query = Vec::from_iter(values.filter_map(|(key, it)| Some((key, it.as_deref()?))));
     query.extend(args.force.then_some(("force", "1")));
+    query.extend(args.is_of_swarm.then_some(("ofSwarm", "1")));
     let end = follow(session, name, "restore", &query, "restoring").await?;
     report_import(session, name, &end.imported.unwrap_or_default())
 }
@@ -178,7 +182,7 @@ pub(super) async fn follow(
         } else {
             unless_older
         })?;
-        let mut is_named = false;
+        let (mut is_named, mut warned) = (false, 0);
         while let Some(bytes) = (response.next().await).map_err(|it| cut(it.to_string()))? {
             for line in lines.push(&bytes) {
                 let message = api_types::from_json::<Progress>(&line);
@@ -186,10 +190,11 @@ pub(super) async fn follow(
                 if let Some(backup) = message.backup.as_ref().filter(|_| !is_named) {
                     is_named = true;
                     aside.line(format!("{volume}: {}", describe(backup, &message.source)))?;
-                    for warning in &message.warnings {
-                        aside.line(format!("WARNING: {warning}"))?;
-                    }
                 }
+                for warning in message.warnings.iter().skip(warned) {
+                    aside.line(format!("WARNING: {warning}"))?;
+                }
+                warned = warned.max(message.warnings.len());
                 if !message.error.is_empty() {
                     let why = message.error;
                     return Err(Error::Failed(format!(

@@ -162,7 +162,7 @@ async fn place_copy(
     if !reference.is_empty() {
         place = place_of(node(session, entry, reference).await?);
     }
-    match reinstate(session, args, name, &place, true).await {
+    match reinstate(session, args, (name.as_str(), None), &place, true).await {
         // An older manager can claim, but not check that in advance.
         Err(error) if *operation == Operation::Claim && is_unknown_route(&error) => Ok(place),
         checked => checked
@@ -189,7 +189,7 @@ async fn place_backup(
     let (name, mut first) = (restored_name(inventory, entry), None);
     for place in nodes.into_iter().take(MAX_TRIED_NODES).map(place_of) {
         let is_own = inventory.claim().is_some_and(|it| it.node_id == place.node);
-        match reinstate(session, args, &name, &place, true).await {
+        match reinstate(session, args, (name.as_str(), None), &place, true).await {
             Ok(_) => return Ok(place),
             // A volume does not leave a working host unasked.
             Err(error @ Error::Api { status: 409, .. }) if !is_own => first = first.or(Some(error)),
@@ -242,12 +242,13 @@ fn restored_name(inventory: &Inventory, entry: &Entry) -> String {
 async fn reinstate(
     session: &Session,
     args: &UseArgs,
-    name: &str,
+    (name, backup): (&str, Option<&str>),
     place: &VolumeHost,
     is_dry_run: bool,
 ) -> Result<VolumeReinstated> {
     let path = object("/volumes", &args.volume, "/reinstate")?;
     let mut query = vec![("copy", name)];
+    query.extend(backup.map(|id| ("backup", id)));
     query.extend((!place.node.is_empty()).then_some(("node", place.node.as_str())));
     query.extend(args.force.then_some(("force", "1")));
     query.extend(is_dry_run.then_some(DRY_RUN));
@@ -305,8 +306,12 @@ async fn carry_out(
             Some(name)
         }
     };
+    let backup = match &plan.operation {
+        Operation::Restore { id } => Some(id.as_str()),
+        _ => None,
+    };
     let switch = async |session: &mut Session| match &retired {
-        Some(name) => reinstate(session, args, name, place, false).await,
+        Some(name) => reinstate(session, args, (name.as_str(), backup), place, false).await,
         None => {
             let claimed = claim::give(session, &volume, &place.node).await;
             claimed.map(|()| VolumeReinstated {

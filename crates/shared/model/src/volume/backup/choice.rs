@@ -4,13 +4,13 @@
 //! of other swarms and hosts. The volume's own come first. The others are mentioned, and the operator has to choose if
 //! one of them is likely to be the one that is wanted.
 
-use super::whole_lineage;
+use super::{Restore, whole_lineage};
 use crate::volume::copies::MAX_CHAIN;
 use crate::{Labels, Timestamp};
 use std::time::Duration;
 
-/// How long after the last backup of a replaced volume a smaller successor is taken for one that has lost its data.
-const RECENT: Duration = Duration::from_secs(7 * 24 * 3600);
+/// How long after a volume was replaced or restored that may have been a mistake.
+pub(super) const RECENT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The start of the lineage of a volume without a claim.
 const LOCAL: &str = "local-";
 
@@ -37,6 +37,8 @@ pub struct StoredBackup {
     pub swarm: String,
     /// Why nothing may delete it, if so.
     pub hold: Option<Hold>,
+    /// The last restore of the volume, if this was its newest backup then.
+    pub restore: Option<Restore>,
 }
 
 /// Why a backup is held.
@@ -46,6 +48,8 @@ pub enum Hold {
     Manual,
     /// The next backup was much smaller.
     Shrunk,
+    /// The volume was restored from older or other data.
+    PassedOver,
 }
 
 /// Whose backups are wanted.
@@ -73,6 +77,11 @@ pub fn local_lineage(created_at: u64) -> String {
     format!("{LOCAL}{created_at}")
 }
 
+/// In whole seconds.
+pub(super) fn show_time(at: Timestamp) -> String {
+    notation::time::format_nanos(at.0 - at.0.rem_euclid(1_000_000_000))
+}
+
 impl StoredBackup {
     /// The swarm that made it, or the host without one. Empty for a swarm of 0.4.0.
     fn maker(&self) -> &str {
@@ -87,7 +96,7 @@ impl StoredBackup {
     }
 
     /// Whether both are of the same data, before or after its moves.
-    fn is_related(&self, other: &StoredBackup) -> bool {
+    pub(super) fn is_related(&self, other: &StoredBackup) -> bool {
         let is_linked = self.lineage == other.lineage
             || self.follows.contains(&other.lineage)
             || other.follows.contains(&self.lineage);
@@ -101,9 +110,9 @@ impl StoredBackup {
             && other.follows.iter().any(|mark| self.follows.contains(mark))
     }
 
-    fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let id = self.id.get(..8).unwrap_or(&self.id);
-        let at = notation::time::format_nanos(self.at.0 - self.at.0.rem_euclid(1_000_000_000));
+        let at = show_time(self.at);
         let swarm = match self.swarm.as_str() {
             "" => String::new(),
             id => format!(" of swarm {id}"),
@@ -129,7 +138,7 @@ impl Owner {
     }
 
     /// The higher, the more a backup is preferred. From 2 on it is the owner's own.
-    fn rank(&self, backup: &StoredBackup) -> u8 {
+    pub(super) fn rank(&self, backup: &StoredBackup) -> u8 {
         match self.continues(backup) {
             true if !backup.is_by_other_swarm(&self.swarm) => 3,
             _ if !self.swarm.is_empty() && backup.swarm == self.swarm => 2,
@@ -139,7 +148,7 @@ impl Owner {
         }
     }
 
-    /// The newest backup, or the newest up to a time. `all` is in the order in which they were made.
+    /// The backup with the data that the volume last had, or had at a time. `all` is in the order in which they were made.
     pub fn choose<'a>(
         &self,
         all: &'a [StoredBackup],
@@ -201,11 +210,14 @@ impl Owner {
             let text = "another volume with this name has backups too, of which the newest is";
             warnings.push(format!("{text} {}", other.describe()));
         }
-        Some(Chosen {
+        let mut chosen = Chosen {
             backup,
             warnings,
             doubt,
-        })
+        };
+        let own = Vec::from_iter(all[..=position].iter().rev().filter(|it| is_same(it)));
+        chosen.follow_restores(&own, all, until);
+        Some(chosen)
     }
 }
 

@@ -1,0 +1,176 @@
+//! Keeps the backups that a volume leaves behind when its files are replaced. `model::volume::backup::history` has the rules.
+//!
+//! A target that cannot be written to must not prevent a recovery, so each failure here is a warning.
+
+use super::{backend, owner, settings, state_of};
+use crate::backend::VolumeBackups;
+use crate::{Api, ApiError};
+use http::StatusCode;
+use model::Timestamp;
+use model::volume::backup::{Access, Departure, Owner, Restore, StoredBackup};
+use model::volume::copies::VolumeCopy;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a manager waits for the target in each step, while the volume's tasks are stopped. It exceeds the wait for a lock.
+const STEP_LIMIT: Duration = Duration::from_secs(20);
+
+/// The files that a volume gets.
+#[derive(Clone, Copy)]
+pub(in crate::routes) enum Files<'a> {
+    /// Those of its backup with this ID.
+    Backup { id: &'a str, is_of_swarm: bool },
+    /// Those of an old copy.
+    Copy(&'a VolumeCopy),
+    /// Files that are not known to continue a backup.
+    Other,
+}
+
+impl Files<'_> {
+    fn restore(self, api: &Api, owner: &Owner, all: &[StoredBackup]) -> Restore {
+        let (from, is_of_swarm) = match self {
+            Files::Backup { id, is_of_swarm } => (all.iter().find(|it| it.id == id), is_of_swarm),
+            // A standby's copy may be older or newer than the backups of its source.
+            Files::Copy(copy) if copy.source().is_none() => {
+                let mut ours = all
+                    .iter()
+                    .filter(|it| it.swarm.is_empty() || it.swarm == owner.swarm);
+                (
+                    ours.rfind(|it| copy.marks().any(|mark| *mark == it.lineage)),
+                    false,
+                )
+            }
+            Files::Copy(_) | Files::Other => (None, false),
+        };
+        Restore {
+            at: Timestamp(api.host.now()),
+            from: from.map(|backup| backup.id.clone()),
+            is_of_swarm,
+        }
+    }
+}
+
+/// What is written to a volume's repository before and after its files are replaced.
+#[derive(Clone)]
+pub(super) struct History {
+    backend: Arc<dyn VolumeBackups>,
+    access: Access,
+    departure: Departure,
+}
+
+impl History {
+    /// `None` if there is nothing to write.
+    pub(super) fn plan(
+        api: &Api,
+        access: &Access,
+        owner: &Owner,
+        all: &[StoredBackup],
+        files: Files<'_>,
+    ) -> Option<History> {
+        Some(History {
+            departure: owner.depart(all, files.restore(api, owner, all))?,
+            backend: api.volume_backups.clone()?,
+            access: access.clone(),
+        })
+    }
+
+    /// Holds the backups that are passed over, and returns what to tell the operator.
+    pub(super) async fn hold(&self) -> Option<String> {
+        let volume = &self.access.name;
+        let notice = self.departure.notice(volume)?;
+        let held = self
+            .backend
+            .pass_over(self.access.clone(), self.departure.passed.clone());
+        Some(held.await.map_or_else(
+            |error| not_held(volume, &ApiError::from(error)),
+            |()| notice,
+        ))
+    }
+
+    /// Records that the files are replaced. Returns a warning if that fails.
+    pub(super) async fn record(self) -> Option<String> {
+        let volume = self.access.name.clone();
+        let recorded = self.backend.record_restore(self.access, self.departure);
+        let why = match tokio::time::timeout(STEP_LIMIT, recorded).await {
+            Ok(recorded) => ApiError::from(recorded.err()?),
+            Err(_) => no_answer(),
+        };
+        Some(format!(
+            "the backups of volume {volume} do not show that its files were replaced ({why}), so a restore takes the former ones: run 'starling volume backup create {volume}'"
+        ))
+    }
+}
+
+fn no_answer() -> ApiError {
+    ApiError::internal(format!(
+        "the target did not answer within {} s",
+        STEP_LIMIT.as_secs()
+    ))
+}
+
+fn not_held(volume: &str, why: &ApiError) -> String {
+    format!(
+        "the backups of the data that volume {volume} leaves behind are not held ({why}), and may expire: keep those that you need with 'starling volume backup hold {volume} ID'"
+    )
+}
+
+/// A replacement of a volume's files for which this host, rather than the reader of a backup, keeps the history.
+#[derive(Default)]
+pub(in crate::routes) struct Replacement {
+    history: Option<History>,
+    warnings: Vec<String>,
+}
+
+impl Replacement {
+    /// Holds the backups that `files` pass over. The volume must still have its former claim.
+    pub(in crate::routes) async fn begin(api: &Api, volume: &str, files: Files<'_>) -> Replacement {
+        if api.volume_backups.is_none() {
+            return Replacement::default();
+        }
+        let begun =
+            tokio::time::timeout(STEP_LIMIT, Box::pin(Replacement::hold(api, volume, files))).await;
+        begun
+            .unwrap_or_else(|_| Err(no_answer()))
+            .unwrap_or_else(|why| Replacement {
+                history: None,
+                warnings: vec![not_held(volume, &why)],
+            })
+    }
+
+    async fn hold(api: &Api, volume: &str, files: Files<'_>) -> Result<Replacement, ApiError> {
+        let (settings, backend) = (settings(api).await?, backend(api)?);
+        let Some(target) = settings.active_target() else {
+            return Ok(Replacement::default());
+        };
+        let access = backend.access(target, volume);
+        let all = match backend.list(access.clone()).await.map_err(ApiError::from) {
+            // Otherwise, the repository is in a directory that this host lacks.
+            Err(error)
+                if error.status == StatusCode::NOT_FOUND && !has_backup(api, volume).await =>
+            {
+                Vec::new()
+            }
+            listed => listed?.backups,
+        };
+        let owner = owner::of(api, volume).await?;
+        let history = History::plan(api, &access, &owner, &all, files);
+        let mut warnings = Vec::new();
+        if let Some(history) = &history {
+            warnings.extend(history.hold().await);
+        }
+        Ok(Replacement { history, warnings })
+    }
+
+    /// Records that the files are replaced, and returns all warnings.
+    pub(in crate::routes) async fn end(mut self) -> Vec<String> {
+        if let Some(history) = self.history {
+            self.warnings.extend(history.record().await);
+        }
+        self.warnings
+    }
+}
+
+/// Whether this host knows of a backup of the volume. A worker knows of none.
+pub(in crate::routes) async fn has_backup(api: &Api, volume: &str) -> bool {
+    matches!(state_of(api, volume).await, Ok(Some(state)) if state.last_good.is_some())
+}

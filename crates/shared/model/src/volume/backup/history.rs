@@ -1,0 +1,364 @@
+//! What a restore does to a volume's backups.
+//!
+//! A volume that goes back to older data has two histories: the one that it continues, and the backups that the restore has
+//! passed over. Those are held until someone decides. The repository records the restore too, because the swarm may be lost
+//! before the next backup. A later restore then takes the data that the volume last had, and names the other history.
+
+use super::choice::{Chosen, RECENT, show_time};
+use super::{Hold, Owner, StoredBackup};
+use crate::Timestamp;
+
+/// The record that a volume's files were replaced.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restore {
+    /// When.
+    pub at: Timestamp,
+    /// The ID of the backup that the new files are or continue, if that is known.
+    pub from: Option<String>,
+    /// Whether `swarm restore` has chosen that for all volumes by a time, which is often a guess.
+    pub is_of_swarm: bool,
+}
+
+/// What a restore has to write to the repository.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Departure {
+    /// The IDs of the backups to hold before the files are replaced, newest first.
+    pub passed: Vec<String>,
+    /// The ID of the volume's newest backup, which gets the record afterwards.
+    pub newest: String,
+    /// The IDs of the backups whose records that one replaces.
+    pub outdated: Vec<String>,
+    /// The record.
+    pub restore: Restore,
+}
+
+impl Departure {
+    /// What the operator is told once the backups are held.
+    pub fn notice(&self, volume: &str) -> Option<String> {
+        let newest = self.passed.first()?;
+        let newest = newest.get(..8).unwrap_or(newest);
+        let which = match self.passed.len() {
+            1 => format!("backup {newest}, which is"),
+            count => format!("{count} backups up to {newest}, which are"),
+        };
+        Some(format!(
+            "volume {volume} leaves behind {which} held until you run 'starling volume backup hold --release --passed-over {volume}'"
+        ))
+    }
+}
+
+impl Owner {
+    /// What to write if the volume gets the files that `restore` describes. Nothing, if it continues as before.
+    pub fn depart(&self, all: &[StoredBackup], restore: Restore) -> Option<Departure> {
+        let owner = self.completed(all);
+        let taken = (all.iter()).position(|backup| Some(&backup.id) == restore.from.as_ref());
+        // A swarm has no claim on a volume that was removed.
+        let is_own = |backup: &StoredBackup| match owner.rank(backup) {
+            2 => owner.lineage.is_empty() && taken.is_some_and(|at| all[at].is_related(backup)),
+            rank => rank == 3,
+        };
+        let own = Vec::from_iter(all.iter().enumerate().filter(|(_, backup)| is_own(backup)));
+        let (last, newest) = *own.last()?;
+        let recorded = own.iter().filter(|(_, backup)| backup.restore.is_some());
+        let outdated = Vec::from_iter(recorded.map(|(_, backup)| backup.id.clone()));
+        let continued = newest
+            .restore
+            .as_ref()
+            .map_or(Some(&newest.id), |it| it.from.as_ref());
+        let stays = taken.is_some() && continued == restore.from.as_ref();
+        // An operator who names the backup has decided between the histories.
+        if stays && (restore.is_of_swarm || outdated.is_empty()) {
+            return None;
+        }
+        let first = taken.map_or(last, |at| {
+            if is_own(&all[at]) {
+                at + 1
+            } else {
+                at.min(last)
+            }
+        });
+        let passed = own
+            .iter()
+            .rev()
+            .filter(|(at, backup)| !stays && *at >= first && backup.hold != Some(Hold::PassedOver));
+        Some(Departure {
+            passed: passed.map(|(_, backup)| backup.id.clone()).collect(),
+            newest: newest.id.clone(),
+            outdated,
+            restore,
+        })
+    }
+}
+
+impl<'a> Chosen<'a> {
+    /// Turns the choice of the newest backup into that of the data which the volume last had. `own` has the volume's backups up
+    /// to that one, newest first.
+    pub(super) fn follow_restores(
+        &mut self,
+        own: &[&'a StoredBackup],
+        all: &'a [StoredBackup],
+        until: Option<Timestamp>,
+    ) {
+        let newest = self.backup;
+        let is_in_time = |restore: &&Restore| until.is_none_or(|until| restore.at <= until);
+        let restore_of = |backup: &'a StoredBackup| backup.restore.as_ref().filter(is_in_time);
+        let from = restore_of(newest).and_then(|restore| restore.from.as_ref());
+        let restored = all.iter().find(|backup| Some(&backup.id) == from);
+        if let Some(restored) = restored {
+            self.backup = restored;
+            // A restore of another volume's backup has answered which one is meant, unless there are later ones.
+            let is_other = own.iter().all(|backup| backup.id != restored.id);
+            self.doubt
+                .take_if(|_| is_other && all.last() == Some(newest));
+        }
+        let taken = self.backup;
+        let held = |hold| {
+            let mut others = own.iter().copied();
+            others.find(|backup| backup.hold == Some(hold) && backup.id != taken.id)
+        };
+        let passed = held(Hold::PassedOver);
+        if restored.is_none() && taken.hold == Some(Hold::PassedOver) {
+            let text = "the volume did not continue from this backup, but from other data that was restored later";
+            self.warnings.push(text.into());
+        } else if let Some(other) = passed.or((newest.id != taken.id).then_some(newest)) {
+            let other = other.describe();
+            let last = own.iter().copied().find_map(restore_of);
+            let when = last.map(|restore| format!(" at {}", show_time(restore.at)));
+            self.warnings.push(format!(
+                "this backup has the data with which the volume continued after a restore{}; the newest one that was passed over is {other}",
+                when.unwrap_or_default()
+            ));
+            let is_guess =
+                |restore: &Restore| restore.is_of_swarm && newest.at.since(restore.at) < RECENT;
+            if passed.is_some() && last.is_some_and(is_guess) {
+                self.doubt = Some(format!(
+                    "its backups have two histories: an earlier 'swarm restore' went back to older data, whose newest backup is {}, and passed over {other}",
+                    taken.describe()
+                ));
+            }
+        }
+        if let Some(large) = held(Hold::Shrunk).filter(|large| large.bytes > taken.bytes) {
+            self.warnings.push(format!(
+                "the volume has suddenly shrunk, and this backup has {} bytes; the last large one is {}",
+                taken.bytes,
+                large.describe()
+            ));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000_000_000;
+
+    /// A repository, in which each step takes an hour.
+    struct Story {
+        all: Vec<StoredBackup>,
+        owner: Owner,
+        hour: i64,
+    }
+
+    impl Story {
+        /// Each character is the ID of a backup.
+        fn with(ids: &str) -> Story {
+            let (swarm, lineage) = ("s".into(), vec!["m".into()]);
+            let mut story = Story {
+                all: Vec::new(),
+                owner: Owner { swarm, lineage },
+                hour: 0,
+            };
+            story.back_up(ids);
+            story
+        }
+
+        fn back_up(&mut self, ids: &str) {
+            for id in ids.chars() {
+                self.hour += 1;
+                self.all.push(StoredBackup {
+                    id: id.into(),
+                    at: Timestamp(self.hour * HOUR),
+                    bytes: 5,
+                    swarm: self.owner.swarm.clone(),
+                    lineage: self.owner.lineage[0].clone(),
+                    follows: self.owner.lineage[1..].to_vec(),
+                    ..StoredBackup::default()
+                });
+            }
+        }
+
+        /// Returns the backups that it holds, or `-` if it writes nothing.
+        fn restore(&mut self, from: Option<&str>, is_of_swarm: bool) -> String {
+            self.hour += 1;
+            let (at, from) = (Timestamp(self.hour * HOUR), from.map(Into::into));
+            let Some(plan) = self.owner.depart(
+                &self.all,
+                Restore {
+                    at,
+                    from,
+                    is_of_swarm,
+                },
+            ) else {
+                return "-".into();
+            };
+            for backup in &mut self.all {
+                backup
+                    .restore
+                    .take_if(|_| plan.outdated.contains(&backup.id));
+                if backup.id == plan.newest {
+                    backup.restore = Some(plan.restore.clone());
+                }
+                if plan.passed.contains(&backup.id) {
+                    backup.hold = Some(Hold::PassedOver);
+                }
+            }
+            plan.passed.concat()
+        }
+
+        fn claim(&mut self, marks: &str) {
+            self.owner.lineage = marks.chars().map(Into::into).collect();
+        }
+
+        fn release(&mut self) {
+            self.all.iter_mut().for_each(|backup| backup.hold = None);
+        }
+
+        /// The ID that a restore takes. `?` follows for a doubt, or `!` for a warning, and then the other backup that it names.
+        fn chosen(&self, until: Option<i64>) -> String {
+            let until = until.map(|hour| Timestamp(hour * HOUR));
+            let chosen = self.owner.choose(&self.all, until).unwrap();
+            let (sign, text) = match (chosen.doubt, chosen.warnings.first()) {
+                (Some(doubt), _) => ("?", doubt),
+                (None, Some(warning)) => ("!", warning.clone()),
+                (None, None) => ("", String::new()),
+            };
+            let other = self
+                .all
+                .iter()
+                .find(|backup| text.ends_with(&backup.describe()));
+            format!(
+                "{}{sign}{}",
+                chosen.backup.id,
+                other.map_or("", |backup| backup.id.as_str())
+            )
+        }
+    }
+
+    #[test]
+    fn after_an_undo_a_restore_takes_what_the_volume_last_had_and_names_the_rest() {
+        let mut story = Story::with("abc");
+        assert_eq!(story.restore(Some("c"), false), "-");
+        assert_eq!(story.restore(Some("a"), false), "cb");
+        assert_eq!(story.chosen(None), "a!c");
+        for (hour, expected) in [(1, "a"), (2, "b!"), (4, "c!"), (5, "a!c")] {
+            assert_eq!(story.chosen(Some(hour)), expected, "at {hour}");
+        }
+        assert_eq!(story.restore(Some("a"), true), "-", "all hosts are lost");
+        story.back_up("d");
+        assert_eq!(story.chosen(None), "d!c");
+        story.release();
+        assert_eq!(story.chosen(None), "d");
+    }
+
+    #[test]
+    fn a_release_does_not_bring_the_abandoned_data_back() {
+        let mut story = Story::with("ab");
+        story.restore(Some("a"), false);
+        story.release();
+        assert_eq!(story.chosen(None), "a!b");
+        assert_eq!(story.restore(Some("a"), false), "");
+        assert_eq!(story.restore(Some("b"), false), "");
+        assert_eq!(story.chosen(None), "b");
+    }
+
+    #[test]
+    fn a_restore_after_a_swarms_return_to_an_earlier_time_asks_until_someone_decides() {
+        type Decision = fn(&mut Story);
+        let decisions: [(Decision, &str); 4] = [
+            (Story::release, "c"),
+            (
+                |story| assert_eq!(story.restore(Some("c"), false), ""),
+                "c!b",
+            ),
+            (
+                |story| assert_eq!(story.restore(Some("b"), false), "c"),
+                "b!c",
+            ),
+            (
+                |story| {
+                    story.hour += 7 * 24;
+                    story.back_up("d");
+                },
+                "d!b",
+            ),
+        ];
+        for (decide, expected) in decisions {
+            let mut story = Story::with("ab");
+            assert_eq!(story.restore(Some("a"), true), "b");
+            assert_eq!(story.chosen(None), "a?b");
+            story.claim("nm");
+            story.back_up("c");
+            assert_eq!(story.chosen(None), "c?b");
+            decide(&mut story);
+            assert_eq!(story.chosen(None), expected);
+        }
+    }
+
+    #[test]
+    fn a_second_attempt_from_the_same_state_keeps_the_first_ones_backups() {
+        let mut story = Story::with("ab");
+        story.restore(Some("a"), true);
+        story.claim("nm");
+        story.back_up("c");
+        story.claim("m");
+        assert_eq!([story.chosen(None), story.chosen(Some(2))], ["c?b", "b!"]);
+        assert_eq!(story.restore(Some("b"), true), "c");
+    }
+
+    #[test]
+    fn other_files_pass_over_the_newest_backup_and_end_an_earlier_restore() {
+        let mut story = Story::with("abc");
+        assert_eq!(story.restore(None, false), "c");
+        assert_eq!(story.restore(Some("a"), false), "b");
+        assert_eq!(story.restore(None, false), "");
+        assert_eq!(story.chosen(None), "c!");
+    }
+
+    #[test]
+    fn only_the_volumes_own_backups_are_held() {
+        let mut story = Story::with("ab");
+        story.owner.swarm = "clone".into();
+        assert_eq!(story.restore(Some("a"), false), "-");
+        story.claim("x");
+        story.back_up("x");
+        story.owner.swarm = "s".into();
+        story.owner.lineage.clear();
+        assert_eq!(story.restore(Some("a"), false), "b", "it was removed");
+        story.release();
+        story.claim("m");
+        assert_eq!(
+            story.restore(Some("x"), false),
+            "b",
+            "it gets another swarm's data"
+        );
+    }
+
+    #[test]
+    fn a_restore_of_a_released_volumes_backup_ends_the_doubt_between_the_two() {
+        let mut story = Story::with("a");
+        story.claim("e");
+        story.back_up("b");
+        story.all[1].bytes = 0;
+        assert_eq!(story.chosen(None), "b?a");
+        assert_eq!(story.restore(Some("a"), false), "b");
+        assert!(story.chosen(None).starts_with("a!"));
+    }
+
+    #[test]
+    fn a_restore_of_a_shrunk_volume_names_the_large_backup() {
+        let mut story = Story::with("abc");
+        (story.all[0].bytes, story.all[0].hold) = (9, Some(Hold::Shrunk));
+        assert_eq!([story.chosen(None), story.chosen(Some(1))], ["c!a", "a"]);
+    }
+}

@@ -1,0 +1,69 @@
+//! The records of restores.
+//!
+//! Each is an empty file in the folder `restores`, which restic ignores. Its name is `NEWEST.TIME.FROM.BY`: the ID of the
+//! volume's newest backup, nanoseconds, the ID of the restored backup or `none`, and `swarm` or `user`.
+
+use super::open::check_key;
+use super::session::{Session, base_name, is_id};
+use crate::{Error, Restore, Result};
+use model::Timestamp;
+use std::collections::BTreeMap;
+
+const FOLDER: &str = "restores";
+
+fn parse(file: &str) -> Option<(&str, Restore)> {
+    let [newest, at, from, by] = Vec::from_iter(base_name(file).split('.')).try_into().ok()?;
+    let restore = Restore {
+        at: Timestamp(at.parse().ok()?),
+        from: is_id(from).then(|| from.into()),
+        is_of_swarm: by == "swarm",
+    };
+    (is_id(newest) && matches!(by, "swarm" | "user")).then_some((newest, restore))
+}
+
+/// The last record of each backup that has one.
+pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Restore>> {
+    let mut all = BTreeMap::<String, Restore>::new();
+    for (file, _) in session.list(FOLDER)? {
+        if let Some((id, restore)) = parse(&file)
+            && all.get(id).is_none_or(|known| known.at < restore.at)
+        {
+            all.insert(id.into(), restore);
+        }
+    }
+    Ok(all)
+}
+
+/// Needs no lock, because nothing is deleted or kept for a record's sake.
+pub(super) fn record(
+    session: &Session,
+    newest: &str,
+    restore: Restore,
+    outdated: &[String],
+) -> Result<()> {
+    if !is_id(newest) || restore.from.iter().any(|id| !is_id(id)) {
+        return Err(Error::other("a restore must name the full IDs of backups"));
+    }
+    check_key(session)?;
+    let (files, existing) = (session.list(FOLDER)?, session.ids("snapshots")?);
+    let records = Vec::from_iter(
+        files
+            .iter()
+            .filter_map(|(file, _)| Some((file, parse(file)?))),
+    );
+    // It must be the last one whatever the clocks show, also while the others are not yet deleted.
+    let earlier = records.iter().filter(|(_, (id, _))| *id == newest);
+    let at = earlier.fold(restore.at.0, |at, (_, (_, old))| {
+        at.max(old.at.0.saturating_add(1))
+    });
+    let from = restore.from.as_deref().unwrap_or("none");
+    let by = if restore.is_of_swarm { "swarm" } else { "user" };
+    session.write(&format!("{FOLDER}/{newest}.{at}.{from}.{by}"), Vec::new())?;
+    for (file, (id, _)) in records {
+        let is_in = |ids: &[String]| ids.iter().any(|other| other == id);
+        if id == newest || is_in(outdated) || !is_in(&existing) {
+            session.remove(file)?;
+        }
+    }
+    Ok(())
+}
