@@ -1,6 +1,6 @@
 //! The files that the standbys may not have synced. They have synced all others at the end of catching up.
 
-use crate::wire::{Change, Id, Record};
+use crate::wire::{Id, Record};
 use std::collections::HashMap;
 
 /// The last sync of a file that has not changed since.
@@ -24,16 +24,7 @@ impl Unsynced {
                 }
             }
             Record::Change(id, change) => {
-                let others = match change {
-                    Change::Create(new) => [Some(new.at.0), None, None],
-                    Change::Link(at) | Change::Remove(at) => [Some(at.0), None, None],
-                    Change::Rename {
-                        from, to, other, ..
-                    } => [Some(from.0), Some(to.0), other],
-                    _ => [None; 3],
-                };
-                let changed = others.into_iter().flatten().chain([id]);
-                self.0.extend(changed.map(|it| (it, None)));
+                self.0.extend(change.touched(id).map(|it| (it, None)));
             }
             _ => {}
         }

@@ -79,6 +79,21 @@ pub(crate) enum Change<'a> {
     },
 }
 
+impl Change<'_> {
+    /// The files whose metadata it may alter, if it is a change of `id`.
+    pub(crate) fn touched(self, id: Id) -> impl Iterator<Item = Id> + Clone + use<> {
+        let others = match self {
+            Change::Create(new) => [Some(new.at.0), None, None],
+            Change::Link(at) | Change::Remove(at) => [Some(at.0), None, None],
+            Change::Rename {
+                from, to, other, ..
+            } => [Some(from.0), Some(to.0), other],
+            _ => [None; 3],
+        };
+        others.into_iter().flatten().chain([id])
+    }
+}
+
 /// A part of a file.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Range {

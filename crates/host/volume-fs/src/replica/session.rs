@@ -68,19 +68,6 @@ impl Unsynced {
     }
 }
 
-/// The files whose metadata a change may alter.
-fn touched(id: Id, change: Change<'_>) -> impl Iterator<Item = Id> + Clone + use<> {
-    let others = match change {
-        Change::Create(new) => [Some(new.at.0), None, None],
-        Change::Link(at) | Change::Remove(at) => [Some(at.0), None, None],
-        Change::Rename {
-            from, to, other, ..
-        } => [Some(from.0), Some(to.0), other],
-        _ => [None; 3],
-    };
-    others.into_iter().flatten().chain([id])
-}
-
 impl Session {
     fn new(id: u64, tree: Tree, reserve: Reserve) -> Session {
         Session {
@@ -111,7 +98,7 @@ impl Session {
     }
 
     pub(super) fn change(&mut self, id: Id, change: Change<'_>) -> io::Result<()> {
-        let (tree, mut touched) = (&mut self.tree, touched(id, change));
+        let (tree, mut touched) = (&mut self.tree, change.touched(id));
         // Afterwards, their new stamps would hide the damage.
         (touched.clone()).try_for_each(|it| self.stamps.check(tree, it))?;
         match self.room.apply(tree, id, change) {
