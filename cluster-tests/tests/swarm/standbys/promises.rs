@@ -140,9 +140,7 @@ impl Promise {
             Promise::DirectWrites => "A write in `_data` is copied like any other, or fails",
             Promise::Repair => "Damage to an idle copy is found and repaired",
             Promise::OldCopy => "No copy is deleted unless its successor was compared with it",
-            Promise::History => {
-                "The newest backup that a restore passes over stays until you decide"
-            }
+            Promise::History => "The backups that a restore passes over stay until you decide",
             Promise::Reserve => "No standby takes a disk's reserve",
             Promise::Backup => "A backup can be made whenever the primary has the data",
             Promise::StuckPrimary => "A primary that cannot commit is replaced, or is a problem",
