@@ -115,7 +115,7 @@ impl Coordinator {
     }
 
     /// The retired volumes that a member may compare with its copy, which then has what the primary has. That of the last
-    /// move to another node than a standby is the operator's way back.
+    /// move to another node than a standby stays, so that an operator can undo that move.
     pub(super) fn comparable(
         &self,
         view: &Store,
