@@ -73,11 +73,12 @@ os.setxattr("link", "security.capability", struct.pack("<5I", 0x2000001, 1024, 0
 os.chmod("link", 0o6777)
 as_user("write", lambda: os.write(opened("link"), b"x"))
 show("privileges are dropped", lambda: (mode("link"), os.listxattr("moved")))
-for name, call in [
+changes: list[tuple[str, Callable[[], object]]] = [
     ("write", lambda: os.write(opened("link"), b"x")),
     ("allocation", lambda: os.posix_fallocate(opened("link"), 0, 20000)),
     ("truncation", lambda: os.truncate("link", 19000)),
-]:
+]
+for name, call in changes:
     os.setxattr("link", "security.capability", struct.pack("<5I", 0x2000001, 1024, 0, 0, 0))
     os.chmod("link", 0o6777)
     call()
