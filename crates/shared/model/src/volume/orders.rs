@@ -84,6 +84,10 @@ pub struct Orders {
 
 /// What the leader says to one [`Part`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the most frequent answer is the large one"
+)]
 pub enum Answer {
     /// The part is committed, or needs no log entry. The phase of pruning always needs one.
     Recorded,
