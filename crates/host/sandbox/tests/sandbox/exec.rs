@@ -178,7 +178,8 @@ async fn an_exec_process_leaks_no_privileges() {
     for _ in 0..100 {
         assert_eq!(host.exec(&spec, "echo x").await, (0, "x\n".into()));
     }
-    assert_eq!(host.exec(&spec, "touch /tmp/end").await.0, 0);
+    // The container's exit may kill this process before it has exited itself.
+    host.exec(&spec, "touch /tmp/end").await;
     assert_eq!(host.exit(&spec.id).await.exit_code, 0);
     let expected = "/\nCapEff: 00000000a80c25fb\nCapPrm: 00000000a80c25fb\nSeccomp: 2\n";
     assert_eq!(output(&spec), expected);
