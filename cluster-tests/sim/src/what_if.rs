@@ -27,6 +27,17 @@ pub(super) struct Rehearsal {
     outages: BTreeMap<(EffectKind, String), Duration>,
 }
 
+/// A copy of the state in which each host has said that it can start each task, as simulated hosts can.
+pub(crate) fn answered(view: &store::Store) -> store::Store {
+    let mut copy = view.clone();
+    let yes = model::start::Answer {
+        has_image: true,
+        ..Default::default()
+    };
+    leader::starts::survey(&mut copy, &"".into(), &|_, _| Some(yes.clone()));
+    copy
+}
+
 impl World {
     fn containers_of_services(&self) -> BTreeMap<String, usize> {
         let (view, mut counts) = (&self.checker.reference, BTreeMap::new());
@@ -60,7 +71,7 @@ impl World {
             voters,
             standbys: Default::default(),
         };
-        let mut losses = answer(&self.checker.reference, &facts, None)
+        let mut losses = answer(&answered(&self.checker.reference), &facts, None)
             .unwrap_or_default()
             .hosts;
         if losses.len() != HOSTS {

@@ -405,9 +405,16 @@ fn refusals(shell: &Shell) -> Result<()> {
         String::from_utf8(tried.stderr)?,
         &["would fail to run: bad_web"],
     )?;
-    let plan = shell
-        .0
-        .cli_words(&shell.release(1, "one")?, &["--dry-run"])?;
+    let release = shell.release(1, "one")?;
+    ensure_contains(
+        shell.0.cli_refuses(&release, &["--dry-run"])?,
+        &[
+            "shop_migrate cannot start on",
+            "would fail to run: shop_migrate",
+        ],
+    )?;
+    shell.write("gate/1", "")?;
+    let plan = shell.0.cli_words(&release, &["--dry-run"])?;
     ensure_contains(
         plan,
         &[
@@ -423,7 +430,6 @@ fn refusals(shell: &Shell) -> Result<()> {
 fn migrations(shell: &Shell) -> Result<()> {
     let (host, api) = (shell.0, shell.0.api());
     let shown = || shell.in_web("echo $VERSION-$(cat /run/secrets/password /site)");
-    shell.write("gate/1", "")?;
     ensure_contains(
         host.cli_words(&shell.release(1, "one")?, &[])?,
         &["shop_once: completed"],

@@ -203,6 +203,7 @@ impl Swarm {
     pub(super) fn create(&self, name: &str, flags: &str, script: &str) -> Result<()> {
         let mut line = format!(
             "service create -d --no-resolve-image --name {name} --constraint node.role==worker --stop-grace-period 1s \
+             --label starling.mounts.shared=/shared \
              -e NAME={name} -e HOST={{{{.Node.Hostname}}}} --mount type=bind,src={},dst=/shared",
             self.shared("").display()
         );

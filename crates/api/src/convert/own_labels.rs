@@ -11,6 +11,7 @@ use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::labels::is_volume_label;
 use model::volume::standby::STANDBY_LABEL;
+use model::volume::storage::{DISPOSABLE_MOUNTS_LABEL, Declared, SHARED_MOUNTS_LABEL};
 use model::{Labels, ServiceSpec};
 
 /// What carries a label.
@@ -33,10 +34,12 @@ const ON_SERVICE: &str =
 
 /// Each label, where it has an effect, and that in words.
 #[rustfmt::skip]
-pub(super) const OWN: [(&str, &[Labelled], &str); 9] = [
+pub(super) const OWN: [(&str, &[Labelled], &str); 11] = [
     (STOP_DELAY_LABEL, &[Labelled::Service], ON_SERVICE),
     (SHARE_LABEL, &[Labelled::Service], ON_SERVICE),
     (STANDBY_LABEL, &[Labelled::Service], ON_SERVICE),
+    (SHARED_MOUNTS_LABEL, &[Labelled::Service], ON_SERVICE),
+    (DISPOSABLE_MOUNTS_LABEL, &[Labelled::Service], ON_SERVICE),
     (ROUTE_LABEL, &[Labelled::Service],
         "a label of the service: use --route of `service create`, or `deploy.labels` in a stack file"),
     (BACKUP_LABEL, &[Labelled::Service, Labelled::Container],
@@ -139,6 +142,10 @@ pub(crate) fn check_service(
             ));
         }
     }
+    let unmatched = Declared::of(&spec.labels).unmatched(&spec.task.container.mounts);
+    warnings.extend(unmatched.map(|path| {
+        format!("no mount has the target {path:?}: {SHARED_MOUNTS_LABEL} and {DISPOSABLE_MOUNTS_LABEL} list paths in the container")
+    }));
     Ok(warnings)
 }
 
@@ -170,7 +177,7 @@ mod tests {
 
     fn service(what: Labelled, key: &str) -> ServiceSpec {
         let on = |here| match here == what {
-            true => json!({key: "false"}),
+            true => json!({key: "/v"}),
             false => Value::Null,
         };
         let mount = json!({"Type": "volume", "Source": "v", "Target": "/v", "VolumeOptions": {"Labels": on(Labelled::Mount)}});

@@ -4,16 +4,18 @@ use super::nodes;
 use crate::ApiError;
 use crate::body::{self, Body};
 use crate::router::Call;
-use api_types::IdResponse;
-use api_types::starling::VolumeMove;
+use api_types::starling::{MoveBegun, VolumeMove};
 use http::{Response, StatusCode};
-use model::control::{Query, Write};
+use model::control::{ControlError, Query, Write};
 use model::volume::moves::Move;
+
+/// Older leaders refuse the dry run of a move.
+const NOT_ASKED: &str = "WARNING: it is unknown whether its services can start there: the leader runs an older version of starling";
 
 /// Route `volume.move`: Starts to move a claimed volume. Follow it in the claim's `Move` in `GET /volumes?claims=1`.
 /// - Query `node` (`String`): The target. Without it, the scheduler chooses one.
 /// - Query `avoid` (`Vec<String>`): Nodes that the scheduler must not choose.
-/// - Response 202 (`IdResponse`): The move's ID.
+/// - Response 202 (`starling::MoveBegun`)
 pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
     let target = match call.query.get("node") {
         "" => None,
@@ -28,6 +30,13 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
         target,
         avoid,
     };
+    let plan = Query::Plan(call.api.actor.clone(), Box::new(write.clone()));
+    let warnings = match call.api.swarm.query(plan).await {
+        Ok(found) => found.plan.unwrap_or_default().notes,
+        Err(ControlError::InvalidArgument(_)) => vec![NOT_ASKED.into()],
+        // The write gets the same refusal.
+        Err(_) => Vec::new(),
+    };
     call.api.write(write).await?;
     let claims = call.api.swarm.query(Query::Claims).await?.claims;
     let claim = claims.iter().find(|claim| claim.volume == volume);
@@ -37,7 +46,10 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
         )));
     };
     let id = it.id.to_string();
-    Ok(body::json_with(StatusCode::ACCEPTED, &IdResponse { id }))
+    Ok(body::json_with(
+        StatusCode::ACCEPTED,
+        &MoveBegun { id, warnings },
+    ))
 }
 
 /// Route `volume.cancel_move`: Cancels the move of a volume.
@@ -53,10 +65,21 @@ pub(super) fn shown(it: &Move) -> VolumeMove {
         id: it.id.to_string(),
         from: it.from.clone(),
         to: it.to.clone(),
-        avoid: match it.may_succeed_elsewhere() {
-            true => it.target.to_string(),
-            false => String::new(),
+        avoid: match &it.undoes {
+            Some(undone) => undone.node.to_string(),
+            None if it.may_succeed_elsewhere() => it.target.to_string(),
+            None => String::new(),
         },
+        undoes: it
+            .undoes
+            .as_ref()
+            .map(|it| it.id.to_string())
+            .unwrap_or_default(),
+        undone_because: it
+            .undoes
+            .as_ref()
+            .map(|it| it.error.clone())
+            .unwrap_or_default(),
         phase: it.phase.name().into(),
         bytes: it.progress.bytes,
         total: it.progress.total,

@@ -127,6 +127,23 @@ impl Engine {
         self.0.volumes.get(name)
     }
 
+    /// The options with which a container would get the volume of this mount: those of an existing one, or else its own.
+    ///
+    /// # Errors
+    /// When the volume could not be created.
+    pub fn volume_options(
+        &self,
+        mount: &VolumeMount,
+    ) -> Result<BTreeMap<String, String>, VolumeError> {
+        store::check_driver(&mount.driver)?;
+        match self.volume(&mount.name) {
+            Err(VolumeError::NotFound(_)) => {
+                device::check(&mount.options).map(|()| mount.options.clone())
+            }
+            found => found.map(|view| view.volume.options),
+        }
+    }
+
     /// Creates a volume. An existing one is returned unchanged, as in Docker.
     ///
     /// # Errors

@@ -105,6 +105,30 @@ impl Images {
         self.inner.puller.registries.set_insecure(registries)
     }
 
+    /// Checks that a pull would find the image. It fetches nothing, and gives up instead of waiting for a retry.
+    pub fn find_in_registry<'a>(
+        &'a self,
+        reference: &'a str,
+        auth: Option<Auth>,
+    ) -> BoxFuture<'a, Result<(), PullError>> {
+        Box::pin(async move {
+            let reference = &parse(reference)?;
+            let tag = reference.tag().unwrap_or(crate::reference::DEFAULT_TAG);
+            let name = &reference.digest().map_or(tag.into(), ToString::to_string);
+            let find = |registry: Repository| async move {
+                let found = registry.find_manifest(name, &MANIFEST_TYPES).await;
+                found.map_err(explain(reference, MANIFEST))
+            };
+            let (retries, mut retried) = tokio::sync::mpsc::channel(1);
+            let on_wait =
+                Arc::new(move |wait: &registry::Wait| drop(retries.try_send(wait.reason.clone())));
+            tokio::select! {
+                found = sources::first(self.registries(), reference, auth, on_wait, find) => found,
+                Some(error) = retried.recv() => Err(explain(reference, MANIFEST)(error)),
+            }
+        })
+    }
+
     /// Describes what the registry has under this name. Fetches no layers.
     pub fn distribution<'a>(
         &'a self,

@@ -1,7 +1,7 @@
 //! A repository of a registry: manifests, small blobs and tags.
 
 use reqwest::Response;
-use reqwest::header::{CONTENT_TYPE, LINK};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, LINK};
 use serde::Deserialize;
 
 use crate::digest::Digest;
@@ -77,6 +77,25 @@ impl Repository {
             self.document(&path, accept, Missing::Manifest).await?,
             digest,
         )
+    }
+
+    /// Checks that the repository has the manifest with this tag or digest. Registries do not count that as a pull.
+    ///
+    /// # Errors
+    /// Fails if the manifest does not exist or the registry rejects the request, which is not repeated.
+    pub async fn find_manifest(&self, name: &str, accept: &[&str]) -> Result<(), RegistryError> {
+        let connection = &self.connection;
+        let url = connection.url(&format!("/v2/{}/manifests/{name}", self.path))?;
+        let build = |url| {
+            Ok(connection
+                .client
+                .head(url)
+                .header(ACCEPT, accept.join(", ")))
+        };
+        connection
+            .send(&url, Missing::Manifest, build)
+            .await
+            .map(drop)
     }
 
     /// Fetches a small blob into memory.

@@ -311,7 +311,7 @@ go_json! {
         id: String = "ID",
         from: String = "From",
         to: String = "To",
-        /// The target's ID, if the move has failed in a way that another target may avoid.
+        /// The target's ID, if the move has failed in a way that another target may avoid. After an undone move, that one's.
         avoid: String = "Avoid" omitempty,
         /// `waiting`, `copying`, `stopping`, `finishing`, `starting`, `done` or `failed`. The last two are final.
         phase: String = "Phase",
@@ -322,6 +322,17 @@ go_json! {
         error: String = "Error" omitempty,
         /// The nanoseconds from the stop of the tasks until they ran on the target.
         pause: i64 = "Pause" omitempty,
+        /// The ID of the move that this one undoes, because tasks did not start after it.
+        undoes: String = "Undoes" omitempty,
+        /// Why they did not.
+        undone_because: String = "UndoneBecause" omitempty,
+    }
+
+    /// The response of `POST /swarm/claims/{name}/move`.
+    pub struct MoveBegun {
+        id: String = "ID",
+        /// The files that stay behind, and what the target could not be asked.
+        warnings: Vec<String> = "Warnings" omitempty,
     }
 
     /// The copy that a move or a failover has left on its source, as a volume with another name.

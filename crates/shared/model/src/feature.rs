@@ -159,6 +159,9 @@ features! {
     UnsyncedWrites:   "the record of writes that were not synced", V0_6, Managers;
     ConvertedCopies:  "standby copies that outlast a change of sync", V0_6, OwnNode;
     BackupHistories:  "the histories of backups",             V0_6, Managers | OwnNode;
+    StartChecks:      "the question whether a task can start", V0_6, OwnNode;
+    UndoneMoves:      "moves that are undone",                V0_6, Managers;
+    RebootQueues:     "the hosts that wait in a window",      V0_6, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -43,6 +43,7 @@ pub mod service;
 pub mod site_certificate;
 pub mod snapshot;
 pub mod stack;
+pub mod start;
 pub mod task;
 pub mod time;
 pub mod trust;

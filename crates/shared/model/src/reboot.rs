@@ -76,6 +76,15 @@ pub struct Run {
     pub services: Vec<ServiceId>,
     /// The boot that the host is to end.
     pub boot_id: String,
+    /// The other nodes that asked for a reboot when the window began this turn.
+    pub asking: Vec<NodeId>,
+}
+
+impl Run {
+    /// Whether the node's turn is still to come.
+    pub fn is_later(&self, node: &NodeId) -> bool {
+        self.queue.iter().skip(1).any(|host| host.node == *node) || self.asking.contains(node)
+    }
 }
 
 /// A host of a run.

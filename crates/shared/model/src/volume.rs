@@ -3,6 +3,7 @@
 //! A service's [`labels`] ask for protection. A [`claim`] says which node has the volume, and [`copies`] how the data on
 //! other nodes relates to it. One [`operation`] at a time changes or reads it: a move ([`moves`]), a failover to a
 //! [`standby`], or a [`backup`]. Each node learns its part from one list of [`orders`], and answers with one report.
+//! [`storage`] tells which other mounts have data.
 //!
 //! | Who | Where |
 //! |---|---|
@@ -24,3 +25,4 @@ pub mod operation;
 pub mod orders;
 pub mod restore;
 pub mod standby;
+pub mod storage;

@@ -1,4 +1,4 @@
-//! Probes the paths to other nodes at the leader's request, and reports the results and this host's own problems.
+//! Examines this host and its paths to other nodes at the leader's request, and reports its problems.
 
 use crate::executor::Executor;
 use crate::session::message;
@@ -23,6 +23,7 @@ pub(crate) struct Examining {
     executor: Arc<dyn Executor>,
     outbound: mpsc::Sender<pb::ToManager>,
     running: JoinSet<()>,
+    answering: JoinSet<()>,
     _reporting: JoinSet<()>,
 }
 
@@ -40,8 +41,30 @@ impl Examining {
             executor,
             outbound,
             running: JoinSet::new(),
+            answering: JoinSet::new(),
             _reporting: reporting,
         }
+    }
+
+    /// Tells the leader whether tasks could start here. It always replies, so that the leader need not wait.
+    pub(crate) fn answer(&mut self, pb::CanStart { number, questions }: pb::CanStart) {
+        while self.answering.try_join_next().is_some() {}
+        let (executor, outbound) = (Arc::clone(&self.executor), self.outbound.clone());
+        self.answering.spawn(isolation::plain::boxed(async move {
+            let questions = questions.into_iter().map(|it| it.try_into().ok());
+            let answers = match questions.collect() {
+                Some(questions) => executor.can_start(questions).await,
+                None => None,
+            };
+            let answers = answers.as_ref().map(Into::into);
+            // When the queue is closed the session ends anyway.
+            let _ = outbound
+                .send(message(ToManager::StartAnswered(pb::StartAnswered {
+                    number,
+                    answers,
+                })))
+                .await;
+        }));
     }
 
     /// Starts an examination. It replaces any running one, which the leader has abandoned.

@@ -10,6 +10,7 @@ use model::network::Facts;
 use model::reboot::{HostStatus, Order};
 use model::route::Route;
 use model::routing::{RouterStatus, RoutingUpdate};
+use model::start::{Answers, Question};
 use model::task::ContainerStatus;
 use model::{NodeDescription, ServiceId, TaskId, Timestamp};
 use std::time::Duration;
@@ -64,6 +65,11 @@ pub trait Executor: Send + Sync + 'static {
     }
     /// Probes the paths to other nodes without changing anything. Takes a few seconds. `None` if it cannot.
     async fn examine(&self, _examination: Examination) -> Option<Symptoms> {
+        None
+    }
+    /// Finds out within seconds whether tasks could start here, without changing anything. `None` if it cannot. May be
+    /// dropped at any time.
+    async fn can_start(&self, _questions: Vec<Question>) -> Option<Answers> {
         None
     }
     /// The known problems of this host. `None` if it never knows any. May be dropped at any time.

@@ -284,6 +284,10 @@ impl Link {
                 asked.examining.start(examine);
                 return None;
             }
+            ToAgent::CanStart(questions) => {
+                asked.examining.answer(questions);
+                return None;
+            }
             ToAgent::Reboot(pb::Reboot { order }) => {
                 let status = self
                     .executor

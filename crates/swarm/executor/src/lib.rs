@@ -4,6 +4,7 @@
 //! ([`Tasks`]), and the container's state into the status that the agent reports ([`outcome`]).
 #![forbid(unsafe_code)]
 
+mod can_start;
 mod claims;
 mod convert;
 mod devices;
@@ -17,6 +18,7 @@ mod tasks;
 mod template;
 
 pub use agent::worker::SecretsAndConfigs;
+pub use can_start::StartChecks;
 pub use claims::{check_claim, check_no_global_task};
 pub use convert::{NodeContext, container_config};
 pub use image::{NotSent, OtherNodes};

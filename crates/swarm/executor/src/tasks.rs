@@ -80,7 +80,7 @@ impl Locks {
 }
 
 /// Parses a service's registry credentials. The error never includes them.
-fn auth(auth: Option<&RegistryAuth>) -> Result<Option<images::Auth>, ExecError> {
+pub(crate) fn auth(auth: Option<&RegistryAuth>) -> Result<Option<images::Auth>, ExecError> {
     let Some(auth) = auth.filter(|auth| !auth.0.is_empty()) else {
         return Ok(None);
     };

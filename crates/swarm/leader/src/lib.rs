@@ -42,6 +42,7 @@ mod requests;
 mod rotation;
 pub mod routing;
 mod stacks;
+pub mod starts;
 #[cfg(test)]
 mod tests;
 mod times;

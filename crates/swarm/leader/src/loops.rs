@@ -224,7 +224,7 @@ impl Leader {
         for changes in decided.proposals {
             self.propose_decision(step, changes);
         }
-        let moves = crate::volumes::moves::decide(step.view, step.now);
+        let moves = crate::volumes::moves::decide(step.view, step.now, step.ids);
         self.loop_state.moves_due = moves.wake;
         for change in moves.changes {
             self.propose_decision(step, vec![change]);

@@ -45,6 +45,7 @@ mod roles;
 mod router_check;
 mod server;
 mod standalone_containers;
+mod starts;
 pub mod tunnel;
 mod volume_orders;
 

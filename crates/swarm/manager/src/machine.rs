@@ -96,6 +96,11 @@ impl Machine {
         self.store.read().expect("no entry was partly applied")
     }
 
+    /// Changes the part of the store that is not replicated. The caller must not hold a view.
+    pub(crate) fn note_answers(&self, note: impl FnOnce(&mut Store)) {
+        note(&mut self.store.write().expect("no entry was partly applied"));
+    }
+
     pub(crate) fn events(&self) -> broadcast::Receiver<Arc<EventBatch>> {
         self.events.subscribe()
     }

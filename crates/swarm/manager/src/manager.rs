@@ -76,6 +76,7 @@ struct Running {
     volumes: JoinHandle<()>,
     certificates: JoinHandle<()>,
     reboots: JoinHandle<()>,
+    starts: JoinHandle<()>,
     providers: JoinHandle<()>,
 }
 
@@ -189,6 +190,7 @@ impl Manager {
             let volumes = isolation::plain::spawn(volume_orders::run(here.clone(), node.clone()));
             let certificates = isolation::plain::spawn(certificates::maintain(here.clone()));
             let reboots = isolation::plain::spawn(crate::reboots::run(here.clone()));
+            let starts = isolation::plain::spawn(crate::starts::run(here.clone()));
             let providers = isolation::plain::spawn(crate::providers::run(here.clone()));
             let roles = isolation::plain::spawn(roles::reconcile(here, node));
             *manager.inner.running.lock().await = Some(Running {
@@ -200,6 +202,7 @@ impl Manager {
                 volumes,
                 certificates,
                 reboots,
+                starts,
                 providers,
             });
             Ok(manager)
@@ -503,6 +506,7 @@ impl Manager {
             images,
             certificates,
             reboots,
+            starts,
             providers,
         }) = running
         else {
@@ -514,6 +518,7 @@ impl Manager {
         volumes.abort();
         certificates.abort();
         reboots.abort();
+        starts.abort();
         providers.abort();
         self.inner.here.raft.shutdown().await;
         self.inner.sessions.close_all();

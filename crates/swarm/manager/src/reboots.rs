@@ -6,6 +6,7 @@ use crate::mailboxes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use leader::reboots::{self, Action, Facts};
+use leader::starts::Scope;
 use model::control::{ControlError, Found};
 use model::feature::Outdated;
 use model::reboot::{HostStatus, Order, Selection, Step};
@@ -34,18 +35,22 @@ pub(crate) async fn run(here: LocalControl) {
 async fn lead(here: &LocalControl) {
     let took_office = Instant::now();
     loop {
-        let (revision, asked, is_checking) = {
+        let (revision, asked, checked) = {
             let view = here.machine.view();
-            let is_checking = view
+            let checked = view
                 .reboots()
                 .current()
-                .is_some_and(|(run, _)| run.step == Step::Checking);
+                .filter(|(run, _)| run.step == Step::Checking);
             (
                 view.reboots().revision,
                 reboots::hosts_to_ask(&view, wall()),
-                is_checking,
+                checked.map(|(_, host)| host.node.clone()),
             )
         };
+        let is_checking = checked.is_some();
+        if let Some(node) = checked {
+            here.ask_hosts(Scope::Host(node)).await;
+        }
         let facts = gather(here, asked, took_office.elapsed()).await;
         // The answers are those that this revision needs.
         let decide = move |view: &Store| match view.reboots().revision == revision {
@@ -133,7 +138,11 @@ pub(crate) async fn forecast(
         }
         Vec::from_iter(view.nodes().map(|node| node.id.clone()))
     };
-    let facts = gather(here, all, Duration::ZERO).await;
+    let scope = match &selection.nodes[..] {
+        [node] => Scope::Host(node.clone()),
+        _ => Scope::All,
+    };
+    let (facts, ()) = tokio::join!(gather(here, all, Duration::ZERO), here.ask_hosts(scope));
     let reboots = on_copy(here, &TURN, move |view| {
         reboots::forecasts(view, &facts, &selection, &mut OsIds)
     })

@@ -11,7 +11,7 @@ use agent::{ExecError, Executor, Journal, LogFrame, ProgressFn, Started};
 use async_impl::async_impl;
 use engine::host;
 use executor::outcome::existing;
-use executor::{NodeContext, Tasks};
+use executor::{NodeContext, StartChecks, Tasks};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::assignment::AssignedTask;
@@ -20,6 +20,7 @@ use model::logs::{KeptLog, LogOptions};
 use model::network::Facts;
 use model::reboot::{HostStatus, Order};
 use model::routing::{RouterStatus, RoutingUpdate};
+use model::start::{Answers, Question};
 use model::{NodeDescription, NodeId, ServiceId, TaskId};
 use std::io;
 use std::sync::Arc;
@@ -36,6 +37,7 @@ pub(crate) struct EngineExecutor {
     copies: Copies,
     presence_port: Option<u16>,
     rebooter: crate::reboot::Rebooter,
+    start_checks: StartChecks,
 }
 
 impl EngineExecutor {
@@ -57,6 +59,22 @@ impl EngineExecutor {
             copies,
             presence_port,
             rebooter: Default::default(),
+            start_checks: Default::default(),
+        }
+    }
+
+    /// For a task without networks.
+    fn context(&self) -> NodeContext {
+        let config = self.host.settings();
+        NodeContext {
+            id: self.node.clone(),
+            hostname: host::hostname(),
+            platform: host::platform(),
+            allows_privileged: config.allow_privileged_services,
+            monitor_socket: crate::monitor::socket_path(&config.exec_root),
+            namespaces: self.networks.dir().to_owned(),
+            networks: Default::default(),
+            ingress: None,
         }
     }
 }
@@ -123,6 +141,18 @@ impl Executor for EngineExecutor {
         })
     }
 
+    async fn can_start(&self, questions: Vec<Question>) -> Option<Answers> {
+        let (all, own_disk) = tokio::join!(
+            self.start_checks
+                .answer(self.tasks.engine(), self.context(), questions),
+            crate::backups::own_disk::problem(&self.swarm, Some(&self.node))
+        );
+        Some(Answers {
+            all,
+            keeps_own_backups: own_disk.is_some(),
+        })
+    }
+
     async fn problems(&self) -> Option<Vec<Problem>> {
         Some(problems::of_host(&*self.host, self.tasks.engine(), &self.swarm).await)
     }
@@ -135,14 +165,9 @@ impl Executor for EngineExecutor {
     ) -> Result<(), ExecError> {
         let config = self.host.settings();
         let context = NodeContext {
-            id: self.node.clone(),
-            hostname: host::hostname(),
-            platform: host::platform(),
-            allows_privileged: config.allow_privileged_services,
-            monitor_socket: crate::monitor::socket_path(&config.exec_root),
-            namespaces: self.networks.dir().to_owned(),
             networks: self.networks.names(&task.attachments),
             ingress: self.networks.facts_view().ingress_among(&task.attachments),
+            ..self.context()
         };
         self.networks.note(task, &config.nameservers);
         self.tasks

@@ -48,9 +48,16 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
             continue;
         };
         let order = order_on(plan, node, drain);
+        // Nobody watches a reboot, so a task stops only once its successor has its image and its mounts.
+        let prepares = order == UpdateOrder::StopFirst && plan.view.is_being_rebooted(&node.id);
+        let kept = members
+            .iter()
+            .position(|m| prepares && m.is_wanted() && m.is_running());
         if let Some(new) = members.iter().position(|m| m.is_wanted() && !m.is_stale()) {
             // The move has started. The order may have been changed since.
-            if order == UpdateOrder::StopFirst {
+            if order == UpdateOrder::StopFirst
+                && (!prepares || updater::may_take_over(plan, members, &members[new]))
+            {
                 plan.dismiss(&slot, DesiredState::Shutdown, Some(new));
             }
             continue;
@@ -61,7 +68,10 @@ pub(crate) fn advance(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
         let under_way = plan.moves.under_way(plan.view, &node.id);
         if has_turn || drain.parallelism == 0 || *under_way < drain.parallelism {
             *under_way += u64::from(!has_turn);
-            updater::replace_slot(ctx, plan, order, &slot);
+            match kept {
+                Some(old) => updater::prepare_successor(ctx, plan, &slot, old),
+                None => updater::replace_slot(ctx, plan, order, &slot),
+            }
         }
     }
 }

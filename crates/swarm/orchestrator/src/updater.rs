@@ -10,7 +10,7 @@ mod slots;
 mod watch;
 
 pub(crate) use canary::choose as choose_canaries;
-pub(crate) use slots::{replace_slot, settle};
+pub(crate) use slots::{may_take_over, prepare_successor, replace_slot, settle};
 pub(crate) use watch::{MonitorOutcome, watch};
 
 use crate::Context;

@@ -170,6 +170,10 @@ kinds! {
         "the label takes effect";
     FailoverAtRisk "failover-at-risk" "volumes" "The swarm has fewer than three managers, and losing one would rule out a failover or freeze the writers"
         "there are three managers, or workers have the volume and its standbys";
+    CannotStart "cannot-start" "failover" "A service's standby, or each other host, lacks its image, a path, a device or a port"
+        "that host has it";
+    HostFiles "host-files" "volumes" "A service writes to a bind mount or a device, whose files do not follow it to another host"
+        "the mount is a named volume, read-only, shared or disposable";
     ReaderLeftBehind "reader-left-behind" "volumes" "A service mounts a volume with standbys, but another volume or a constraint keeps it from following a failover"
         "the service can follow a failover";
     StandbyFailing "standby-failing" "volumes" "A standby's copy is too old, or cannot be made"

@@ -19,6 +19,7 @@ mod services;
 mod slots;
 mod stacks;
 mod standbys;
+mod starts;
 #[cfg(test)]
 mod tests;
 mod tunnels;

@@ -3,6 +3,7 @@
 //! Tasks are scheduled in groups of one service and spec version. Nodes are ranked as in Docker: first the branch of
 //! the spread preferences with the fewest tasks of the service, then nodes without repeated recent failures of this
 //! version, then nodes with fewer tasks of the service, then nodes with fewer tasks in total, then by ID.
+//! A node that has said that the task cannot start there ranks like one with such failures.
 //! Unlike in Docker, a task that is being replaced does not count, or an update could end with all tasks on one node.
 //! Running tasks are never moved; [`rebalance`] only reports which ones should be.
 //! A task with a claimed volume runs on that volume's node or waits. Its first placement creates the claim.
@@ -121,6 +122,17 @@ struct RulesCache {
 
 /// The number of cached sets of constraints and preferences: enough for those in use, and some older ones.
 const MAX_CACHED_RULES: usize = 4_096;
+
+/// The nodes whose labels, platform, version and policy suit the tasks of `spec`, whatever their state and load.
+pub fn suitable_nodes<'a, 's>(
+    view: &'a Store,
+    spec: &'s model::ServiceSpec,
+) -> impl Iterator<Item = &'a model::Node> + use<'a, 's> {
+    let demand = filter::Demand::of(spec);
+    view.nodes()
+        .map(AsRef::as_ref)
+        .filter(move |node| demand.suits(node))
+}
 
 /// Assigns pending tasks to nodes where possible, and sets an explanation on the others.
 ///

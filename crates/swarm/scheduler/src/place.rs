@@ -192,6 +192,7 @@ impl<'a> Placer<'a> {
         let failing = failing_nodes(self.view, group.service, group.spec_version, self.now);
         let mut hosts: Vec<HostNo> = failing.filter_map(|id| self.index.find(id)).collect();
         hosts.sort_unstable();
+        hosts.dedup();
         hosts
     }
 
@@ -278,7 +279,8 @@ fn assign(task: &Task, node: &Node, generic: Vec<GenericResource>, now: Timestam
     }
 }
 
-/// The nodes to avoid because this version of the service recently failed there too often.
+/// The nodes to avoid because this version of the service recently failed there too often, or because they have said that it
+/// cannot start. A node may appear twice.
 pub(crate) fn failing_nodes<'a>(
     view: &'a Store,
     service: &ServiceId,
@@ -287,7 +289,9 @@ pub(crate) fn failing_nodes<'a>(
 ) -> impl Iterator<Item = &'a NodeId> {
     let failures = view.failures_of(service, spec_version);
     let failing = failures.filter(move |(_, times)| failing_until(times) > Some(now));
-    failing.map(|(id, _)| id)
+    failing
+        .map(|(id, _)| id)
+        .chain(view.unfit_nodes(service, spec_version))
 }
 
 /// The time until which a node is avoided, given one service version's failures on it, oldest first.

@@ -1,6 +1,6 @@
 //! Replicated tables with indexes: applies changes at a log index, emits events, gives read views. Pure.
 //!
-//! Each manager has one [`Store`]. [`Store::apply`] is its only writer: it applies each proposal of a log entry
+//! Each manager has one [`Store`]. [`Store::apply`] is the only writer of its replicated state: it applies each proposal of a log entry
 //! atomically or refuses it. The result is the same on every manager, because it reads no clock, generates no IDs and
 //! uses only ordered maps. Objects are shared ([`std::sync::Arc`]) and never changed in place.
 //!
@@ -28,6 +28,7 @@ mod routes;
 mod size;
 mod snapshot;
 mod stacks;
+mod starts;
 mod tables;
 mod touched;
 mod usage;
@@ -44,7 +45,8 @@ pub use model::snapshot::{AppliedRequest, NodeFailures, RemovedNode, Snapshot};
 pub use object::{Changed, Kind, Object};
 pub use removed::REMEMBERED_BEYOND;
 pub use requests::MAX_REQUESTS;
-pub use size::{MAX_STATE_BYTES, spec as spec_size};
+pub use size::{MAX_STATE_BYTES, hashed as hashed_size, spec as spec_size};
+pub use starts::Survey;
 pub use touched::MAX_TOUCHED;
 pub use usage::{GenericUse, Usage, fits, leaves_room};
 
@@ -70,6 +72,7 @@ pub struct Store {
     time: Timestamp,
     format: u32,
     size: u64,
+    starts: Arc<starts::Starts>,
 }
 
 impl Store {

@@ -53,8 +53,13 @@ fn length(value: &impl fmt::Debug) -> u64 {
 /// An upper estimate of the bytes of an encoded spec.
 pub fn spec(spec: &ServiceSpec) -> u64 {
     // Every manager does this for every write, and `Debug` takes ten times as long.
+    hashed(spec)
+}
+
+/// The same for any part of a spec.
+pub fn hashed(value: &impl Hash) -> u64 {
     let mut length = Length(0);
-    spec.hash(&mut length);
+    value.hash(&mut length);
     length.finish()
 }
 

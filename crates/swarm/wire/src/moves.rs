@@ -8,12 +8,13 @@ use crate::pb::objects::{self, move_change};
 use crate::pb::volume_moves::{self as pb, order, report};
 use model::MoveId;
 use model::volume::moves::{
-    Image, Leftover, Move, MoveChange, News, Order, Pass, Progress, Report, Source,
+    Image, Leftover, Move, MoveChange, News, Order, Pass, Progress, Report, Source, Undone,
 };
 use std::sync::Arc;
 
 messages! {
-    Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault }
+    Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault, undoes }
+    Undone = objects::UndoneMove { id, node, error }
     Progress = objects::MoveProgress { bytes = received, total, checked }
     Leftover = objects::MoveLeftover { id, node, host, mark, is_handed_over }
     Image = pb::Image { reference, id, registry_auth }
@@ -58,6 +59,23 @@ impl Wire<objects::MoveChange> for MoveChange {
                 let (fault, error) = (fault.to_wire(), error.clone());
                 (id, Kind::Fail(objects::FailMove { fault, error }))
             }
+            MoveChange::Undo {
+                id,
+                volumes,
+                target,
+                undone,
+            } => {
+                let (volumes, target, undone) =
+                    (volumes.clone(), target.to_string(), Some(undone.to_wire()));
+                (
+                    id,
+                    Kind::Undo(objects::UndoMove {
+                        volumes,
+                        target,
+                        undone,
+                    }),
+                )
+            }
             MoveChange::Forget { id, volume } => (id, Kind::Forget(volume.clone())),
         };
         objects::MoveChange {
@@ -90,6 +108,12 @@ impl Wire<objects::MoveChange> for MoveChange {
                 id,
                 fault: Wire::from_wire(it.fault)?,
                 error: it.error,
+            },
+            Kind::Undo(it) => MoveChange::Undo {
+                id,
+                volumes: it.volumes,
+                target: it.target.into(),
+                undone: Wire::from_wire(need("the move that is undone", it.undone)?)?,
             },
             Kind::Forget(volume) => MoveChange::Forget { id, volume },
         })

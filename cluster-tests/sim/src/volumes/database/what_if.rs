@@ -61,7 +61,7 @@ impl World {
             standbys,
         };
         Some(
-            answer(&self.store, &facts, Some(&id))
+            answer(&crate::what_if::answered(&self.store), &facts, Some(&id))
                 .ok()?
                 .hosts
                 .remove(0)

@@ -4,7 +4,7 @@ use super::{DrainArgs, post, read, set_drain, write};
 use crate::resolver::Resolver;
 use crate::tasks::{slot, slot_name};
 use api_types::Filters;
-use api_types::starling::Drain;
+use api_types::starling::{Drain, DryRunPlan};
 use api_types::swarm::Node;
 use api_types::task::Task;
 use api_types::task::ended;
@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 const MAX_LINES: usize = 20;
 /// Longer reasons are truncated to fit on one line.
 const REASON_WIDTH: usize = 60;
+/// How long a drain waits for its dry run, in which hosts have 3 s to answer.
+const DRY_RUN_LIMIT: Duration = Duration::from_secs(5);
 /// The desired states of a successor. With start-first it is first made ready, and a job's task has the desired state
 /// complete.
 const WANTED: &[&str] = &["accepted", "ready", "running", "complete"];
@@ -68,6 +70,7 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()>
                     .await?;
                 return Ok(String::new());
             }
+            warn(session, &node).await;
             write(session, &node).await?;
             crate::volume::claims::warn_of_drain(session, &node.id).await;
             drained.push((name.to_owned(), node));
@@ -79,6 +82,17 @@ pub(super) async fn drain(session: &mut Session, args: &DrainArgs) -> Result<()>
         wait(session, &drained, timeout.map(Duration::from_nanos)).await?;
     }
     result
+}
+
+/// Prints what a dry run has to say. Nothing that goes wrong here keeps a node from being drained.
+async fn warn(session: &mut Session, node: &Node) {
+    let answer = tokio::time::timeout(DRY_RUN_LIMIT, post(session, node, &[DRY_RUN])).await;
+    let plan = answer
+        .ok()
+        .and_then(|it| api_types::from_json::<DryRunPlan>(&it.ok()?).ok());
+    for note in plan.into_iter().flat_map(|it| it.notes) {
+        session.console.line_err(note);
+    }
 }
 
 async fn wait(

@@ -1,8 +1,7 @@
 //! `volume move`, and the moves of `node drain --move-volumes`.
 
 use super::claims::WITH_CLAIMS;
-use api_types::IdResponse;
-use api_types::starling::{VolumeClaim, VolumeMove};
+use api_types::starling::{MoveBegun, VolumeClaim, VolumeMove};
 use api_types::volume::VolumeList;
 use clap::Args;
 use client::{Error, Result};
@@ -46,9 +45,12 @@ fn path(volume: &str) -> Result<String> {
     object("/swarm/claims", volume, "/move")
 }
 
-async fn begin(session: &Session, volume: &str, query: &[(&str, &str)]) -> Result<String> {
+async fn begin(session: &mut Session, volume: &str, query: &[(&str, &str)]) -> Result<String> {
     let path = path(volume)?;
-    let begun: IdResponse = session.client.post_json(&path, query, None::<&()>).await?;
+    let begun: MoveBegun = session.client.post_json(&path, query, None::<&()>).await?;
+    for warning in begun.warnings {
+        session.console.line_err(warning);
+    }
     Ok(begun.id)
 }
 
@@ -157,7 +159,8 @@ async fn wait(
     let end = poll(session, async |session: &mut Session| {
         let claims = claims(session).await?;
         for claim in &claims {
-            let is_ours = |it: &&VolumeMove| moves.values().any(|id| *id == it.id);
+            let is_ours =
+                |it: &&VolumeMove| moves.values().any(|id| *id == it.id || *id == it.undoes);
             let Some(it) = claim.moved.as_ref().filter(is_ours) else {
                 continue;
             };
@@ -204,7 +207,18 @@ fn outcome(volume: &str, it: &VolumeMove) -> Option<std::result::Result<String, 
         from, to, error, ..
     } = it;
     let moved = format!("moved {volume} from {from} to {to}");
+    let undone = format!("cannot move {volume} to {from}: {}", it.undone_because);
     Some(match it.phase.as_str() {
+        "done" if !it.undoes.is_empty() => Err(Failure {
+            text: format!("{undone}; it is back on {to}"),
+            avoid: it.avoid.clone(),
+        }),
+        "failed" if !it.undoes.is_empty() => Err(Failure {
+            text: format!(
+                "{undone}; it stays there until you move it, because the move back to {to} has failed: {error}"
+            ),
+            avoid: String::new(),
+        }),
         "failed" => Err(Failure {
             text: format!("cannot move {volume} to {to}: {error}"),
             avoid: it.avoid.clone(),
@@ -234,6 +248,7 @@ pub(super) fn bytes_of(bytes: u64, total: u64) -> String {
 fn phase(it: &VolumeMove) -> String {
     let bytes = bytes_of(it.bytes, it.total);
     match it.phase.as_str() {
+        _ if !it.undoes.is_empty() && it.phase != "done" => format!("moving back{bytes}"),
         "waiting" => "waiting for other moves".into(),
         "copying" => format!("copying{bytes}"),
         "stopping" => "stopping its tasks".into(),

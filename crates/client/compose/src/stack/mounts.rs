@@ -92,8 +92,14 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
                 recursive,
             } = bind;
             if format!("{}/", mount.source).starts_with(&format!("{}/", project.directory)) {
+                let advice = match mount.read_only {
+                    true => "files in `configs` are distributed automatically",
+                    false => {
+                        "a named volume keeps data with its service, and files in `configs` are distributed automatically"
+                    }
+                };
                 let why = format!(
-                    "{} must be on each node that runs a task; files in `configs` are distributed automatically",
+                    "{} must be on each node that runs a task; {advice}",
                     mount.source
                 );
                 remarks.warn("volumes", why);

@@ -643,7 +643,7 @@ fn io_error(path: impl AsRef<Path>) -> impl FnOnce(io::Error) -> VolumeError {
     move |source| VolumeError::Files { path, source }
 }
 
-fn check_driver(driver: &str) -> Result<(), VolumeError> {
+pub(super) fn check_driver(driver: &str) -> Result<(), VolumeError> {
     match driver {
         "" | LOCAL_DRIVER => Ok(()),
         other => Err(VolumeError::Driver(other.into())),

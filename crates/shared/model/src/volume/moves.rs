@@ -44,6 +44,19 @@ pub struct Move {
     pub error: String,
     /// Where it failed. Absent while it has not, and if a manager of 0.4.0 or earlier remained.
     pub fault: Option<Fault>,
+    /// Set if it takes the volume back to where the last move began.
+    pub undoes: Option<Undone>,
+}
+
+/// A move after which tasks did not start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Undone {
+    /// Its ID.
+    pub id: MoveId,
+    /// Its target.
+    pub node: NodeId,
+    /// Why they did not.
+    pub error: String,
 }
 
 /// What has made a move fail.
@@ -210,6 +223,17 @@ pub enum MoveChange {
         volumes: Vec<String>,
         /// The node that gets them.
         target: NodeId,
+    },
+    /// Like [`MoveChange::Begin`], for a move that undoes the last one. Refused if there has been another since.
+    Undo {
+        /// The new move.
+        id: MoveId,
+        /// Its volumes.
+        volumes: Vec<String>,
+        /// The node that gets them back.
+        target: NodeId,
+        /// The last move.
+        undone: Undone,
     },
     /// Records the target's progress with one volume. Refused unless the move is in that pass.
     Progress {
@@ -410,6 +434,7 @@ mod tests {
             stopped_at: Some(Timestamp(1_000_000_000)),
             error: String::new(),
             fault: None,
+            undoes: None,
         }
     }
 

@@ -136,6 +136,7 @@ mod tests {
                 stopped_at: None,
                 error: error(),
                 fault: None,
+                undoes: None,
             })
         });
         claim.standbys.get_or_insert_default().failover = fails_over.then(|| Failover {

@@ -31,33 +31,26 @@ pub fn plan(
     write: Write,
 ) -> Result<WritePlan, ControlError> {
     let admin = Grant::of(UserRole::Admin);
-    plan_as(
-        &admin,
-        |_| Ok(()),
-        &|_| Vec::new(),
-        state,
-        now,
-        limits,
-        write,
-    )
+    plan_as(&admin, |_| Ok(()), &|_, _, _| (), state, now, limits, write)
 }
 
 /// Like [`plan`], but its refusals and notes name only the services that `grant` may see, and it checks keys.
-/// `warn` adds notes about the predicted state.
+/// `review` gets the states before and after the write, and adds to the plan.
 ///
 /// # Errors
 /// As [`plan`].
 pub fn plan_as(
     grant: &Grant,
     check_key: crate::CheckKey,
-    warn: &dyn Fn(&Store) -> Vec<String>,
+    review: &dyn Fn(&Store, &mut Store, &mut WritePlan),
     mut state: Store,
     now: Timestamp,
     limits: &Limits,
     write: Write,
 ) -> Result<WritePlan, ControlError> {
     let subject = Subject::of(&write)?;
-    let (before, is_stack) = (state.clone(), matches!(write, Write::Stack(_)));
+    let is_reviewed = matches!(write, Write::Stack(_) | Write::MoveVolume { .. });
+    let before = state.clone();
     let mut ids = SequentialIds::default();
     let mut context = RequestContext {
         proposed_networks: &[],
@@ -69,19 +62,15 @@ pub fn plan_as(
     };
     let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
-        let is_deployed = is_stack
+        let mut plan = WritePlan::default();
+        if is_reviewed
             && Simulation::new(&mut state, now, limits, ids)
                 .apply(changes)
-                .is_ok();
-        let notes = if is_deployed {
-            warn(&state)
-        } else {
-            Vec::new()
-        };
-        return Ok(WritePlan {
-            notes,
-            ..WritePlan::default()
-        });
+                .is_ok()
+        {
+            review(&before, &mut state, &mut plan);
+        }
+        return Ok(plan);
     }
     // Changes that would happen anyway are not attributed to the write.
     let mut without = before.clone();
@@ -114,7 +103,7 @@ pub fn plan_as(
     plan.fails = !plan.unplaced.is_empty() || notes.iter().any(|note| note.is_failure);
     plan.notes = Vec::from_iter(notes.into_iter().map(|note| note.text));
     plan.notes.extend(routes.into_iter().flatten());
-    plan.notes.extend(warn(&state));
+    review(&before, &mut state, &mut plan);
     let service = own.and_then(|name| state.service_by_name(name));
     plan.notes
         .extend(service.and_then(|it| next_runs(&it.spec, now)));
@@ -183,7 +172,7 @@ impl Subject {
             Write::Stack(write) if matches!(write.action, StackAction::Deploy(_)) => Ok(Subject::NoTask),
             Write::Stack(write) => Ok(Subject::Stack(write.name.clone())),
             Write::Rebalance(_) => Ok(Subject::Cluster),
-            Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) => {
+            Write::CreateSecretOrConfig { .. } | Write::UpdateSecretOrConfig { .. } | Write::CreateNetwork(_) | Write::MoveVolume { .. } => {
                 Ok(Subject::NoTask)
             }
             Write::RemoveService(_)
@@ -197,7 +186,6 @@ impl Subject {
             | Write::ClaimVolume { .. }
             | Write::ReleaseClaim(_)
             | Write::ReleaseUnused { .. }
-            | Write::MoveVolume { .. }
             | Write::CancelMove(_) | Write::FailOver { .. }
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)

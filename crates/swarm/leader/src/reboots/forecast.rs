@@ -2,42 +2,46 @@
 
 use super::Facts;
 use super::health::{self, has_standby};
-use super::steps::{begin_move, set_availability};
-use model::container::MountKind;
+use super::services::{Departure, pauses_for_move};
+use super::steps::set_availability;
+use super::targets::{IsLater, begin_move, better_standby, in_order};
 use model::feature::Outdated;
 use model::reboot::{Forecast, Selection};
-use model::service::UpdateState;
-use model::{Availability, Feature, IdSource, Intent, Node, NodeState, Service, TaskState};
+use model::start::Verdict;
+use model::{Availability, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// The tasks that the drains of one dry run may copy, which takes some seconds. Later hosts are checked at their turns.
 const MAX_SIMULATED_TASKS: usize = 100_000;
 
-/// Primaries come after their standbys, so that a volume moves only once. The leader is the last among its equals.
-pub(super) fn in_order<'a>(
-    view: &Store,
-    facts: &Facts,
-    nodes: impl Iterator<Item = &'a Node>,
-) -> Vec<&'a Node> {
-    let primaries = BTreeSet::from_iter(
-        view.claims()
-            .filter(|claim| has_standby(claim))
-            .map(|claim| &claim.node),
-    );
-    let mut nodes = Vec::from_iter(nodes);
-    nodes.sort_by_key(|node| {
-        (
-            primaries.contains(&node.id),
-            node.id == facts.own,
-            node.manager.is_some(),
-            node.hostname(),
-        )
-    });
-    nodes
+/// A forecast, and what the caller needs besides.
+pub(super) struct Prediction {
+    pub(super) forecast: Forecast,
+    /// The answers that hosts still owe. A run waits for them.
+    pub(super) doubts: Vec<String>,
+    /// Each volume that moves, with its target.
+    moves: Vec<(String, NodeId)>,
 }
 
-/// A dry run, for which all hosts were asked. It takes each host as if it were the first.
+impl Prediction {
+    pub(super) fn add_verdict(&mut self, verdict: Verdict) {
+        match verdict {
+            Verdict::Yes => {}
+            Verdict::NotAsked(text) => self.forecast.actions.push(text),
+            Verdict::Unknown(text) => self.doubts.push(text),
+            Verdict::No(_, text) => self.forecast.obstacles.push(text),
+        }
+    }
+
+    fn into_forecast(mut self) -> Forecast {
+        self.forecast.obstacles.append(&mut self.doubts);
+        self.forecast
+    }
+}
+
+/// A dry run, for which all hosts were asked. It takes each host as if it were the first, except for the volumes that
+/// it gets from earlier ones.
 pub fn forecasts(
     view: &Store,
     facts: &Facts,
@@ -60,8 +64,20 @@ pub fn forecasts(
     let simulated = MAX_SIMULATED_TASKS / (view.tasks().len() + view.nodes().len()).max(1);
     // One search instead of one for each host.
     let is_any_absent = health::absent_other(view, facts, &"".into()).is_some();
+    let positions = BTreeMap::from_iter(nodes.iter().enumerate().map(|(at, node)| (&node.id, at)));
+    let mut arrivals = BTreeMap::<NodeId, Vec<String>>::new();
     let forecast = |(position, node): (usize, &Node)| {
-        let mut forecast = of_node(view, facts, node, position < simulated, ids);
+        let is_later = |id: &NodeId| positions.get(id).is_some_and(|at| *at > position);
+        let mut prediction = predict(view, facts, node, position < simulated, &is_later, ids);
+        for (volume, target) in std::mem::take(&mut prediction.moves) {
+            arrivals.entry(target).or_default().push(volume);
+        }
+        let mut forecast = prediction.into_forecast();
+        add_second_moves(
+            &mut forecast,
+            view,
+            &arrivals.remove(&node.id).unwrap_or_default(),
+        );
         let absent = is_any_absent
             .then(|| health::absent_other(view, facts, &node.id))
             .flatten();
@@ -70,7 +86,26 @@ pub fn forecasts(
         }));
         forecast
     };
-    nodes.into_iter().enumerate().map(forecast).collect()
+    nodes.iter().copied().enumerate().map(forecast).collect()
+}
+
+fn add_second_moves(forecast: &mut Forecast, view: &Store, volumes: &[String]) {
+    forecast.actions.extend(
+        volumes
+            .iter()
+            .map(|volume| format!("volume {volume} moves again")),
+    );
+    let tasks = volumes
+        .iter()
+        .filter_map(|it| view.claim(it))
+        .flat_map(|it| view.tasks_using(it));
+    let mut pauses = BTreeSet::from_iter(
+        tasks
+            .filter(|it| it.is_wanted())
+            .map(|it| pauses_for_move(&it.service_name)),
+    );
+    pauses.retain(|text| !forecast.actions.contains(text));
+    forecast.actions.extend(pauses);
 }
 
 pub(super) fn of_node(
@@ -80,6 +115,17 @@ pub(super) fn of_node(
     simulates: bool,
     ids: &mut dyn IdSource,
 ) -> Forecast {
+    predict(view, facts, node, simulates, &|_| false, ids).into_forecast()
+}
+
+pub(super) fn predict(
+    view: &Store,
+    facts: &Facts,
+    node: &Node,
+    simulates: bool,
+    is_later: IsLater<'_>,
+    ids: &mut dyn IdSource,
+) -> Prediction {
     let mut forecast = Forecast {
         host: super::host(node),
         actions: Vec::new(),
@@ -94,7 +140,13 @@ pub(super) fn of_node(
             .push("it is paused, so its tasks could not return: activate or drain it".into());
     }
     add_manager(&mut forecast, view, facts, node);
-    add_volumes(&mut forecast, view, facts, node, ids);
+    let mut prediction = Prediction {
+        forecast,
+        doubts: Vec::new(),
+        moves: Vec::new(),
+    };
+    let moved = add_volumes(&mut prediction, view, facts, node, is_later, ids);
+    let forecast = &mut prediction.forecast;
     for address in view
         .cluster()
         .iter()
@@ -112,17 +164,11 @@ pub(super) fn of_node(
         }
     }
     let drain = vec![set_availability(node, Availability::Drain, None)];
-    match simulates
+    let drained = simulates
         .then(|| crate::plan::outcome(view, facts.now, &facts.limits, drain))
-        .flatten()
-    {
-        Some(drained) => {
-            for service in
-                health::services_on(view, &node.id).filter(|service| !service.spec.mode.is_job())
-            {
-                add_service(&mut forecast, view, &drained, node, service);
-            }
-        }
+        .flatten();
+    match drained {
+        Some(_) => {}
         None if simulates => forecast
             .obstacles
             .push("its drain cannot be predicted: wait for the updates in progress".into()),
@@ -130,7 +176,17 @@ pub(super) fn of_node(
             .actions
             .push("its services are checked at its turn".into()),
     }
-    forecast
+    let departure = Departure {
+        view,
+        node,
+        drained: drained.as_ref(),
+        moved: &moved,
+    };
+    for service in health::services_on(view, &node.id).filter(|service| !service.spec.mode.is_job())
+    {
+        departure.add_service(&mut prediction, service);
+    }
+    prediction
 }
 
 /// Why the host would not obey.
@@ -177,13 +233,30 @@ fn add_manager(forecast: &mut Forecast, view: &Store, facts: &Facts, node: &Node
     }
 }
 
+/// The host that gets the volume, and its verdict on the services that follow.
+fn target<'a>(
+    view: &'a Store,
+    facts: &Facts,
+    claim: &Claim,
+    is_later: IsLater<'_>,
+    ids: &mut dyn IdSource,
+) -> Result<(&'a Node, Verdict), String> {
+    let (member, _) = begin_move(view, facts, claim, is_later, ids)?;
+    let node = better_standby(view, claim, is_later).or(view.node(&member.node).map(AsRef::as_ref));
+    let node = node.ok_or_else(|| format!("node {} was removed", member.host))?;
+    let mounters = scheduler::mounters(view, &scheduler::tied_volumes(view, &[claim]));
+    Ok((node, crate::starts::of_mounters(view, &mounters, node)))
+}
+
+/// Returns the volumes that move.
 fn add_volumes(
-    forecast: &mut Forecast,
+    prediction: &mut Prediction,
     view: &Store,
     facts: &Facts,
     node: &Node,
+    is_later: IsLater<'_>,
     ids: &mut dyn IdSource,
-) {
+) -> BTreeSet<String> {
     let claims = || view.claims().filter(|claim| claim.node == node.id);
     let protected = Vec::from_iter(
         claims()
@@ -196,17 +269,25 @@ fn add_volumes(
     for claim in protected {
         let volume = &claim.volume;
         let group = claim.standbys.as_ref().map(|it| &it.members[0].id);
-        let planned = || begin_move(view, facts, claim, ids).map(|(host, _)| host);
         let is_first = !targets.contains_key(&group);
-        match targets.entry(group).or_insert_with(planned) {
-            Ok(host) => forecast
-                .actions
-                .push(format!("volume {volume} moves to {host}")),
+        match targets
+            .entry(group)
+            .or_insert_with(|| target(view, facts, claim, is_later, ids))
+        {
+            Ok((target, verdict)) => {
+                prediction
+                    .forecast
+                    .actions
+                    .push(format!("volume {volume} moves to {}", target.hostname()));
+                prediction.moves.push((volume.clone(), target.id.clone()));
+                prediction.add_verdict(std::mem::replace(verdict, Verdict::Yes));
+            }
             // The run waits for the end of that operation.
             Err(_) if !is_first || !claim.allows(Intent::Change) => {}
-            Err(why) => forecast.obstacles.push(why.clone()),
+            Err(why) => prediction.forecast.obstacles.push(why.clone()),
         }
     }
+    let forecast = &mut prediction.forecast;
     for claim in view
         .claims()
         .filter(|claim| claim.node == node.id || claim.standby_on(&node.id).is_some())
@@ -229,71 +310,7 @@ fn add_volumes(
             ));
         }
     }
-}
-
-fn add_service(
-    forecast: &mut Forecast,
-    view: &Store,
-    drained: &Store,
-    node: &Node,
-    service: &Service,
-) {
-    let name = &service.spec.name;
-    let update = service.update_status.as_ref().map(|status| status.state);
-    let is_paused = matches!(
-        update,
-        Some(UpdateState::Paused | UpdateState::RollbackPaused)
-    );
-    if view.is_frozen(&service.id) || service.held_back().is_some() || is_paused {
-        let why = format!(
-            "the tasks of service {name} cannot be replaced as they are: see 'starling swarm doctor', and update the service or roll it back"
-        );
-        return forecast.obstacles.push(why);
-    }
-    let mut tasks = health::tasks_on(view, &node.id)
-        .filter(|task| task.service == service.id && task.is_wanted());
-    // Tasks with a claim follow their volumes.
-    let Some(task) = tasks.find(|task| {
-        task.status.state == TaskState::Running && view.claims_held_by(task).is_empty()
-    }) else {
-        return;
-    };
-    let successors = drained.tasks_in_slot(&service.id, &task.slot_key());
-    let moves = successors
-        .iter()
-        .any(|next| next.is_wanted() && next.holds_resources());
-    let is_alone = !health::runs_elsewhere(view, &service.id, &node.id);
-    let exclusive =
-        Vec::from_iter(orchestrator::exclusive_mounts(&service.spec).filter(|_| moves && is_alone));
-    if let Some(bind) = exclusive
-        .iter()
-        .find(|mount| matches!(mount.kind, MountKind::Bind(_)))
-    {
-        let why = format!(
-            "service {name} would leave its files in {} behind: constrain it to this host, or give it --update-order start-first if it may run anywhere",
-            bind.source
-        );
-        forecast.obstacles.push(why);
-    } else if moves && !view.claims_are_on() && !task.local_volumes().is_empty() {
-        let why = format!(
-            "service {name} would start elsewhere with an empty volume: run 'starling swarm update --volume-claims'"
-        );
-        forecast.obstacles.push(why);
-    } else if !exclusive.is_empty() {
-        forecast.actions.push(format!(
-            "service {name} stops, and then starts on another node"
-        ));
-    } else if moves {
-        forecast
-            .actions
-            .push(format!("service {name} moves its tasks"));
-    } else if health::runs_elsewhere(drained, &service.id, &node.id) {
-        forecast
-            .actions
-            .push(format!("service {name} runs with fewer tasks"));
-    } else {
-        forecast.pauses.push(nowhere_else(name));
-    }
+    moved
 }
 
 pub(super) fn nowhere_else(service: &str) -> String {

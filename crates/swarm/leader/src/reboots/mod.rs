@@ -5,10 +5,13 @@
 
 mod forecast;
 mod health;
+mod services;
 mod steps;
+mod targets;
 pub(crate) mod window;
 
 pub use forecast::forecasts;
+pub(crate) use targets::is_in_the_way;
 
 use crate::Limits;
 use model::reboot::{Host, HostStatus, Options, Order, Reboots, Run};

@@ -1,6 +1,8 @@
 //! The steps of the host whose turn it is. However a run ends, the node gets its availability back.
 
-use super::{Action, Facts, forecast, health, replace_run};
+mod departed;
+
+use super::{Action, Facts, forecast, health, replace_run, targets};
 use crate::requests::decide_own;
 use model::address::FloatingAddress;
 use model::control::Write;
@@ -8,10 +10,10 @@ use model::node::DrainConfig;
 use model::reboot::{Host, Order, Run, Step, Undrained};
 use model::routing::RoutingWrite;
 use model::service::UpdateOrder;
-use model::volume::moves::{MoveChange, Phase};
+use model::volume::moves::MoveChange;
 use model::{
-    Availability, Change, Claim, IdSource, Mode, Node, NodeId, NodeSpec, NodeState, ServiceId,
-    Task, TaskState,
+    Availability, Change, IdSource, Mode, Node, NodeId, NodeSpec, NodeState, ServiceId, Task,
+    TaskState,
 };
 use std::time::Duration;
 use store::Store;
@@ -108,28 +110,6 @@ pub(super) fn can_leave(view: &Store, address: &FloatingAddress, holder: &NodeId
     })
 }
 
-/// The host of the first standby that can take the volume, and the changes that begin that move.
-pub(super) fn begin_move<'a>(
-    view: &Store,
-    facts: &Facts,
-    claim: &'a Claim,
-    ids: &mut dyn IdSource,
-) -> Result<(&'a str, Vec<Change>), String> {
-    let (volume, mut refusal) = (&claim.volume, String::new());
-    for member in claim.standbys.iter().flat_map(|state| &state.members) {
-        let write = Write::MoveVolume {
-            volume: volume.clone(),
-            target: Some(member.node.clone()),
-            avoid: Vec::new(),
-        };
-        match decide_own(view, facts.now, ids, write) {
-            Ok(changes) => return Ok((&member.host, changes)),
-            Err(why) => refusal = format!("volume {volume} cannot move to {}: {why}", member.host),
-        }
-    }
-    Err(refusal)
-}
-
 fn fits_nowhere(task: &Task) -> bool {
     task.is_wanted() && task.status.state == TaskState::Pending && !task.status.error.is_empty()
 }
@@ -146,8 +126,8 @@ impl Turn<'_> {
             Step::Draining | Step::Stopping if self.is_needed() => {
                 Ok(self.undrain(self.at(Step::Checking)))
             }
-            Step::Draining => self.drain(),
-            Step::Stopping => self.stop(),
+            Step::Draining => self.watch_drain()?.map_or_else(|| self.drain(), Ok),
+            Step::Stopping => self.watch_drain()?.map_or_else(|| self.stop(), Ok),
             Step::Resuming => self.resume(ids),
             Step::Rebalancing => self.finish(),
             Step::Done | Step::Canceled | Step::Failed => Ok(Action::Wait),
@@ -161,11 +141,15 @@ impl Turn<'_> {
         self.await_all_hosts()?;
         wait_if(health::outdated_standby(view, facts, &node.id))?;
         wait_if(health::unfinished_work(view, &node.id))?;
-        let forecast = forecast::of_node(view, facts, node, true, ids);
+        let is_later = |id: &NodeId| self.run.is_later(id);
+        let forecast::Prediction {
+            forecast, doubts, ..
+        } = forecast::predict(view, facts, node, true, &is_later, ids);
         if let Some(why) = forecast.obstacles.into_iter().next() {
             return Err(Halt::Fails(why));
         }
         self.accept_pause(forecast.pauses.into_iter().next())?;
+        wait_if(doubts.into_iter().next())?;
         // First, because a new leader would not wait for the requests at an address that is moving.
         if self.must_step_down()? {
             return Ok(Action::StepDown);
@@ -190,19 +174,10 @@ impl Turn<'_> {
             run,
         } = *self;
         if let Some(id) = &run.moving {
-            let mut moves = view
-                .claims()
-                .filter_map(|claim| Some((&claim.volume, claim.moved.as_deref()?)));
-            return match moves.find(|(_, moved)| moved.id == *id) {
-                Some((volume, moved)) if moved.phase < Phase::Done => {
-                    Ok(self.show(&format!("volume {volume} moves to {}", moved.to)))
-                }
-                Some((volume, moved)) if moved.phase == Phase::Failed => Err(Halt::Fails(format!(
-                    "the move of volume {volume} to {} has failed: {}",
-                    moved.to, moved.error
-                ))),
-                _ => Ok(self.propose(self.at(Step::Moving), Vec::new())),
-            };
+            return self.follow_move(id);
+        }
+        if let Some(action) = self.await_moved_tasks(ids)? {
+            return Ok(action);
         }
         self.await_all_hosts()?;
         if let Some(address) = self
@@ -221,7 +196,17 @@ impl Turn<'_> {
         wait_if(health::outdated_standby(view, facts, &node.id))?;
         let claims = || view.claims().filter(|claim| claim.node == node.id);
         if let Some(claim) = claims().find(|claim| health::has_standby(claim)) {
-            let (_, changes) = begin_move(view, facts, claim, ids).map_err(Halt::Waits)?;
+            let is_later = |id: &NodeId| run.is_later(id);
+            let gets_another = targets::has_time(view, claim, facts.now)
+                && targets::better_standby(view, claim, &is_later).is_some();
+            wait_if(gets_another.then(|| {
+                format!(
+                    "volume {} gets a standby on a host that needs no reboot",
+                    claim.volume
+                )
+            }))?;
+            let (_, changes) =
+                targets::begin_move(view, facts, claim, &is_later, ids).map_err(Halt::Waits)?;
             let moving = changes.iter().find_map(|change| match change {
                 Change::Move(MoveChange::Begin { id, .. }) => Some(id.clone()),
                 _ => None,
@@ -386,11 +371,15 @@ impl Turn<'_> {
         wait_if(health::absent(facts, node))?;
         wait_if(health::outdated_standby(view, facts, &node.id))?;
         wait_if(health::unhealthy_service(view, &run.services, node))?;
-        let is_replicated = |id: &&ServiceId| {
-            view.service(id)
-                .is_some_and(|service| matches!(service.spec.mode, Mode::Replicated { .. }))
+        let may_move = |id: &&ServiceId| {
+            view.service(id).is_some_and(|service| {
+                let task = view.tasks_of_service(id).find(|task| task.is_wanted());
+                matches!(service.spec.mode, Mode::Replicated { .. })
+                    && task
+                        .is_none_or(|task| crate::starts::data_left(view, service, task).is_none())
+            })
         };
-        let services = Vec::from_iter(run.services.iter().filter(is_replicated).cloned());
+        let services = Vec::from_iter(run.services.iter().filter(may_move).cloned());
         // An empty list would mean all services.
         let changes = match services.is_empty() {
             true => Vec::new(),

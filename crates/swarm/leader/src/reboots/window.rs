@@ -4,7 +4,7 @@ use super::{Action, Facts, forecast, new_run, replace_run};
 use model::reboot::{MAX_HOSTS, Reboots, Run, Step, Window};
 use model::schedule::JobSchedule;
 use model::validate::Invalid;
-use model::{IdSource, Node, Timestamp};
+use model::{Feature, IdSource, Node, Timestamp};
 use orchestrator::Calendar;
 use std::time::Duration;
 use store::Store;
@@ -50,7 +50,8 @@ pub(super) fn decide(view: &Store, facts: &Facts, ids: &mut dyn IdSource) -> Act
         status.is_some_and(|it| it.is_allowed && it.is_needed)
             && done.iter().all(|host| host.node != node.id)
     };
-    let asking = forecast::in_order(view, facts, view.nodes().map(AsRef::as_ref).filter(asks));
+    let asking =
+        super::targets::in_order(view, facts, view.nodes().map(AsRef::as_ref).filter(asks));
     // A refusal ends the run, so it must not come before the hosts that can be rebooted.
     let fit = asking.iter().find(|node| {
         let forecast = forecast::of_node(view, facts, node, false, ids);
@@ -60,8 +61,14 @@ pub(super) fn decide(view: &Store, facts: &Facts, ids: &mut dyn IdSource) -> Act
     let Some(node) = fit.or(asking.first()).filter(|_| done.len() < MAX_HOSTS) else {
         return Action::Sleep(Some(now + ASK_AGAIN));
     };
+    let others = asking.iter().filter(|it| it.id != node.id).take(MAX_HOSTS);
     let run = Run {
         is_scheduled: true,
+        asking: Vec::from_iter(
+            others
+                .filter(|_| view.has(Feature::RebootQueues))
+                .map(|it| it.id.clone()),
+        ),
         began_at: earlier.map_or(now, |run| run.began_at),
         done,
         ..new_run(vec![super::host(node)], window.options, now, ids)

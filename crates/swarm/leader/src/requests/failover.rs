@@ -2,7 +2,7 @@
 
 use super::moves::{known_claim, refuse_if};
 use super::{Planned, RequestContext, precondition};
-use crate::volumes::standbys::{is_listed, misfit, unsuited};
+use crate::volumes::standbys::{is_listed, misfit, unsuited, verdict};
 use model::control::Written;
 use model::volume::standby::{STANDBY_LABEL, StandbyChange};
 use model::{Change, Intent, MoveId, NodeId, NodeState};
@@ -31,6 +31,10 @@ pub(super) fn begin(
     mounters
         .retain(|it| (it.failing_over_together().iter()).any(|name| state.volumes.contains(name)));
     refuse_if(misfit(view, mounters.iter(), node))?;
+    let rejection = verdict(view, mounters.iter(), node)
+        .rejection()
+        .filter(|_| !force);
+    refuse_if(rejection.map(|why| format!("{why}; correct that, or use --force")))?;
     let (from, to) = (&claim.host, &member.host);
     let primary = view.node(&claim.node);
     let primary = primary.map_or(NodeState::Down, |node| node.status.state);

@@ -65,6 +65,8 @@ pub(super) fn begin(
         }))?;
     }
     refuse_if(absence(source).or_else(|| must_keep_running(view, &volumes, source, IF_FAILED)))?;
+    let mounters = scheduler::mounters(view, &volumes);
+    let cannot_start = |node: &Node| crate::starts::of_mounters(view, &mounters, node).refusal();
     let target = match target {
         Some(id) if *id == source.id => {
             return precondition(format!(
@@ -79,12 +81,15 @@ pub(super) fn begin(
             let incoming = scheduler::incoming_volumes(view, id);
             let all: BTreeSet<String> = volumes.union(&incoming).cloned().collect();
             refuse_if(unsuited(node).or_else(|| scheduler::misfit(view, &all, node)))?;
+            refuse_if(cannot_start(node))?;
             id.clone()
         }
         None => {
             let is_other = |node: &&Node| node.id != source.id && !avoid.contains(&node.id);
             let nodes = view.nodes().map(AsRef::as_ref).filter(is_other);
-            let nodes = Vec::from_iter(nodes.filter(|node| unsuited(node).is_none()));
+            let mut nodes = Vec::from_iter(nodes.filter(|node| unsuited(node).is_none()));
+            let refusal = nodes.iter().find_map(|node| cannot_start(node));
+            nodes.retain(|node| cannot_start(node).is_none());
             // A standby needs only the latest changes.
             let standbys = nodes
                 .iter()
@@ -93,7 +98,7 @@ pub(super) fn begin(
             let chosen = scheduler::choose_target(view, &volumes, standbys);
             match chosen.or_else(|_| scheduler::choose_target(view, &volumes, nodes.into_iter())) {
                 Ok(node) => node.id.clone(),
-                Err(why) => return precondition(why),
+                Err(why) => return precondition(refusal.unwrap_or(why)),
             }
         }
     };

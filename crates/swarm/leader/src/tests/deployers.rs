@@ -122,7 +122,7 @@ fn refusals_name_no_service_of_another_stack() {
     let dry_run = crate::plan_as(
         &shop(),
         |_| Ok(()),
-        &|_| Vec::new(),
+        &|_, _, _| (),
         state,
         harness.now,
         &limits,

@@ -113,6 +113,8 @@ struct Agent {
     is_unhealthy: bool,
     /// An image that it cannot pull.
     missing_image: Option<&'static str>,
+    /// What it answers about these services. It has all that the others need.
+    answers: BTreeMap<&'static str, model::start::Answer>,
     /// The number of messages received.
     messages: usize,
     /// The number of changes in those messages.
@@ -280,6 +282,8 @@ struct Harness {
     addr: &'static str,
     /// The nodes that run this version. The others run 0.3.
     upgraded: BTreeSet<NodeId>,
+    /// The version that they announce when they connect.
+    features_of_upgraded: model::feature::Release,
     /// The last [`Output::RoutersFollow`].
     routers_follow: u64,
 }
@@ -413,6 +417,7 @@ impl Harness {
             presence_port: None,
             addr: "127.0.0.1",
             upgraded: BTreeSet::new(),
+            features_of_upgraded: model::feature::Release::CURRENT,
             routers_follow: 0,
         };
         let mut changes = vec![
@@ -555,7 +560,7 @@ impl Harness {
         agent.session = Some(session);
         let mut description = description(id.as_str());
         if self.upgraded.contains(id) {
-            description.features = model::feature::Release::CURRENT.features();
+            description.features = self.features_of_upgraded.features();
             description.tunnel_key = Some([1; 32]);
         }
         self.step(Input::SessionOpened {

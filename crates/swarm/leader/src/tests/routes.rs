@@ -251,7 +251,7 @@ fn conflicts_name_the_other_service_and_dry_runs_list_routes() {
         crate::plan_as(
             &Grant::of(role),
             |_| Ok(()),
-            &|_| Vec::new(),
+            &|_, _, _| (),
             h.store.clone(),
             h.now,
             &Limits::default(),
@@ -330,7 +330,7 @@ fn the_secrets_of_routes_are_limited_for_a_service_a_deployer_and_the_swarm() {
         let plan = crate::plan_as(
             &grant,
             |_| Ok(()),
-            &|_| Vec::new(),
+            &|_, _, _| (),
             state,
             h.now,
             &limits,

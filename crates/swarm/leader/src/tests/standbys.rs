@@ -7,6 +7,7 @@ mod outages;
 mod patience;
 mod reboots;
 mod remedies;
+mod starts;
 mod sync_volumes;
 mod what_if;
 

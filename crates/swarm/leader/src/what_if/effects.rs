@@ -2,7 +2,8 @@
 
 use super::loss::Loss;
 use crate::routing::runs_router;
-use model::container::{Healthcheck, MountKind};
+use model::container::Healthcheck;
+use model::volume::storage::{Declared, Storage};
 use model::what_if::{Effect, EffectKind};
 use model::{NodeState, Service, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,20 +53,10 @@ fn start_time(task: &Task) -> Duration {
         })
 }
 
-/// Whether it writes to files of which the swarm does not know whether other hosts have them.
-fn has_unknown_files(service: &Service) -> bool {
-    let mut writable = service
-        .spec
-        .task
-        .container
-        .mounts
-        .iter()
-        .filter(|mount| !mount.read_only);
-    writable.any(|mount| match mount.kind {
-        MountKind::Bind(_) => !mount.source.ends_with(".sock"),
-        MountKind::Volume(_) => service.spec.mode.is_global() || !mount.is_claimable(),
-        _ => false,
-    })
+fn has_anonymous_volume(service: &Service) -> bool {
+    let declared = Declared::of(&service.spec.labels);
+    let mut mounts = service.spec.task.container.mounts.iter();
+    mounts.any(|mount| !mount.read_only && declared.storage(mount, false) == Storage::Anonymous)
 }
 
 fn length(effect: &Effect) -> Duration {
@@ -132,8 +123,9 @@ impl Loss<'_> {
         let Some(first) = lost.first() else {
             return Vec::from_iter(left.iter().find_map(|task| self.pause_of(task)));
         };
-        let then =
-            Vec::from_iter(serving(&self.after, service).filter(|task| !self.is_frozen(task)));
+        let is_sure =
+            |task: &&Task| !self.is_frozen(task) && self.doubt_about(service, task).is_none();
+        let then = Vec::from_iter(serving(&self.after, service).filter(is_sure));
         let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));
         let missing = lost.iter().find(|task| !filled.contains(&task.slot_key()));
         if left.is_empty() {
@@ -202,10 +194,17 @@ impl Loss<'_> {
                 format!("it waits for the failover of volume {}", claim.volume),
                 String::new(),
             ),
-            None if has_unknown_files(service) => (
-                "it starts again elsewhere, without the files that only this host has".into(),
-                String::new(),
-            ),
+            None if !self
+                .before
+                .view
+                .host_data(service, &task.spec, task.placed_on())
+                .is_empty() =>
+            {
+                (
+                    "it starts again elsewhere, without the files that only this host has".into(),
+                    String::new(),
+                )
+            }
             None if service.spec.replicas() > 1 => (
                 "all its tasks are on this host".into(),
                 format!("run 'starling service rebalance {name}'"),
@@ -238,6 +237,13 @@ impl Loss<'_> {
             .map(|volume| volume.name)
             .find(on_host);
         let slot = self.after.tasks_in_slot(&service.id, &task.slot_key());
+        let next = slot.iter().rfind(|next| next.is_wanted());
+        if let Some(doubt) = next.filter(|it| it.id != task.id).and_then(|it| {
+            self.doubt_about(service, it)
+                .filter(|_| it.placed_on().is_some())
+        }) {
+            return doubt;
+        }
         let pending = slot
             .iter()
             .rfind(|next| next.is_wanted() && next.status.state <= TaskState::Pending);
@@ -317,7 +323,8 @@ impl Loss<'_> {
         }))
     }
 
-    /// A route stops with the last router, with any floating address, with its service, and with what that depends on.
+    /// A route stops with the last router, with any floating address, with its service or its login server, and with what
+    /// those depend on.
     fn of_routes(&self, causes: &[Effect]) -> Vec<Effect> {
         let (view, mut all) = (self.before.view, Vec::new());
         let of_kind = |kind| causes.iter().filter(move |cause| cause.kind == kind);
@@ -330,14 +337,23 @@ impl Loss<'_> {
                 .nodes()
                 .any(|node| node.status.state == NodeState::Ready && runs_router(view, node));
         for service in view.routed_services() {
-            let needed = with_dependencies(view, service).into_iter();
-            let behind = needed
-                .filter_map(|name| stopped.get(name).copied())
-                .max_by_key(|cause| length(cause));
+            let behind = |service: &Service| {
+                let needed = with_dependencies(view, service).into_iter();
+                needed
+                    .filter_map(|name| stopped.get(name).copied())
+                    .max_by_key(|cause| length(cause))
+            };
+            let (own, stack) = (behind(service), model::stack::of(&service.spec.labels));
             for route in service.routes_in_force().iter() {
+                let login = route
+                    .forward_auth
+                    .as_ref()
+                    .map(|it| it.server(stack.unwrap_or_default()).1);
+                let login = login.and_then(|name| behind(view.service_by_name(&name)?));
                 let cause = address
                     .into_iter()
-                    .chain(behind.filter(|_| route.forwards()))
+                    .chain(own.filter(|_| route.forwards()))
+                    .chain(login)
                     .max_by_key(|cause| length(cause));
                 let (outage, reason, remedy) = match cause {
                     _ if is_last_router => (
@@ -417,8 +433,8 @@ pub(super) fn notes(view: &Store, mounted: &BTreeMap<String, &Service>) -> Vec<S
         services(&|it| !it.spec.mode.is_job() && serving(view, it).next().is_none()),
     );
     add(
-        "these services write to bind mounts or to volumes without claims, whose files are lost unless other hosts share them",
-        services(&has_unknown_files),
+        "these services write to anonymous volumes, which each new task gets empty",
+        services(&has_anonymous_volume),
     );
     if view.has_routes()
         && view

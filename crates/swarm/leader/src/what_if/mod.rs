@@ -2,10 +2,12 @@
 //!
 //! [`loss`] marks the node as down in a copy of the state, and runs the real loops and the real rules of failovers, with
 //! simulated hosts. [`effects`] compares the states before and after. Only the delays of hosts are estimates.
+//! [`starts`] leaves out the simulated tasks that real hosts would not start.
 
 mod effects;
 mod loss;
 mod standbys;
+mod starts;
 mod volumes;
 
 use crate::Limits;
@@ -176,6 +178,8 @@ fn at_rest(
 ) -> Option<WhatIf> {
     let fits = |view: &Store| 2 * view.nodes().len() <= affordable(view);
     let mut state = fits(view).then(|| view.clone())?;
+    // There are none about the new specs, so they would make the comparison uneven.
+    state.forget_surveys();
     let mut world = Simulation::new(&mut state, facts.now, &facts.limits, ids);
     world.apply(changes).ok()?;
     complete(&mut world)?;

@@ -34,11 +34,20 @@ impl Loss<'_> {
             let Some(service) = view.service(&task.service) else {
                 continue;
             };
-            for volume in task
-                .local_volumes()
-                .into_iter()
-                .filter(|volume| volume.writable && view.claim(&volume.name).is_none())
-            {
+            for mount in view.host_data(service, &task.spec, Some(&self.node.id)) {
+                let (place, name) = (mount.place(), &service.spec.name);
+                let reason =
+                    format!("service {name} writes to it, and no other host has this one's files");
+                let effect = Effect::new(
+                    EffectKind::Volume,
+                    place,
+                    None,
+                    reason,
+                    mount.how_to_keep(name),
+                );
+                all.insert(place.into(), of_service(service, effect));
+            }
+            for volume in crate::starts::unclaimed(view, service, task) {
                 let remedy = match view.claims_are_on() {
                     true => format!(
                         "{}, or label the mount of a cache {CLAIM_LABEL}=false",
@@ -48,12 +57,12 @@ impl Loss<'_> {
                 };
                 let effect = Effect::new(
                     EffectKind::Volume,
-                    &volume.name,
+                    &volume,
                     None,
                     "it has no claim, so no other host has this one's files",
                     remedy,
                 );
-                all.insert(volume.name, of_service(service, effect));
+                all.insert(volume, of_service(service, effect));
             }
         }
         all.into_values().collect()
@@ -105,6 +114,9 @@ impl Loss<'_> {
             .min();
         let reason = match &best {
             Some((_, source)) => format!("{cause}; you must switch to {source}"),
+            None if self.before.view.keeps_own_backups(&claim.node) && claim.backups.is_some() => {
+                format!("{cause}, and its backups are on a disk of the same host")
+            }
             None => format!("{cause}, and it has no usable backup ({BACKUP_LABEL})"),
         };
         Effect {
@@ -188,7 +200,9 @@ impl Loss<'_> {
         if self.before.is_ideal {
             return backups.policy.every;
         }
-        let is_trusted = !backups.has_failed_check() && !backups.is_misdated(now);
+        let is_trusted = !backups.has_failed_check()
+            && !backups.is_misdated(now)
+            && !self.before.view.keeps_own_backups(&claim.node);
         let saved = backups.last_good.as_ref().filter(|_| is_trusted)?;
         Some(now.since(saved.at)).max(backups.policy.every)
     }

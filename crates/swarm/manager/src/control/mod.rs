@@ -23,6 +23,7 @@ use crate::membership::member_error;
 use crate::roles;
 use consensus::{MembershipError, Raft};
 use leader::plan_as;
+use leader::starts::Scope;
 use model::control::{ControlError, Found, Query, TaskSelector, Write, WriteRequest, Written};
 use model::{Change, Feature, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
@@ -80,6 +81,7 @@ impl LocalControl {
         if let Write::UpdateNode { .. } = &request.write {
             Box::pin(roles::may_change(self, &request.write)).await?;
         }
+        self.ask_hosts_about(&request.write).await;
         self.driver.write(request).await
     }
 
@@ -120,6 +122,7 @@ impl LocalControl {
         self.raft.read_barrier().await.map_err(unavailable)?;
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
+            self.ask_hosts_about(&write).await;
             return self.plan(actor.grant.clone(), &write).await;
         }
         if let Query::TestReceiver(name) = query {
@@ -153,7 +156,7 @@ impl LocalControl {
             return Ok(self.list_problems(stacks.as_deref()).await);
         }
         if let Query::Diagnosis = query {
-            let diagnosis = self.doctor.examine().await;
+            let (diagnosis, ()) = tokio::join!(self.doctor.examine(), self.ask_hosts(Scope::All));
             let ended = || ControlError::Unavailable("this manager is shutting down".into());
             return Ok(Found {
                 diagnosis: Some(diagnosis.ok_or_else(ended)?),
@@ -216,14 +219,18 @@ impl LocalControl {
         let state = self.machine.view().clone();
         let common_format = *self.raft.common_format().borrow();
         older::is_known(write, state.format().max(common_format))?;
-        let (limits, write) = (self.driver.limits(), write.clone());
+        let (here, limits, write) = (self.clone(), self.driver.limits(), write.clone());
         let plan = isolation::spawn_blocking(move || {
             // The thread goes on if the caller leaves.
             let _turn = turn;
             plan_as(
                 &grant,
                 crate::certificates::check_key,
-                &|after| ::problems::of_dry_run(after, &grant, &write),
+                &|before, after, plan| {
+                    plan.notes
+                        .extend(::problems::of_dry_run(after, &grant, &write));
+                    here.check_plan(before, after, (&grant, &write), plan);
+                },
                 state,
                 wall(),
                 &limits,

@@ -2,6 +2,7 @@
 
 use super::{LocalControl, on_copy};
 use crate::clock::wall;
+use leader::starts::Scope;
 use leader::what_if::{self, Facts};
 use model::control::{ControlError, Found, Write};
 use model::what_if::WhatIf;
@@ -15,6 +16,8 @@ type Prediction = Box<dyn FnOnce(&Store, &Facts) -> Result<WhatIf, ControlError>
 
 impl LocalControl {
     pub(super) async fn what_if(&self, node: Option<NodeId>) -> Result<Found, ControlError> {
+        self.ask_hosts(node.clone().map_or(Scope::All, Scope::Host))
+            .await;
         self.predict(Box::new(move |view, facts| {
             what_if::answer(view, facts, node.as_ref())
         }))

@@ -390,6 +390,10 @@ impl DispatcherService {
                     self.doctor.take(&node, examined);
                     continue;
                 }
+                Some(Message::StartAnswered(answered)) => {
+                    self.sessions.answer_about_starts(session, answered);
+                    continue;
+                }
                 Some(Message::RebootStatus(status)) => {
                     self.sessions
                         .answer_about_reboot(session, status.try_into().unwrap_or_default());

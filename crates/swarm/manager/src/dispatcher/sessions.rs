@@ -19,7 +19,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wire::pb::dispatcher::to_agent::Message;
-use wire::pb::dispatcher::{Left, Managers, Pace, Reboot, Reported, RoleChanged, ToAgent};
+use wire::pb::dispatcher::{
+    CanStart, Left, Managers, Pace, Reboot, Reported, RoleChanged, StartAnswered, StartAnswers,
+    StartQuestion, ToAgent,
+};
 
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
@@ -88,6 +91,9 @@ struct Open {
     routing: Option<UnsentRouting>,
     /// Those who wait for its host's next answer about reboots.
     askers: Vec<oneshot::Sender<HostStatus>>,
+    /// Those who wait for its answers about starts, by the number of their questions.
+    start_askers: BTreeMap<u64, oneshot::Sender<Option<StartAnswers>>>,
+    last_question: u64,
 }
 
 /// A session that was just opened.
@@ -148,6 +154,8 @@ impl Sessions {
                 facts,
                 routing: None,
                 askers: Vec::new(),
+                start_askers: BTreeMap::new(),
+                last_question: 0,
             },
         );
         inner.step(Input::Opened(id, node.clone(), agent, held));
@@ -286,6 +294,51 @@ impl Sessions {
             // It may have given up.
             let _ = asker.send(status.clone());
         }
+    }
+
+    /// Asks a host whether tasks could start there. Returns `None` if it has no session, or is behind with its messages.
+    pub(crate) fn ask_about_starts(
+        &self,
+        session: SessionId,
+        questions: Vec<StartQuestion>,
+    ) -> Option<oneshot::Receiver<Option<StartAnswers>>> {
+        let (mut inner, (asker, answer)) = (self.lock(), oneshot::channel());
+        let open = inner
+            .open
+            .get_mut(&session)
+            .filter(|it| it.outbound.capacity() >= OUTBOUND_QUEUE / 2)?;
+        open.start_askers.retain(|_, asker| !asker.is_closed());
+        open.last_question += 1;
+        let number = open.last_question;
+        open.start_askers.insert(number, asker);
+        inner
+            .send(session, Message::CanStart(CanStart { number, questions }))
+            .then_some(answer)
+    }
+
+    pub(crate) fn answer_about_starts(
+        &self,
+        session: SessionId,
+        StartAnswered { number, answers }: StartAnswered,
+    ) {
+        let mut inner = self.lock();
+        if let Some(asker) = inner
+            .open
+            .get_mut(&session)
+            .and_then(|it| it.start_askers.remove(&number))
+        {
+            // It may have given up.
+            let _ = asker.send(answers);
+        }
+    }
+
+    /// The newest session of each node.
+    pub(crate) fn by_node(&self) -> BTreeMap<NodeId, SessionId> {
+        self.lock()
+            .open
+            .iter()
+            .map(|(id, open)| (open.node.clone(), *id))
+            .collect()
     }
 
     /// The newest session of a node.

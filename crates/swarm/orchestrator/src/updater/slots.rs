@@ -96,7 +96,7 @@ fn predecessor_to_keep(plan: &ServicePlan<'_>, members: &[Member]) -> Option<usi
 }
 
 /// Whether the old task may be stopped for `new`: `new` could start immediately, or needs the old task's address.
-fn may_take_over(plan: &ServicePlan<'_>, members: &[Member], new: &Member) -> bool {
+pub(crate) fn may_take_over(plan: &ServicePlan<'_>, members: &[Member], new: &Member) -> bool {
     let is_prepared = new.state() == TaskState::Ready && new.placement == PlacementState::Held;
     let has_no_address = new
         .task
@@ -240,7 +240,7 @@ pub(crate) fn replace_slot(
 }
 
 /// Gives a slot a new task that is placed and pulls its image while the `old` one keeps running.
-fn prepare_successor(
+pub(crate) fn prepare_successor(
     ctx: &mut Context<'_>,
     plan: &mut ServicePlan<'_>,
     slot: &SlotKey,

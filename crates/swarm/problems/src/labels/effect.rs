@@ -8,6 +8,7 @@ use model::problem::Problem;
 use model::volume::backup::BACKUP_LABEL;
 use model::volume::claim::{CLAIM_LABEL, LocalVolume};
 use model::volume::standby::STANDBY_LABEL;
+use model::volume::storage::{Declared, Storage};
 use model::{Feature, Service};
 use scheduler::Mounter;
 use store::Store;
@@ -91,12 +92,12 @@ fn of_mounts(view: &Store, service: &Service, covers_readers: bool) -> Option<Ga
     let is_covered =
         |it: &LocalVolume| it.writable || (covers_readers && view.claim(&it.name).is_some());
     let is_minor = volumes.iter().any(is_covered);
-    let mut written = spec
-        .task
-        .container
-        .mounts
-        .iter()
-        .filter(|mount| !mount.read_only);
+    let declared = Declared::of(&spec.labels);
+    let is_declared = |mount: &Mount| {
+        matches!(mount.kind, MountKind::Bind(_)) && declared.storage(mount, false) != Storage::Host
+    };
+    let mounts = spec.task.container.mounts.iter();
+    let mut written = mounts.filter(|mount| !mount.read_only && !is_declared(mount));
     match written.find_map(|mount| of_mount(mount, spec.mode.is_global())) {
         Some(found) => Some(Gap { is_minor, ..found }),
         None if is_minor => None,

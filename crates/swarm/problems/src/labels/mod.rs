@@ -22,6 +22,7 @@ pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
     let mut all = Vec::new();
     for service in view.services() {
         let found = effect::of_service(view, service).into_iter();
+        let found = found.chain(crate::starts::of_files(view, service));
         all.extend(found.map(|problem| about(service, problem)));
     }
     if view.claims_are_on() {
@@ -44,6 +45,7 @@ pub fn concerns(id: &ServiceId, spec: &ServiceSpec) -> impl Fn(&Problem) -> bool
             problem.service == spec.name
         }
         Some(Kind::VolumeSplit | Kind::ReaderLeftBehind) => volumes.contains(&problem.volume),
+        Some(Kind::HostFiles) => problem.service == spec.name && problem.counts(),
         Some(Kind::VolumeBackupTarget) => spec.labels.volumes().has_backup,
         _ => false,
     }

@@ -147,7 +147,8 @@ impl World {
     /// Each of `expected` is the start of a problem's severity and ID, and then a part of its text or remedy.
     #[track_caller]
     fn lists(&self, expected: &[(&str, &str)]) {
-        let found = of_swarm(&self.0);
+        let mut found = of_swarm(&self.0);
+        found.retain(|it| Kind::of(it) != Some(Kind::HostFiles));
         let is_it = |(problem, (id, part)): (&Problem, &(&str, &str))| {
             format!("{} {}", problem.severity.name(), problem.id()).starts_with(id)
                 && warning(problem.clone()).contains(part)
@@ -354,4 +355,22 @@ fn the_most_mounts_in_many_slots_are_examined_in_linear_time() {
         "warning reader-left-behind/reader",
         "volume own stays behind",
     )]);
+}
+
+#[test]
+fn a_writable_bind_is_a_problem_if_its_service_may_move() {
+    let bound = || service("db", 1, "/srv/db");
+    for (spec, expected) in [
+        (bound(), Some("warning")),
+        (placed(bound(), 0, "node.id==b"), Some("note")),
+        (with(bound(), "starling.mounts.shared", "/mnt/srv/db"), None),
+        (service("db", 1, "/srv/db:ro /var/run/docker.sock"), None),
+    ] {
+        let found = of_swarm(&World::new("n", [spec]).0);
+        assert_eq!(
+            found.first().map(|it| it.severity.name()),
+            expected,
+            "{found:?}"
+        );
+    }
 }

@@ -3,7 +3,7 @@
 use super::Run;
 use crate::guard::ensure;
 use model::volume::copies::VolumeCopy;
-use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress};
+use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Undone};
 use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
 /// The failed moves of one volume whose targets are still told to delete their copies. A target that is away for more
@@ -17,7 +17,22 @@ impl Run<'_> {
                 id,
                 volumes,
                 target,
-            } => self.begin_move(id, volumes, target),
+            } => self.begin_move(id, volumes, target, None),
+            MoveChange::Undo {
+                id,
+                volumes,
+                target,
+                undone,
+            } => {
+                let mut last = volumes
+                    .iter()
+                    .filter_map(|it| self.tables.claims.get(it)?.moved.as_ref());
+                ensure(
+                    last.any(|it| it.id == undone.id),
+                    "the volume has moved again",
+                )?;
+                self.begin_move(id, volumes, target, Some(undone))
+            }
             MoveChange::Progress {
                 id,
                 volume,
@@ -70,6 +85,7 @@ impl Run<'_> {
         id: &MoveId,
         volumes: &[String],
         target: &NodeId,
+        undoes: Option<&Undone>,
     ) -> Result<(), Refusal> {
         let target = self.tables.known_node(target)?;
         let mut first = None;
@@ -100,6 +116,7 @@ impl Run<'_> {
                 stopped_at: None,
                 error: String::new(),
                 fault: None,
+                undoes: undoes.cloned(),
             }));
             self.put(claim);
         }

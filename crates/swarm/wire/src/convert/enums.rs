@@ -46,6 +46,9 @@ enumerations! {
     "the effect of a lost host": model::what_if::EffectKind, crate::pb::control::EffectKind {
         Quorum = Quorum, Volume = Volume, Service = Service, Replicas = Replicas, Address = Address, Route = Route,
     }
+    "the reply of a registry": model::start::Registry, crate::pb::dispatcher::RegistryReply {
+        NotAsked = NotAsked, Has = Has, Refuses = Refuses, Fails = Fails, Slow = Slow,
+    }
     "the step of a reboot": model::reboot::Step, pb::RebootStep {
         Checking = Checking, Moving = Moving, Draining = Draining, Stopping = Stopping, Rebooting = Rebooting,
         Resuming = Resuming, Rebalancing = Rebalancing, Done = Done, Canceled = Canceled, Failed = Failed,

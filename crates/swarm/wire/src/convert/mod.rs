@@ -20,6 +20,7 @@ mod schedule;
 mod secret_or_config;
 mod service;
 mod stack;
+mod start;
 mod task;
 mod trust;
 mod user;

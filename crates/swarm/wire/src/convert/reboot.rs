@@ -13,7 +13,7 @@ messages! {
     Options = pb::RebootOptions { accepts_pause, timeout: OrDefault }
     Run = pb::RebootRun {
         id, options: OrDefault, is_scheduled, is_canceled, began_at, done, queue, step, since, reason, moving, before,
-        services, boot_id,
+        services, boot_id, asking,
     }
     Host = pb::RebootHost { node, name }
     Undrained = pb::Undrained { availability, drain }

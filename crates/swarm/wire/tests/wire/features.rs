@@ -67,6 +67,8 @@ fn evidence(feature: Feature) -> &'static str {
         SyncStandbys => "Standbys.in_step ",
         FailoverOptions | ConvertedCopies => "StandbyPolicy.failover_after ",
         UnsyncedWrites => "PromoteStandby.may_lack_writes ",
+        StartChecks | UndoneMoves => "VolumeMove.undoes ",
+        RebootQueues => "RebootRun.asking ",
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",

@@ -7,7 +7,7 @@ fn a_first_copy_may_stall_for_half_an_hour_but_ends_when_a_host_shuts_down() {
     let (mut h, _) = harness_with_db();
     h.move_until(Phase::Copying, "b");
     assert_eq!(
-        crate::volumes::moves::decide(&h.store, h.now).wake,
+        crate::volumes::moves::decide(&h.store, h.now, &mut h.ids.clone()).wake,
         Some(h.now + Duration::from_secs(1800))
     );
     h.step(Input::Leaves {
@@ -28,7 +28,7 @@ fn a_move_is_done_after_a_minute_even_if_its_task_does_not_run() {
     let moved = h.moved("data");
     assert_eq!(
         (moved.phase, &*moved.error),
-        (Phase::Done, "service db did not run within 60 s")
+        (Phase::Done, "service db does not start: its tasks fail")
     );
 }
 

@@ -1,6 +1,7 @@
 //! Reboots, with the leader's other loops. The tests play the hosts, and the simulator adds faults.
 
 mod refusals;
+mod starts;
 mod superseded;
 mod window;
 
@@ -99,6 +100,7 @@ impl Site {
     }
 
     fn decide(&mut self) -> Action {
+        self.s.h.store = self.s.h.answered();
         let facts = self.facts(&reboots::hosts_to_ask(&self.s.h.store, self.s.h.now));
         reboots::decide(&self.s.h.store, &facts, &mut self.s.h.ids)
     }
@@ -396,18 +398,22 @@ fn a_run_from_a_backup_reboots_nothing() {
 #[test]
 fn only_a_task_that_writes_no_files_runs_beside_its_successor() {
     let mut site = Site::new();
-    let shared = changed(
-        &mounting(&replicated("shared", 3), "/mnt/nfs", false),
-        |task| {
-            task.container.mounts[0].kind = model::container::MountKind::Bind(None);
-        },
+    let mut shared = super::starts::binding(&replicated("shared", 3), "/mnt/nfs", false);
+    shared.labels.insert(
+        model::volume::storage::SHARED_MOUNTS_LABEL.into(),
+        "/0".into(),
     );
     let shared = site.s.h.start(shared);
     site.begin("b", OPTIONS);
     site.reach(Step::Draining);
     while site.s.h.commit() {}
-    let on_b = |service| site.s.h.store.active_on(service, &"b".into());
-    assert_eq!((on_b(&site.web), on_b(&shared)), (1, 0));
+    let started = |service| {
+        let tasks = site.s.h.store.tasks_of_service(service);
+        tasks
+            .filter(|task| task.desired == DesiredState::Running)
+            .count()
+    };
+    assert_eq!((started(&site.web), started(&shared)), (4, 3));
     site.reach(Step::Done);
 }
 

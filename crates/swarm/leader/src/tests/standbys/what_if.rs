@@ -1,6 +1,7 @@
 //! The answers of `swarm what-if`. The simulator compares them with what then happens.
 
 use super::super::routing::{SITE, limit_routers, routed};
+use super::starts::{MISSING, binding, in_doubt, without_file, without_image};
 use super::*;
 use crate::what_if::{Facts, answer, worse_after};
 use model::actor::{Grant, UserRole};
@@ -50,7 +51,7 @@ impl Swarm {
     }
 
     fn what_if(&self) -> WhatIf {
-        answer(&self.h.store, &self.facts(), None).unwrap()
+        answer(&self.h.answered(), &self.facts(), None).unwrap()
     }
 
     fn first_effect(&self, name: &str) -> Effect {
@@ -176,6 +177,10 @@ fn a_backup_limits_the_loss_unless_it_is_in_doubt() {
         error: None,
     })]);
     assert_eq!(brief(&s.what_if()), "a volume data 3600!, a service db !");
+    s.h.store.record_own_backups(&"a".into(), true);
+    let effect = s.first_effect("data");
+    assert!(effect.bound.is_none() && effect.reason.ends_with("on a disk of the same host"));
+    s.h.store.record_own_backups(&"a".into(), false);
     assert_eq!(s.worse(UserRole::Admin, db(1)), "a volume data !");
     s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::Checked {
         volume: "data".into(),
@@ -370,4 +375,106 @@ fn writers_that_need_a_new_standby_stop_for_an_unknown_time() {
             "volume data loses no commit"
         );
     }
+}
+
+#[test]
+fn a_service_recovers_only_on_a_host_that_has_said_yes() {
+    let no_image = without_image(model::start::Registry::Refuses);
+    for (answer, why) in [
+        (without_file(), MISSING),
+        (no_image, "it lacks image"),
+        (in_doubt(), "it is unknown"),
+    ] {
+        let mut s = Swarm::with(AUTO);
+        s.h.start_on(replicated("web", 1), "c");
+        s.h.answer("b", "web", &answer);
+        assert_eq!(s.first_effect("web").needs_person, why == "it is unknown");
+        s.h.answer("a", "web", &answer);
+        s.h.answer("b c", "db", &answer);
+        for name in ["web", "db"] {
+            let effects = s.what_if().hosts.into_iter().flat_map(|it| it.effects);
+            let all = Vec::from_iter(effects.filter(|it| it.name == name || it.name == "data"));
+            assert!(
+                s.first_effect(name).needs_person && all.iter().any(|it| it.reason.contains(why)),
+                "{all:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_last_good_task_of_a_paused_update_is_not_replaced() {
+    let mut s = Swarm::with(AUTO);
+    let web = s.h.start_on(replicated("web", 1), "c");
+    s.h.agents
+        .values_mut()
+        .for_each(|agent| agent.missing_image = Some("broken"));
+    s.h.update(
+        &web,
+        changed(&replicated("web", 1), |task| {
+            task.container.image = "broken".into()
+        }),
+    )
+    .unwrap();
+    s.pass(10);
+    let effect = s.first_effect("web");
+    assert!(
+        effect.needs_person && effect.remedy.contains("service rollback web"),
+        "{effect:?}"
+    );
+}
+
+#[test]
+fn data_in_a_bind_needs_a_person_unless_a_label_or_the_host_says_otherwise() {
+    let mut s = Swarm::with(AUTO);
+    let mut spec = binding(&replicated("web", 1), "/srv/postgres", false);
+    assert!(
+        s.worse(UserRole::Admin, spec.clone())
+            .contains("volume /srv/postgres !")
+    );
+    let web = s.h.start_on(spec.clone(), "c");
+    assert_eq!(
+        s.first_effect("/srv/postgres").summary(),
+        "volume /srv/postgres loses all its data"
+    );
+    let is_safe = |s: &Swarm| !brief(&s.what_if()).contains('!');
+    spec.labels.insert(
+        model::volume::storage::SHARED_MOUNTS_LABEL.into(),
+        "/0".into(),
+    );
+    s.h.update(&web, spec).unwrap();
+    assert!(is_safe(&s));
+    s.h.start_on(
+        mounting(
+            &binding(&replicated("agent", 1), "/srv/socket", false),
+            "",
+            false,
+        ),
+        "c",
+    );
+    assert!(!is_safe(&s));
+    let socket = model::start::Answer {
+        special: vec!["/0".into()],
+        has_image: true,
+        ..Default::default()
+    };
+    s.h.answer("c", "agent", &socket);
+    assert!(is_safe(&s) && s.what_if().notes[0].ends_with("gets empty: agent"));
+}
+
+#[test]
+fn a_route_stops_with_its_login_server() {
+    let mut s = Swarm::with(AUTO);
+    s.h.write(vec![Change::RaiseFormat {
+        format: Feature::RouteOptions.format(),
+    }]);
+    s.h.start(on(
+        &routed("login", 1, "http://login.example.com,port=80"),
+        "c",
+    ));
+    let web =
+        s.h.start(routed("web", 3, &format!("{SITE},forward-auth=login:80")));
+    s.pass(2);
+    let effect = s.first_effect(&s.h.service(&web).routes_in_force()[0].key());
+    assert!(effect.needs_person && effect.reason == "it needs service login");
 }

@@ -5,18 +5,20 @@
 
 mod disposal;
 mod orders;
+pub(crate) mod undo;
 
 pub use disposal::may_allow_discard;
 pub(crate) use orders::{images, reason};
 pub(crate) use orders::{orders, report};
 
+use crate::starts::watch;
 use model::container::MountKind;
 use model::node::Away;
 use model::service::UpdateState;
 use model::volume::moves::{Fault, Move, MoveChange, Phase};
 use model::{
-    Availability, Change, Claim, DesiredState, Feature, MoveId, Node, NodeId, NodeState, Task,
-    TaskState, Timestamp,
+    Availability, Change, Claim, DesiredState, Feature, IdSource, MoveId, Node, NodeId, NodeState,
+    Task, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,8 +30,6 @@ pub const MOVES_PER_NODE: usize = 2;
 pub const PAUSE_LIMIT: Duration = Duration::from_secs(60);
 /// How long the first pass may go without progress. It includes the pull of an image, and nodes notice stalls earlier.
 const COPY_LIMIT: Duration = Duration::from_secs(30 * 60);
-/// How long a move waits for its tasks to run on the target, in order to report the pause.
-const START_LIMIT: Duration = Duration::from_secs(60);
 
 /// When the tasks that a move has stopped restart on the source.
 pub(crate) const IF_FAILED: &str = "if the move failed";
@@ -51,13 +51,14 @@ struct Group<'a> {
 
 enum Next {
     Enter(Phase, String),
+    Undo(Box<Change>),
     WaitUntil(Timestamp),
     /// An event will cause another decision.
     Wait,
 }
 
 /// Decides the next step of each move.
-pub(crate) fn decide(view: &Store, now: Timestamp) -> Decided {
+pub(crate) fn decide(view: &Store, now: Timestamp, ids: &mut dyn IdSource) -> Decided {
     let mut decided = Decided::default();
     let mut groups: BTreeMap<&MoveId, Group<'_>> = BTreeMap::new();
     for claim in view.claims() {
@@ -96,7 +97,12 @@ pub(crate) fn decide(view: &Store, now: Timestamp) -> Decided {
         if has_turn && group.moving.is_under_way() {
             busy.extend(nodes);
         }
-        match group.next(now, has_turn) {
+        let next = match group.moving.phase {
+            Phase::Starting => group.watch_start(now, ids),
+            _ => group.next(now, has_turn),
+        };
+        match next {
+            Next::Undo(change) => decided.changes.push(*change),
             Next::Enter(phase, error) => {
                 let id = group.moving.id.clone();
                 decided.changes.push(Change::Move(match phase {
@@ -223,20 +229,6 @@ impl Group<'_> {
             end if end > now => Next::WaitUntil(end),
             _ => Next::Enter(phase, error),
         };
-        if moving.phase == Phase::Starting {
-            return match self.task_to_start() {
-                None => enter(Phase::Done),
-                Some(task) => limit(
-                    START_LIMIT,
-                    Phase::Done,
-                    format!(
-                        "service {} did not run within {} s",
-                        task.service_name,
-                        START_LIMIT.as_secs()
-                    ),
-                ),
-            };
-        }
         if let Some(doubt) = self.claims.iter().find_map(|it| view.doubt(&it.volume)) {
             return Next::Enter(Phase::Failed, doubt.problem);
         }
@@ -312,15 +304,41 @@ impl Group<'_> {
             .or_else(|| scheduler::misfit(self.view, &volumes, target))
     }
 
-    /// A task that mounts one of the volumes, and does not run although it should.
-    fn task_to_start(&self) -> Option<&Task> {
-        self.moving.stopped_at?;
+    /// Ends the move once the tasks that mount its volumes run, or undoes it.
+    fn watch_start(&self, now: Timestamp, ids: &mut dyn IdSource) -> Next {
+        let (view, since) = (self.view, self.moving.since);
         let ours = BTreeSet::from_iter(self.claims.iter().map(|claim| &claim.volume));
-        let mut tasks = self.view.tasks().map(AsRef::as_ref);
-        tasks.find(|task: &&Task| {
-            task.is_wanted()
-                && !matches!(task.status.state, TaskState::Running | TaskState::Complete)
-                && (self.view.local_volumes(task).iter()).any(|it| ours.contains(&it.name))
-        })
+        let tasks = view.tasks().map(AsRef::as_ref).filter(|task: &&Task| {
+            task.is_wanted() && (view.local_volumes(task).iter()).any(|it| ours.contains(&it.name))
+        });
+        let mut tasks = Vec::from_iter(self.moving.stopped_at.map(|_| tasks).into_iter().flatten());
+        // One may crash until the slowest of them runs.
+        let limit = tasks
+            .iter()
+            .map(|task| watch::limit(task))
+            .max()
+            .unwrap_or_default();
+        tasks.retain(|task| watch::is_awaited(task));
+        let failed = tasks
+            .iter()
+            .find_map(|task| Some((task, watch::failure(view, task, (since, limit), now)?)));
+        match (failed, tasks.first()) {
+            (Some((task, error)), _) => {
+                match undo::begin(view, self.claims[0], task, &error, now, ids) {
+                    Some(change) => Next::Undo(Box::new(change)),
+                    None => Next::Enter(Phase::Done, error),
+                }
+            }
+            (None, None) => Next::Enter(Phase::Done, String::new()),
+            (None, Some(_)) if now < since + limit => Next::WaitUntil(since + limit),
+            (None, Some(task)) => {
+                let error = format!(
+                    "service {} did not run within {} s",
+                    task.service_name,
+                    limit.as_secs()
+                );
+                Next::Enter(Phase::Done, error)
+            }
+        }
     }
 }

@@ -11,6 +11,7 @@ use super::members::Round;
 use super::primary::{Condition, is_ready, shuts_down};
 use super::{Coordinator, is_down};
 use crate::recovery::dismiss;
+use model::start::Verdict;
 use model::volume::moves::Move;
 use model::volume::standby::lease::EXPIRY;
 use model::volume::standby::{CopyReport, Failover, Member, SHUTDOWN_WAIT, StandbyChange};
@@ -58,13 +59,18 @@ impl Coordinator {
         };
         let mut ranked = Vec::new();
         for member in &group.state.members {
-            let misfit = round
-                .view
-                .node(&member.node)
-                .and_then(|it| round.misfit(wanted, it));
+            let node = round.view.node(&member.node);
+            let verdict = node.map_or(Verdict::Yes, |it| round.verdict(wanted, it));
+            let rank = verdict.rank();
+            let misfit = node
+                .and_then(|it| round.misfit(wanted, it))
+                .or(verdict.rejection());
             match misfit.map_or_else(|| self.eligible_age(round, group, member), Err) {
                 Ok(age) => ranked.push((
                     has_failed(member),
+                    // No answer is worth the writes that an older copy lacks.
+                    !self.has_all(view, group, member, now),
+                    rank,
                     age,
                     !self.has_last_round(view, group, member, now),
                     &member.id,

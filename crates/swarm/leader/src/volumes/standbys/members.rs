@@ -4,6 +4,7 @@ use super::groups::{Group, Wanted, active};
 use super::{Coordinator, disposal};
 use crate::volumes::moves::{absence, images, unavailability};
 use model::feature::Outdated;
+use model::start::Verdict;
 use model::volume::standby::{Member, Policy, StandbyChange, Standbys};
 use model::{
     Change, Claim, Feature, IdSource, Intent, Node, NodeId, NodeState, StandbyId, Timestamp,
@@ -54,6 +55,19 @@ pub(crate) fn misfit<'a>(
     scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
 }
 
+/// What `node` has answered about the same services.
+pub(crate) fn verdict<'a>(
+    view: &Store,
+    mounters: impl Iterator<Item = &'a Mounter<'a>>,
+    node: &Node,
+) -> Verdict {
+    crate::starts::of_mounters(
+        view,
+        mounters.filter(|it| it.protection.standby.is_some()),
+        node,
+    )
+}
+
 fn outdated(node: &Node, policy: Option<Policy>) -> Option<String> {
     let feature = match policy {
         Some(it) if it.has_failover_options() => Feature::FailoverOptions,
@@ -92,6 +106,28 @@ impl<'a> Round<'a> {
             .or_else(|| misfit(self.view, wanted.mounters.iter().copied(), node))
     }
 
+    pub(super) fn verdict(&self, wanted: &Wanted<'_>, node: &Node) -> Verdict {
+        verdict(self.view, wanted.mounters.iter().copied(), node)
+    }
+
+    /// Whether the services cannot start on `node`, but on enough others. Otherwise its copy is better than none.
+    fn is_outdone(&self, wanted: &Wanted<'_>, node: &Node) -> bool {
+        let is_able = |other: &Node| {
+            other.id != wanted.claims[0].node
+                && self.verdict(wanted, other) == Verdict::Yes
+                && self.misfit(wanted, other).is_none()
+        };
+        let copies = wanted.policy.map_or(0, |it| it.copies as usize);
+        self.verdict(wanted, node).refusal().is_some()
+            && self
+                .view
+                .nodes()
+                .filter(|it| is_able(it))
+                .take(copies)
+                .count()
+                == copies
+    }
+
     /// Counts a new standby against the node's limit, or says why it has no room. A group that has had synchronous
     /// standbys always gets the next one, and so does one whose commits wait for it.
     fn take_room(&mut self, wanted: &Wanted<'_>, node: &Node) -> Option<String> {
@@ -126,7 +162,17 @@ impl<'a> Round<'a> {
         // The drain for a reboot ends soon, and a new member would need a whole copy.
         let may_stay = self.view.is_being_rebooted(&node.id);
         match node.status.state {
-            NodeState::Ready => !may_stay && self.misfit(wanted, node).is_some(),
+            NodeState::Ready => {
+                !may_stay
+                    && (self.misfit(wanted, node).is_some()
+                        || self.is_outdone(wanted, node)
+                        || crate::reboots::is_in_the_way(
+                            self.view,
+                            wanted.claims[0],
+                            member,
+                            self.wall,
+                        ))
+            }
             state if !may_stay && (is_urgent || unavailability(node).is_some()) => {
                 state == NodeState::Down || away >= REPLACE_SOON
             }
@@ -137,7 +183,8 @@ impl<'a> Round<'a> {
     /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks. Workers come first,
     /// because they still grant leases when the managers are lost. A primary that a reboot has replaced precedes all,
     /// because it has nearly all of the data. One that a synchronous standby has just replaced is last, because it may be
-    /// lost although it is not down yet.
+    /// lost although it is not down yet. Above all that, it avoids nodes on which the services cannot start, and those
+    /// that are rebooted after the primary.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view
@@ -155,8 +202,14 @@ impl<'a> Round<'a> {
         let failed = retired.filter(|copy| recent.is_some_and(|it| it.id == copy.id));
         let former = retired.map(|copy| &copy.node);
         let former = former.filter(|node| view.is_being_rebooted(node));
+        let run = view
+            .reboots()
+            .current()
+            .filter(|(_, host)| host.node == *primary);
         nodes.sort_by_cached_key(|it| {
             (
+                self.verdict(wanted, it).refusal().is_some(),
+                run.is_some_and(|(run, _)| run.is_later(&it.id)),
                 former != Some(&it.id),
                 failed.is_some_and(|copy| copy.node == it.id),
                 it.manager.is_some(),

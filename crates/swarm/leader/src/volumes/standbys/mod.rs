@@ -13,7 +13,7 @@ mod primary;
 
 pub use in_step::empty_lists;
 pub(crate) use in_step::is_listed;
-pub(crate) use members::{misfit, unsuited};
+pub(crate) use members::{misfit, unsuited, verdict};
 pub(crate) use orders::versions;
 
 use groups::Group;

@@ -40,7 +40,15 @@ fn progress() -> impl Strategy<Value = Progress> {
 }
 
 pub fn volume_move() -> BoxedStrategy<Box<Move>> {
-    let names = (id(), id(), text(), text(), text(), of(fault()));
+    let names = (
+        id(),
+        id(),
+        text(),
+        text(),
+        text(),
+        of(fault()),
+        of(undone()),
+    );
     (
         names,
         phase(),
@@ -50,7 +58,7 @@ pub fn volume_move() -> BoxedStrategy<Box<Move>> {
         of(time()),
     )
         .prop_map(|(names, phase, progress, copied, since, stopped_at)| {
-            let (id, target, from, to, error, fault) = names;
+            let (id, target, from, to, error, fault, undoes) = names;
             Box::new(Move {
                 id,
                 target,
@@ -63,8 +71,16 @@ pub fn volume_move() -> BoxedStrategy<Box<Move>> {
                 stopped_at,
                 error,
                 fault,
+                undoes,
             })
         })
+        .boxed()
+}
+
+fn undone() -> BoxedStrategy<model::volume::moves::Undone> {
+    let parts = (id(), id(), text());
+    parts
+        .prop_map(|(id, node, error)| model::volume::moves::Undone { id, node, error })
         .boxed()
 }
 
@@ -89,6 +105,12 @@ pub fn move_change() -> BoxedStrategy<MoveChange> {
             id,
             volumes,
             target
+        }),
+        (id(), texts(), id(), undone()).prop_map(|it| MoveChange::Undo {
+            id: it.0,
+            volumes: it.1,
+            target: it.2,
+            undone: it.3,
         }),
         (id(), text(), pass(), progress(), any::<bool>()).prop_map(|it| MoveChange::Progress {
             id: it.0,

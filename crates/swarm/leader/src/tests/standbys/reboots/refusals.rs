@@ -6,11 +6,11 @@ use model::cluster::UnlockKey;
 use model::reboot::{Forecast, Selection};
 
 impl Site {
-    fn forecasts(&mut self, nodes: &[&str], if_needed: bool) -> Vec<Forecast> {
+    pub(super) fn forecasts(&mut self, nodes: &[&str], if_needed: bool) -> Vec<Forecast> {
         let nodes = nodes.iter().copied().map(NodeId::from).collect();
         let facts = self.facts(&NODES.map(NodeId::from));
         reboots::forecasts(
-            &self.s.h.store,
+            &self.s.h.answered(),
             &facts,
             &Selection { nodes, if_needed },
             &mut self.s.h.ids,
@@ -35,7 +35,7 @@ impl Site {
     }
 
     #[track_caller]
-    fn refuses(&mut self, node: &str, text: &str) {
+    pub(super) fn refuses(&mut self, node: &str, text: &str) {
         let obstacles = self.forecasts(&[node], false).remove(0).obstacles;
         assert!(obstacles[0].contains(text), "{obstacles:?}");
         self.begin(node, PAUSING);
@@ -65,7 +65,7 @@ fn a_dry_run_lists_what_moves_and_puts_the_primary_last() {
     let expected = [
         "c: service web moves its tasks",
         "b: another manager becomes the leader; service web moves its tasks",
-        "a: volume data moves to host-b; service web moves its tasks",
+        "a: volume data moves to host-b; service db pauses while its volume moves; service web moves its tasks",
     ];
     assert_eq!(Vec::from_iter(lines), expected);
     assert_eq!(site.forecasts(&[], true), []);

@@ -129,3 +129,19 @@ fn a_host_that_would_be_refused_comes_last() {
         ("ba", Step::Failed)
     );
 }
+
+#[test]
+fn data_in_a_bind_stops_the_window_after_the_other_hosts() {
+    let mut site = opened(600);
+    site.ask(RebootWrite::Cancel);
+    site.reach(Step::Canceled);
+    let files = super::super::starts::binding(&replicated("files", 1), "/srv/db", false);
+    site.s.h.start_on(files, "b");
+    site.ask(window("* * * * *", 600));
+    site.pass(150);
+    assert_eq!(
+        (site.ordered.as_str(), site.run().step),
+        ("c", Step::Failed)
+    );
+    assert!(site.run().reason.contains("leave its files in /srv/db"));
+}

@@ -1,0 +1,256 @@
+//! Where the data of a mount is, and so whether a task would miss it on another host.
+
+use crate::Labels;
+use crate::container::{Mount, MountKind};
+use crate::volume::claim::CLAIM_LABEL;
+use std::collections::BTreeSet;
+
+/// A service's label that lists the targets of the mounts whose files are the same on all hosts, as with NFS.
+pub const SHARED_MOUNTS_LABEL: &str = "starling.mounts.shared";
+/// The same for the mounts whose files may be lost.
+pub const DISPOSABLE_MOUNTS_LABEL: &str = "starling.mounts.disposable";
+
+/// The trees that belong to the system, which each host has for itself.
+#[rustfmt::skip]
+const SYSTEM_TREES: [&str; 22] = [
+    "/boot", "/dev", "/proc", "/run", "/sys", "/var/run", "/var/log", "/tmp/.X11-unix",
+    "/lib/modules", "/usr/lib/modules", "/usr/src/kernels", "/usr/share/zoneinfo", "/usr/share/ca-certificates",
+    "/etc/ssl/certs", "/etc/pki", "/etc/ca-certificates", "/etc/systemd",
+    "/var/lib/docker/containers", "/var/lib/starling/containers", "/var/lib/containerd", "/var/lib/dbus", "/var/lib/systemd",
+];
+/// The system's paths below which users keep files of their own.
+#[rustfmt::skip]
+const SYSTEM_PATHS: [&str; 18] = [
+    "/", "/etc", "/lib", "/usr", "/var", "/tmp", "/var/lib/docker", "/var/lib/docker/volumes", "/var/lib/starling",
+    "/etc/group", "/etc/hostname", "/etc/hosts", "/etc/localtime", "/etc/machine-id", "/etc/os-release", "/etc/passwd",
+    "/etc/resolv.conf", "/etc/timezone",
+];
+/// Where desktops mount removable disks.
+const REMOVABLE: &str = "/run/media";
+/// The file systems that several hosts mount at once.
+#[rustfmt::skip]
+const NETWORK_FILE_SYSTEMS: [&str; 10] = ["9p", "ceph", "cifs", "gfs2", "glusterfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3"];
+
+/// Where a mount's files are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Storage {
+    /// There are none that count: a tmpfs, a socket, a path of the system, a cache, or what the user has called disposable.
+    Nothing,
+    /// In a volume that lasts as long as its task.
+    Anonymous,
+    /// In a named volume, which a claim can tie to its host.
+    Claimable,
+    /// On the task's host, where the swarm can neither copy them nor keep the task with them.
+    Host,
+    /// On all hosts.
+    Shared,
+}
+
+/// What the labels of a service say about its mounts.
+#[derive(Debug)]
+pub struct Declared<'a> {
+    shared: BTreeSet<&'a str>,
+    disposable: BTreeSet<&'a str>,
+}
+
+impl<'a> Declared<'a> {
+    /// Reads the two labels. Any text is valid, because earlier releases stored any.
+    pub fn of(labels: &'a Labels) -> Declared<'a> {
+        let targets = |label: &str| {
+            let all = labels.get(label).into_iter().flat_map(|it| it.split(','));
+            BTreeSet::from_iter(all.map(|it| it.trim().trim_end_matches('/')))
+        };
+        Declared {
+            shared: targets(SHARED_MOUNTS_LABEL),
+            disposable: targets(DISPOSABLE_MOUNTS_LABEL),
+        }
+    }
+
+    /// A listed path that is the target of none of `mounts`.
+    pub fn unmatched(&self, mounts: &[Mount]) -> Option<&'a str> {
+        let targets = BTreeSet::from_iter(mounts.iter().map(|it| it.target.trim_end_matches('/')));
+        let mut all = self.shared.union(&self.disposable).copied();
+        all.find(|path| !path.is_empty() && !targets.contains(path))
+    }
+
+    /// Where the files of a mount of the service are.
+    pub fn storage(&self, mount: &Mount, is_global: bool) -> Storage {
+        let target = mount.target.trim_end_matches('/');
+        let is_cache = matches!(&mount.kind, MountKind::Volume(Some(options))
+            if options.labels.get(CLAIM_LABEL).is_some_and(|it| it == "false"));
+        let is_in_memory = matches!(mount.kind, MountKind::Tmpfs(_))
+            || matches!(mount.option("type"), "tmpfs" | "ramfs");
+        let is_per_task = [".Task.ID", ".Task.Name"].map(|it| mount.source.contains(it));
+        if is_cache || is_in_memory || self.disposable.contains(target) {
+            Storage::Nothing
+        } else if self.shared.contains(target) || mount.is_on_network() {
+            Storage::Shared
+        } else if let Some(path) = mount.host_path() {
+            let is_device = matches!(mount.kind, MountKind::Volume(_)) && !mount.is_bound_volume();
+            match is_device || has_user_files(path) {
+                true => Storage::Host,
+                false => Storage::Nothing,
+            }
+        } else if mount.source.is_empty() || is_per_task.contains(&true) {
+            Storage::Anonymous
+        } else if mount.is_claimable() && !is_global {
+            Storage::Claimable
+        } else {
+            Storage::Host
+        }
+    }
+}
+
+fn has_user_files(path: &str) -> bool {
+    let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
+    let path = format!("/{}", parts.join("/"));
+    let is_in = |tree: &str| {
+        let rest = path.strip_prefix(tree);
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let is_system = SYSTEM_PATHS.contains(&path.as_str())
+        || (SYSTEM_TREES.into_iter().any(is_in) && !is_in(REMOVABLE) && !parts.contains(&".."));
+    !is_system && !path.ends_with(".sock") && !path.ends_with(".socket")
+}
+
+impl Mount {
+    /// An option of a volume's driver; empty without it.
+    pub fn option(&self, name: &str) -> &str {
+        let MountKind::Volume(Some(options)) = &self.kind else {
+            return "";
+        };
+        let value = options.driver.as_ref().and_then(|it| it.options.get(name));
+        value.map_or("", String::as_str)
+    }
+
+    /// Whether it is a volume whose options bind a path of the host.
+    pub fn is_bound_volume(&self) -> bool {
+        let mut options = self.option("o").split(',').map(str::trim);
+        options.any(|it| it == "bind" || it == "rbind")
+    }
+
+    fn is_on_network(&self) -> bool {
+        NETWORK_FILE_SYSTEMS.contains(&self.option("type")) && !self.is_bound_volume()
+    }
+
+    /// The path that the host must have: the source of a bind, or the device of a volume.
+    pub fn host_path(&self) -> Option<&str> {
+        match self.kind {
+            MountKind::Bind(_) => Some(&self.source),
+            _ if self.is_on_network() => None,
+            _ => Some(self.option("device")).filter(|it| it.starts_with('/')),
+        }
+    }
+
+    /// What a message calls its files.
+    pub fn place(&self) -> &str {
+        self.host_path().unwrap_or(&self.source)
+    }
+
+    /// How to keep the data of a mount with [`Storage::Host`] from being left behind.
+    pub fn how_to_keep(&self, service: &str) -> String {
+        let target = &self.target;
+        format!(
+            "give service {service} a plain named volume at {target}, or mount it read-only; or label the service {SHARED_MOUNTS_LABEL}={target} if all hosts share the files, or {DISPOSABLE_MOUNTS_LABEL}={target}"
+        )
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::Driver;
+    use crate::container::VolumeOptions;
+
+    fn mount(kind: MountKind, source: &str) -> Mount {
+        Mount {
+            kind,
+            source: source.into(),
+            target: "/t/".into(),
+            read_only: false,
+            consistency: String::new(),
+        }
+    }
+
+    pub(crate) fn with_options(kind: &str, flags: &str, device: &str) -> Mount {
+        let options = [("type", kind), ("o", flags), ("device", device)];
+        let driver = Some(Driver {
+            name: String::new(),
+            options: options.map(|(key, it)| (key.into(), it.into())).into(),
+        });
+        let options = VolumeOptions {
+            driver,
+            ..VolumeOptions::default()
+        };
+        mount(MountKind::Volume(Some(options)), "files")
+    }
+
+    #[test]
+    fn data_counts_however_it_is_mounted() {
+        use Storage::*;
+        let bind = |source| mount(MountKind::Bind(None), source);
+        let volume = |source| mount(MountKind::Volume(None), source);
+        let cache = VolumeOptions {
+            labels: [(CLAIM_LABEL.into(), "false".into())].into(),
+            ..VolumeOptions::default()
+        };
+        let none = Labels::new();
+        for (mount, expected) in [
+            (bind("/srv/db"), Host),
+            (bind("/etc/letsencrypt"), Host),
+            (bind("/var/lib/docker/volumes/db/_data"), Host),
+            (bind("/running"), Host),
+            (bind("/run/media/disk"), Host),
+            (bind("/run/../srv"), Host),
+            (bind("/srv/app.sock"), Nothing),
+            (bind("/var/run/docker.sock"), Nothing),
+            (bind("//sys/fs/cgroup/"), Nothing),
+            (bind("/etc/localtime"), Nothing),
+            (bind("/"), Nothing),
+            (with_options("none", "bind", "/srv/db"), Host),
+            (with_options("nfs", "rbind", "/srv/db"), Host),
+            (with_options("none", "bind", "/var/log"), Nothing),
+            (with_options("ext4", "rw", "/dev/sdb"), Host),
+            (with_options("zfs", "rw", "tank/db"), Host),
+            (with_options("nfs", "addr=nas", ":/files"), Shared),
+            (with_options("cifs", "vers=3", "//nas/files"), Shared),
+            (with_options("tmpfs", "size=1m", "tmpfs"), Nothing),
+            (volume("db"), Claimable),
+            (volume("db-{{.Task.Slot}}"), Claimable),
+            (volume("db-{{.Node.ID}}"), Host),
+            (volume("db-{{.Task.ID}}"), Anonymous),
+            (volume(""), Anonymous),
+            (mount(MountKind::Volume(Some(cache)), "cache"), Nothing),
+            (mount(MountKind::Tmpfs(None), ""), Nothing),
+        ] {
+            let found = Declared::of(&none).storage(&mount, false);
+            assert_eq!(found, expected, "{mount:?}");
+        }
+        assert_eq!(Declared::of(&none).storage(&volume("db"), true), Host);
+    }
+
+    #[test]
+    fn a_label_names_the_targets_of_mounts() {
+        let mounts = [mount(MountKind::Bind(None), "/srv/db")];
+        for (label, value, expected, unmatched) in [
+            (SHARED_MOUNTS_LABEL, "/t", Storage::Shared, None),
+            (
+                DISPOSABLE_MOUNTS_LABEL,
+                "/a, /t/",
+                Storage::Nothing,
+                Some("/a"),
+            ),
+            (
+                SHARED_MOUNTS_LABEL,
+                "/srv/db",
+                Storage::Host,
+                Some("/srv/db"),
+            ),
+        ] {
+            let labels = Labels::from([(label.into(), value.into())]);
+            let declared = Declared::of(&labels);
+            assert_eq!(declared.storage(&mounts[0], false), expected);
+            assert_eq!(declared.unmatched(&mounts), unmatched);
+        }
+    }
+}

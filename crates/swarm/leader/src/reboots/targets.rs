@@ -1,0 +1,138 @@
+//! The order of the hosts, and where their volumes go, so that each volume moves as few times as it can.
+//!
+//! A volume that moves to a host whose turn is still to come moves twice. So it first gets a standby on a host that is done.
+
+use super::Facts;
+use super::health::has_standby;
+use crate::requests::decide_own;
+use crate::volumes::standbys::unsuited;
+use model::control::Write;
+use model::reboot::Step;
+use model::start::Verdict;
+use model::volume::standby::Member;
+use model::{Change, Claim, IdSource, Node, NodeId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use store::Store;
+
+/// Whether a node is still to be rebooted.
+pub(super) type IsLater<'a> = &'a dyn Fn(&NodeId) -> bool;
+
+fn members(claim: &Claim) -> &[Member] {
+    claim.standbys.as_ref().map_or(&[], |it| &it.members)
+}
+
+/// Primaries come last, each after its standbys if possible. The leader is the last among its equals.
+pub(super) fn in_order<'a>(
+    view: &Store,
+    facts: &Facts,
+    nodes: impl Iterator<Item = &'a Node>,
+) -> Vec<&'a Node> {
+    let mut claims = BTreeMap::<_, Vec<_>>::new();
+    for claim in view.claims().filter(|claim| has_standby(claim)) {
+        claims.entry(&claim.node).or_default().push(claim);
+    }
+    let mut nodes = Vec::from_iter(nodes);
+    nodes.sort_by_key(|node| {
+        (
+            claims.contains_key(&node.id),
+            node.id == facts.own,
+            node.manager.is_some(),
+            node.hostname(),
+        )
+    });
+    let first = nodes.partition_point(|node| !claims.contains_key(&node.id));
+    let mut waiting = BTreeSet::from_iter(nodes[first..].iter().map(|node| &node.id));
+    for at in first..nodes.len() {
+        let lacks_target =
+            |claim: &Claim| members(claim).iter().all(|it| waiting.contains(&it.node));
+        let stuck = |position: &usize| {
+            claims[&nodes[*position].id]
+                .iter()
+                .filter(|it| lacks_target(it))
+                .count()
+        };
+        let next = (at..nodes.len()).min_by_key(stuck).unwrap_or(at);
+        nodes[at..=next].rotate_right(1);
+        waiting.remove(&nodes[at].id);
+    }
+    nodes
+}
+
+/// A node that could be the volume's standby and need not be rebooted, if all its standbys still must be.
+pub(super) fn better_standby<'a>(
+    view: &'a Store,
+    claim: &Claim,
+    is_later: IsLater<'_>,
+) -> Option<&'a Node> {
+    if !members(claim).iter().all(|it| is_later(&it.node)) {
+        return None;
+    }
+    any_done(view, claim, is_later)
+}
+
+fn any_done<'a>(view: &'a Store, claim: &Claim, is_later: IsLater<'_>) -> Option<&'a Node> {
+    let mounters = scheduler::mounters(view, &scheduler::tied_volumes(view, &[claim]));
+    let mounters = Vec::from_iter(&mounters);
+    view.nodes().map(AsRef::as_ref).find(|node: &&Node| {
+        let verdict = || crate::starts::of_mounters(view, mounters.iter().copied(), node);
+        node.id != claim.node
+            && !is_later(&node.id)
+            && unsuited(node).is_none()
+            && scheduler::misfit_of(view, &mounters, node).is_none()
+            && matches!(verdict(), Verdict::Yes | Verdict::NotAsked(_))
+    })
+}
+
+/// Whether the claim's host is about to hand it over, and there is still time for a whole copy. After half of the step's
+/// time limit, a second move is the lesser harm.
+pub(super) fn has_time(view: &Store, claim: &Claim, now: Timestamp) -> bool {
+    view.reboots().current().is_some_and(|(run, host)| {
+        host.node == claim.node
+            && run.step == Step::Moving
+            && now.since(run.since) < run.options.timeout / 2
+    })
+}
+
+/// Whether this standby should make room for one on a host that is done. It stays until that has a copy.
+pub(crate) fn is_in_the_way(view: &Store, claim: &Claim, member: &Member, now: Timestamp) -> bool {
+    let Some((run, _)) = view
+        .reboots()
+        .current()
+        .filter(|_| has_time(view, claim, now))
+    else {
+        return false;
+    };
+    let later = Vec::from_iter(members(claim).iter().filter(|it| run.is_later(&it.node)));
+    let copies = claim
+        .standbys
+        .as_ref()
+        .map_or(0, |it| it.policy.copies as usize);
+    later.len() >= copies
+        && later.last() == Some(&member)
+        && any_done(view, claim, &|node| run.is_later(node)).is_some()
+}
+
+/// The best standby that can take the volume, and the changes that begin that move.
+pub(super) fn begin_move<'a>(
+    view: &Store,
+    facts: &Facts,
+    claim: &'a Claim,
+    is_later: IsLater<'_>,
+    ids: &mut dyn IdSource,
+) -> Result<(&'a Member, Vec<Change>), String> {
+    let (volume, mut refusal) = (&claim.volume, String::new());
+    let mut members = Vec::from_iter(members(claim));
+    members.sort_by_key(|it| is_later(&it.node));
+    for member in members {
+        let write = Write::MoveVolume {
+            volume: volume.clone(),
+            target: Some(member.node.clone()),
+            avoid: Vec::new(),
+        };
+        match decide_own(view, facts.now, ids, write) {
+            Ok(changes) => return Ok((member, changes)),
+            Err(why) => refusal = format!("volume {volume} cannot move to {}: {why}", member.host),
+        }
+    }
+    Err(refusal)
+}

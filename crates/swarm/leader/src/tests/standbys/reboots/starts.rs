@@ -1,0 +1,201 @@
+//! Reboots of hosts whose services may not run elsewhere, and the number of moves.
+
+use super::super::starts::{
+    MISSING, binding, in_doubt, upgrade_managers, without_file, without_image,
+};
+use super::*;
+use model::start::Registry;
+use model::volume::storage::{DISPOSABLE_MOUNTS_LABEL, SHARED_MOUNTS_LABEL};
+
+#[test]
+fn a_volume_stays_if_its_service_cannot_start_on_the_standby() {
+    let mut site = Site::new();
+    site.s.h.answer("b c", "db", &without_file());
+    site.refuses(
+        "a",
+        &format!("service db cannot start on host-b: {MISSING}"),
+    );
+    assert_eq!(
+        (site.s.nodes().as_str(), &site.s.claim().moved),
+        ("ab", &None)
+    );
+}
+
+#[test]
+fn a_bind_with_data_rules_it_out_whatever_else_the_service_mounts() {
+    let mut site = Site::new();
+    let mut spec = binding(&labelled(db(1), AUTO), "/srv/uploads", false);
+    site.s.deploy(spec.clone());
+    site.pass(10);
+    site.refuses(
+        "a",
+        "service db would leave its files in /srv/uploads behind",
+    );
+    for label in [SHARED_MOUNTS_LABEL, DISPOSABLE_MOUNTS_LABEL] {
+        spec.labels
+            .edit(|all| all.retain(|key, _| key == STANDBY_LABEL));
+        spec.labels.insert(label.into(), "/1".into());
+        site.s.deploy(spec.clone());
+        assert!(site.forecasts(&["a"], false)[0].obstacles.is_empty());
+    }
+    for spec in [
+        binding(&replicated("each", 3), "/srv/each", false),
+        mounting(&replicated("each", 3), "split", false),
+    ] {
+        let mut site = Site::new();
+        site.s.h.start(spec);
+        site.refuses("b", "service each would leave its files in");
+    }
+}
+
+#[test]
+fn no_task_stops_for_a_host_without_its_image() {
+    let mut site = Site::new();
+    let mut spec = binding(&replicated("cached", 1), "/srv/cache", false);
+    spec.labels
+        .insert(DISPOSABLE_MOUNTS_LABEL.into(), "/0".into());
+    let id = site.s.h.start_on(
+        changed(&spec, |task| task.container.image = "local".into()),
+        "c",
+    );
+    let tasks = site.s.h.running(&id);
+    // The hosts' answers do not foresee this.
+    site.begin("c", OPTIONS);
+    for node in ["a", "b"] {
+        site.s.h.agents.get_mut(node).unwrap().missing_image = Some("local");
+    }
+    site.fails("on another node, service cached does not start");
+    assert_eq!(site.s.h.running(&id), tasks);
+    site.pass(120);
+    site.s
+        .h
+        .answer("a b", "cached", &without_image(Registry::Refuses));
+    let obstacles = site.forecasts(&["c"], false).remove(0).obstacles;
+    assert!(
+        obstacles[0].contains("it lacks image local"),
+        "{obstacles:?}"
+    );
+}
+
+#[test]
+fn a_run_waits_for_an_answer_but_not_for_an_older_node() {
+    let mut site = Site::new();
+    site.s.h.answer("a c", "web", &in_doubt());
+    site.begin("b", OPTIONS);
+    site.waits(
+        Step::Checking,
+        "it is unknown whether service web can start on host-c: a share hangs",
+    );
+    site.s.h.features_of_upgraded = model::feature::Release::V0_5;
+    for node in ["a", "c"] {
+        site.s.h.reconnect(node);
+    }
+    site.reach(Step::Done);
+    let actions = site.forecasts(&["b"], false).remove(0).actions;
+    assert!(
+        actions[1].ends_with("an older version of starling cannot be asked"),
+        "{actions:?}"
+    );
+}
+
+#[test]
+fn a_volume_moves_back_if_its_service_does_not_start_on_the_standby() {
+    for is_slow in [false, true] {
+        let mut site = Site::new();
+        upgrade_managers(&mut site.s);
+        site.s
+            .h
+            .execute(Write::RemoveService(site.web.clone()))
+            .unwrap();
+        site.begin("a", OPTIONS);
+        site.reach(Step::Moving);
+        let standby = site.s.h.agents.get_mut("b").unwrap();
+        // A task that never becomes healthy is left to the run's time limit.
+        (standby.is_unhealthy, standby.missing_image) =
+            (is_slow, Some("image:1").filter(|_| !is_slow));
+        site.fails("volume data is back on host-a, because on host-b, service db does not");
+        assert_eq!(
+            (
+                site.s.h.placements(&site.s.db).as_str(),
+                site.ordered.as_str()
+            ),
+            ("a:1", "")
+        );
+    }
+}
+
+#[test]
+fn a_service_that_crashes_on_the_other_hosts_ends_the_drain() {
+    let mut site = Site::new();
+    let mut spec = binding(&replicated("cached", 1), "/srv/cache", false);
+    spec.labels
+        .insert(DISPOSABLE_MOUNTS_LABEL.into(), "/0".into());
+    site.s
+        .h
+        .execute(Write::RemoveService(site.web.clone()))
+        .unwrap();
+    let id = site.s.h.start_on(spec, "c");
+    site.begin(
+        "c",
+        Options {
+            timeout: SECOND * 900,
+            ..OPTIONS
+        },
+    );
+    site.reach(Step::Moving);
+    site.s.h.agents.get_mut("b").unwrap().fails = true;
+    site.s.h.set_availability("a", Availability::Pause);
+    site.fails("on another node, service cached does not start");
+    site.pass(60);
+    assert_eq!(
+        (site.s.h.placements(&id).as_str(), site.ordered.as_str()),
+        ("c:1", "")
+    );
+}
+
+#[test]
+fn a_volume_moves_once_and_to_a_host_that_is_done() {
+    let mut site = Site::new();
+    site.own = "a";
+    site.begin("c a b", OPTIONS);
+    let mut primaries = vec![site.s.claim().node.clone()];
+    for _ in 0..300 {
+        site.pass(1);
+        primaries.push(site.s.claim().node.clone());
+    }
+    primaries.dedup();
+    assert_eq!(
+        (site.run().step, primaries),
+        (Step::Done, vec!["a".into(), "c".into()])
+    );
+}
+
+#[test]
+fn a_primary_comes_after_its_standby_and_the_plan_names_each_move_and_pause() {
+    let mut site = Site::new();
+    for (name, node) in [("second", "b"), ("third", "c")] {
+        site.s.h.start_on(
+            labelled(mounting(&replicated(name, 1), name, false), AUTO),
+            node,
+        );
+    }
+    site.pass(10);
+    let plans = site.forecasts(&[], false);
+    let count = |text: &str| {
+        plans
+            .iter()
+            .flat_map(|it| &it.actions)
+            .filter(|it| it.contains(text))
+            .count()
+    };
+    // Only the first host's volume has no host that is done.
+    assert_eq!(
+        (
+            count(" moves to "),
+            count("moves again"),
+            count("pauses while")
+        ),
+        (3, 1, 4),
+        "{plans:?}"
+    );
+}

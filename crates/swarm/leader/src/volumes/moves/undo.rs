@@ -1,0 +1,61 @@
+//! Moves volumes back when their tasks do not start on the target. That is a move like any other, so it takes along all
+//! that was written there.
+
+use crate::requests::decide_own;
+use model::control::Write;
+use model::volume::moves::{MoveChange, Undone};
+use model::{Change, Claim, Feature, IdSource, Task, Timestamp};
+use std::time::Duration;
+use store::Store;
+
+/// A service that has failed on the source this shortly before its stop would fail there again.
+const RECENT: Duration = Duration::from_secs(60);
+
+/// The change that undoes the claim's last move, after which `task` has failed with `error`. There is none if the source
+/// cannot take the volume, or has failed too, or if that move has itself undone one.
+pub(crate) fn begin(
+    view: &Store,
+    claim: &Claim,
+    task: &Task,
+    error: &str,
+    now: Timestamp,
+    ids: &mut dyn IdSource,
+) -> Option<Change> {
+    let last = claim
+        .moved
+        .as_ref()
+        .filter(|it| it.undoes.is_none() && view.has(Feature::UndoneMoves))?;
+    let source = &claim.retired.iter().find(|copy| copy.id == last.id)?.node;
+    let on_source = view.failures_on(&task.service, task.spec_version, source);
+    let stopped_at = last.stopped_at?;
+    if on_source
+        .last()
+        .is_some_and(|at| *at + RECENT >= stopped_at)
+    {
+        return None;
+    }
+    let write = Write::MoveVolume {
+        volume: claim.volume.clone(),
+        target: Some(source.clone()),
+        avoid: Vec::new(),
+    };
+    let Change::Move(MoveChange::Begin {
+        id,
+        volumes,
+        target,
+    }) = decide_own(view, now, ids, write).ok()?.pop()?
+    else {
+        return None;
+    };
+    let undone = Undone {
+        id: last.id.clone(),
+        node: last.target.clone(),
+        error: error.into(),
+    };
+    Some(Change::Move(MoveChange::Undo {
+        id,
+        volumes,
+        target,
+        undone,
+    }))
+}
