@@ -291,6 +291,13 @@ impl Cluster {
             .try_for_each(Host::crash)
     }
 
+    /// A path that leads to [`Host::dir`] on each host, and so has different files on each, also after a reboot.
+    pub fn own_path(&self) -> Result<PathBuf> {
+        let path = self.dir().join("own");
+        std::os::unix::fs::symlink(super::host::OWN_DIR, &path)?;
+        Ok(path)
+    }
+
     /// Imports the test image on each host.
     pub fn load_image(&self) -> Result<()> {
         let rootfs = image::rootfs_tar()?;

@@ -22,6 +22,8 @@ use super::process::{OWN_GROUP, Process, ProcessId};
 use super::switch::{Switch, in_network, network_of};
 use super::wait::eventually;
 
+/// The link from a host's private `/run` to its directory.
+pub(super) const OWN_DIR: &str = "/run/host-directory";
 /// Lines of a daemon's log that are shown with a failure.
 const LOG_TAIL_LINES: usize = 60;
 
@@ -186,6 +188,7 @@ impl Host {
             .with_context(|| format!("unexpected word from the first process: {pid}"))?;
         let init = ProcessId::of(pid)?;
         init.record(&self.dir.join("init"))?;
+        std::os::unix::fs::symlink(&self.dir, format!("/proc/{}/root{OWN_DIR}", init.pid))?;
         self.harness
             .switch
             .plug(&self.name, init.pid, self.address)?;

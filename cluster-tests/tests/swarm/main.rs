@@ -37,6 +37,7 @@ mod panels;
 mod pebble;
 mod pins;
 mod postgres;
+mod predictions;
 mod recovery;
 mod registry_credentials;
 mod released;
