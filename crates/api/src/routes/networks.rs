@@ -329,7 +329,12 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         let has_label = filters.labels("label", &network.labels);
         let is_spared =
             filters.values("label!").next().is_some() && filters.labels("label!", &network.labels);
-        let stays = is_predefined(&network) || network.ingress || used.contains(&network.id);
+        // It is unused between builds, and the next one would create it without an admin's settings.
+        let is_for_builds = network.name == builder::DEPLOYERS_NETWORK;
+        let stays = is_predefined(&network)
+            || network.ingress
+            || is_for_builds
+            || used.contains(&network.id);
         let is_young = until.is_some_and(|until| network.created.unix_nanos() > until);
         if stays || !has_label || is_spared || is_young {
             continue;

@@ -16,7 +16,9 @@ use crate::{
 };
 
 /// The local network of their steps. On the default bridge, they would reach the admins' containers.
-const NETWORK: &str = "starling-builds";
+pub const NETWORK: &str = "starling-builds";
+/// An admin shares an image with deployers' builds by tagging it below this name, which no registry can have.
+pub const SHARED: &str = "shared.invalid";
 const OWN_CACHE: &str = "a deployer's build uses only the cache of its stack";
 
 fn only_if(is_allowed: bool, what: &str, remedy: &str) -> Result<()> {

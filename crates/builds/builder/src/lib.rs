@@ -36,7 +36,9 @@ mod usage;
 pub use builder::{Builder, Checked};
 pub use cache::{Amount, Budget};
 pub use context::{ClientDirectory, Offered, Selection, Transfer};
-pub use deployers::DeployerLimits;
+pub use deployers::{
+    DeployerLimits, NETWORK as DEPLOYERS_NETWORK, SHARED as SHARED_WITH_DEPLOYERS,
+};
 pub use error::{Error, ErrorKind, Location, Result, Source};
 pub use progress::{Event, Progress, VertexId, Warning};
 pub use request::{

@@ -70,6 +70,7 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
                 && !(filters.contains("label!") && filters.labels("label!", labels))
                 && users(&api, &image.id).is_empty()
                 && !api.images.is_pinned(&image.id)
+                && !is_shared(image)
         };
         let pruned = api
             .images
@@ -91,6 +92,15 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         })
     };
     Ok(json(&isolation::blocking::<_, ApiError>(work).await?))
+}
+
+/// Whether an admin has shared it with deployers' builds. Without it, they would get the public image of that name.
+fn is_shared(image: &ImageRecord) -> bool {
+    let prefix = format!("{}/", builder::SHARED_WITH_DEPLOYERS);
+    image
+        .tags
+        .iter()
+        .any(|tag| tag.familiar_name().starts_with(&prefix))
 }
 
 /// Publishes the events and returns the response entries.

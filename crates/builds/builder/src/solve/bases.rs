@@ -10,13 +10,11 @@ use serde_json::Value;
 
 use super::Build;
 use crate::cancel::cancelable;
+use crate::deployers::SHARED;
 use crate::progress::Vertex;
 use crate::session::credentials;
 use crate::snapshot::Snapshot;
 use crate::{Error, NamedContext, Result};
-
-/// An admin shares an image with deployers' builds by tagging it below this name, which no registry can have.
-const SHARED: &str = "shared.invalid";
 
 /// A base image. Its layers are held even if the image is removed.
 #[derive(Clone)]
