@@ -72,6 +72,12 @@ impl build_server::Host for Api {
         gateways.ok()?.first().copied()
     }
 
+    async fn record_build(&self, stack: &str, is_refused: bool) {
+        let user = &self.actor.name;
+        crate::router::audit::record_on_host(self, user, user, "build.stack", stack, is_refused)
+            .await;
+    }
+
     fn publish_image_event(&self, action: &str, id: &str, name: &str) {
         publish_image_event(self, action, id, name);
     }

@@ -143,26 +143,51 @@ impl Audited {
     }
 
     async fn record_here(&self, object: &str, refused: bool) {
-        let now = self.api.host.now();
-        let record = AuditRecord {
-            time: Timestamp::from_unix_nanos(now),
-            user: self.user.clone(),
-            action: self.route.name.into(),
-            object: object_name(object),
-            refused,
-        };
         // One owner for all forwarded requests, so that a manager cannot displace files by inventing users.
         let owner = match self.is_from_manager {
             true => MANAGER,
             false => self.user.as_str(),
         };
-        self.api.audit.append(owner, &record).await;
-        let mut attributes = StringMap::from([("user".into(), record.user)]);
-        attributes.extend(refused.then(|| ("refused".into(), "true".into())));
-        let (action, object) = (&record.action, &record.object);
-        let event = event(AUDIT, action, object, attributes, "local", now);
-        self.api.events.publish(event);
+        record_on_host(
+            &self.api,
+            owner,
+            &self.user,
+            self.route.name,
+            object,
+            refused,
+        )
+        .await;
     }
+}
+
+/// Adds a record to the files of `owner` in the host's log, and publishes it.
+pub(crate) async fn record_on_host(
+    api: &Api,
+    owner: &str,
+    user: &str,
+    action: &str,
+    object: &str,
+    refused: bool,
+) {
+    let now = api.host.now();
+    let record = AuditRecord {
+        time: Timestamp::from_unix_nanos(now),
+        user: user.into(),
+        action: action.into(),
+        object: object_name(object),
+        refused,
+    };
+    api.audit.append(owner, &record).await;
+    let mut attributes = StringMap::from([("user".into(), record.user)]);
+    attributes.extend(refused.then(|| ("refused".into(), "true".into())));
+    api.events.publish(event(
+        AUDIT,
+        action,
+        &record.object,
+        attributes,
+        "local",
+        now,
+    ));
 }
 
 /// Adds an admitted request for `uri` on `node` to the cluster's log, if it reaches into a container.

@@ -199,7 +199,12 @@ impl Job {
         };
         let (deployer_stack, _turn) = match &connection.server.deployer {
             Some(deployer) => {
-                deployer.check_stack(export.stack.as_deref())?;
+                let stack = export.stack.as_deref();
+                let checked = deployer.check_stack(stack);
+                let host = &connection.host;
+                host.record_build(stack.unwrap_or_default(), checked.is_err())
+                    .await;
+                checked?;
                 (export.stack.clone(), Some(deployer.turn().await))
             }
             None => (None, None),

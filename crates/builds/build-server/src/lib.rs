@@ -42,6 +42,8 @@ pub trait Host: Send + Sync {
     fn version(&self) -> VersionInfo;
     /// The address that `--add-host NAME:host-gateway` stands for.
     async fn gateway(&self) -> Option<IpAddr>;
+    /// Records in the host's audit log that a deployer builds for a stack, or was refused that.
+    async fn record_build(&self, stack: &str, is_refused: bool);
     /// Publishes an event about an image.
     fn publish_image_event(&self, action: &str, id: &str, name: &str);
     /// Publishes the event that the build cache was pruned.
