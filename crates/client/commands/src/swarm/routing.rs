@@ -71,8 +71,9 @@ fn binding_key(path: &str) -> std::result::Result<Hidden, String> {
                 .read_to_string(&mut text)
         })
         .map_err(|err| format!("cannot read it: {err}"))?;
-    match text.len() <= MAX_KEY_BYTES && text.split_whitespace().count() == 1 {
-        true => Ok(text.trim().into()),
+    let key = text.trim_start_matches('\u{feff}').trim();
+    match text.len() <= MAX_KEY_BYTES && key.split_whitespace().count() == 1 {
+        true => Ok(key.into()),
         false => Err("it must contain only the key, on one line".to_owned()),
     }
 }
@@ -154,7 +155,8 @@ mod tests {
             binding_key(file.path().to_str().unwrap())
         };
         assert_eq!(read("a-b_\r\n").unwrap().0, "a-b_");
-        for wrong in ["", "id key", &"a".repeat(MAX_KEY_BYTES + 1)] {
+        assert_eq!(read("\u{feff}a-b_\r\n").unwrap().0, "a-b_");
+        for wrong in ["", "\u{feff}", "id key", &"a".repeat(MAX_KEY_BYTES + 1)] {
             assert!(read(wrong).is_err());
         }
     }
