@@ -18,6 +18,7 @@ fn create(name: &str, states: &[&str]) -> RunResult {
     let mut states = Vec::from_iter(states.iter().map(|it| it.to_string())).into_iter();
     let daemon = start(name, move |request| match request.path.as_str() {
         "/volume-backups/data/run" => json(""),
+        "/whoami" => json(r#"{"Spec":{"Role":"admin"}}"#),
         _ => match states.next().unwrap().as_str() {
             "election" => error(503, "no leader"),
             state => overview(state),

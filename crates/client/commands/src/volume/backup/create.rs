@@ -4,6 +4,7 @@ use super::{overview, path, short, size, unless_older};
 use crate::volume::claims::WITH_CLAIMS;
 use crate::volume::moves::bytes_of;
 use api_types::starling::VolumeClaim;
+use api_types::user::Caller;
 use api_types::volume::VolumeList;
 use api_types::volume_backup::{Saved, State, VolumeStatus};
 use clap::Args;
@@ -136,11 +137,10 @@ pub async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
     Ok(list.starling.ok_or_else(unknown)?.claims)
 }
 
-async fn states(session: &Session) -> Result<Vec<VolumeStatus>> {
-    match overview(session, &[]).await {
-        // The overview names the target, which a deployer may not know.
-        Err(Error::Api { status: 403, .. }) => {}
-        answer => return Ok(answer?.volumes),
+/// The overview names the target, which a deployer may not know. Each refusal would be a line in the audit log.
+async fn states(session: &Session, is_deployer: bool) -> Result<Vec<VolumeStatus>> {
+    if !is_deployer {
+        return Ok(overview(session, &[]).await?.volumes);
     }
     let status = |claim: VolumeClaim| VolumeStatus {
         name: claim.volume,
@@ -153,7 +153,9 @@ async fn states(session: &Session) -> Result<Vec<VolumeStatus>> {
 
 /// Requests a backup of each volume, and waits for them unless `detach`.
 pub async fn back_up(session: &mut Session, volumes: &[String], detach: bool) -> Result<()> {
-    let before = states(session).await?;
+    let caller: Result<Caller> = session.client.get("/whoami", &[]).await;
+    let is_deployer = caller.is_ok_and(|it| it.spec.role == "deployer");
+    let before = states(session, is_deployer).await?;
     let (mut requests, mut failures) = (BTreeMap::new(), Vec::new());
     for volume in BTreeSet::from_iter(volumes) {
         let path = path(volume, "run")?;
@@ -174,7 +176,7 @@ pub async fn back_up(session: &mut Session, volumes: &[String], detach: bool) ->
     }
     // A refusal is shown before the wait, which may take hours.
     failures.iter().for_each(|it| session.console.line_err(it));
-    let waited = wait(session, requests).await;
+    let waited = wait(session, requests, is_deployer).await;
     match waited {
         Ok(()) | Err(Error::Detached) if !failures.is_empty() => Err(Error::Silent),
         waited => waited,
@@ -182,14 +184,18 @@ pub async fn back_up(session: &mut Session, volumes: &[String], detach: bool) ->
 }
 
 /// Waits for the requests, and prints their outcomes.
-async fn wait(session: &mut Session, mut requests: BTreeMap<&str, Request>) -> Result<()> {
+async fn wait(
+    session: &mut Session,
+    mut requests: BTreeMap<&str, Request>,
+    is_deployer: bool,
+) -> Result<()> {
     if requests.is_empty() {
         return Ok(());
     }
     let (mut lines, mut aside) = (ProgressLines::default(), session.console.aside(false));
     let (mut ended, gone) = (BTreeMap::new(), VolumeStatus::default());
     let end = poll(session, async |session: &mut Session| {
-        let volumes = states(session).await?;
+        let volumes = states(session, is_deployer).await?;
         for (name, request) in &mut requests {
             let volume = volumes.iter().find(|it| it.name == *name).unwrap_or(&gone);
             let text = match request.follow(name, &volume.backups) {
