@@ -12,6 +12,7 @@ mod dashboard;
 mod deployer_builds;
 mod deployers;
 mod devices;
+mod disposable_stacks;
 mod doctor;
 mod drain_volumes;
 mod durability;

@@ -35,7 +35,12 @@ fn staging() -> Result<()> {
 #[test]
 fn a_pipeline_with_previews_staging_and_production() -> Result<()> {
     let cluster = Cluster::builder().start()?;
-    let reader = quick_reader(&cluster)?;
+    let mut reader = quick_reader(&cluster)?;
+    let database = "image: db\n    build: .\n    stop_signal: SIGKILL";
+    reader.stand_in("image: postgres:17", database);
+    let labels = "labels: {starling.backup";
+    let quick = format!("update_config: {{monitor: 200ms}}\n      {labels}");
+    reader.stand_in(labels, quick);
     let dockerfile =
         Page::read("docs/guides/stacks.md")?.file("Describe the application", "dockerfile")?;
     fs::write(reader.dir().join("Dockerfile"), dockerfile)?;
@@ -48,6 +53,7 @@ fn a_pipeline_with_previews_staging_and_production() -> Result<()> {
         .with_file_name("starling-client");
     reader.sh(&format!(
 r#"starling tag busybox shared.invalid/busybox; echo Welcome >index.html
+           mkdir backups; echo correct horse battery >pass; starling volume backup target set $PWD/backups --passphrase-file pass
            mkdir client; echo 'exec {} "$@"' >client/starling; chmod +x client/starling; tar -czf client.tar.gz client"#, client.display()))?;
     let scripts = Vec::from_iter(workflow.split("run: |\n").skip(1).map(|rest| {
         Vec::from_iter(rest.lines().take_while(|line| line.starts_with("        "))).join("\n")
@@ -57,7 +63,7 @@ r#"starling tag busybox shared.invalid/busybox; echo Welcome >index.html
     };
     let job = |script: &str, user: &str| {
         reader.sh(&format!(
-"unset DOCKER_HOST; CLIENT_URL=file://$PWD/client.tar.gz RUNNER_TEMP=$(mktemp -dp $PWD) STACK=pr-7 KEY=$(base64 <{user}.tar)\n{script}"))
+"unset DOCKER_HOST; export DB_PASSWORD=of-{user}; CLIENT_URL=file://$PWD/client.tar.gz RUNNER_TEMP=$(mktemp -dp $PWD) STACK=pr-7 KEY=$(base64 <{user}.tar)\n{script}"))
     };
     let page_of = |stack: &str| {
         reader.sh(&format!(
@@ -67,14 +73,30 @@ r#"starling tag busybox shared.invalid/busybox; echo Welcome >index.html
 
     job(release, "releases")?;
     reader.sh("echo Hello >index.html")?;
-    job(preview, "previews")?;
+    has(&job(preview, "previews")?, "stack pr-7 is disposable")?;
+    let password = "starling service exec pr-7_db cat /run/secrets/db-password";
+    has(&reader.sh(password)?, "of-previews")?;
     has(&page_of("pr-7")?, "Hello")?;
     let refusal = job(release, "previews").err().map(|it| it.to_string());
     has(&refusal.unwrap_or_default(), "only for its own stacks")?;
     has(&page_of("prod")?, "Welcome")?;
-    job(remove, "previews")?;
-    reader.sh("! starling service inspect pr-7_web")?;
-    job(release, "releases")?;
+    has(&job(remove, "previews")?, "Removing volume pr-7_data")?;
+    let left = reader.sh("starling service ls; starling volume ls; starling secret ls")?;
+    anyhow::ensure!(
+        !left.contains("pr-7") && left.contains("prod_data"),
+        "{left}"
+    );
+    has(&job(release, "releases")?, "backed up prod_data")?;
+    let audit = reader.sh("starling audit --local")?;
+    let is_build = |line: &str| line.contains("build.stack") && line.contains("pr-7");
+    anyhow::ensure!(
+        audit.lines().any(is_build) && !audit.contains("volume.backups"),
+        "{audit}"
+    );
+    // Pruning spares what deployers' builds depend on.
+    reader.sh("echo FROM scratch >Dockerfile; echo COPY pass / >>Dockerfile; starling build -t shared.invalid/base:1 .
+         starling network prune -f; starling image prune -af
+         starling network inspect starling-builds; starling image inspect shared.invalid/base:1")?;
     has(&page_of("prod")?, "Hello")?;
     has(&reader.sh("starling stack history prod")?, "releases")?;
     cluster.take_down()

@@ -46,7 +46,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.backup_schedule" => &[Viewer],
 
         "volume.backup" => &[Deployer],
-        "stack.history" | "swarm.problems" => &[Viewer, Deployer],
+        "stack.list" | "stack.history" | "swarm.problems" => &[Viewer, Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
         // Clients use `registry.inspect` to pin an image to its digest.
@@ -180,6 +180,7 @@ mod tests {
         --d POST /services/{id}/restart
         -vd GET /services/{id}/history
         -vd GET /services/{id}/logs
+        -vd GET /stacks
         -vd GET /stacks/{name}/history
         --d DELETE /stacks/{name}/history
         --d POST /stacks/{name}/deploy

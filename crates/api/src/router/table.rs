@@ -6,7 +6,6 @@ use crate::routes::copies;
 use crate::routes::managers;
 use crate::routes::moves;
 use crate::routes::reinstate;
-use crate::routes::stacks;
 use crate::routes::users;
 use crate::routes::volume_backups::{self, files, keep, maintain, read, restore};
 use crate::routes::{addresses, problems, providers, routing};
@@ -17,6 +16,7 @@ use crate::routes::{
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
 use crate::routes::{notify, reboots, what_if};
+use crate::routes::{stack_list, stacks};
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
@@ -265,6 +265,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/services/{id}/history" "service.history"   Read  Service Client |call, id| service_actions::history(call, id).await;
     GET    "/services/{id}/logs"    "service.logs"      Read  Service Client |call, id| logs::of_service(call, id).await;
 
+    GET    "/stacks"                 "stack.list"     Read  Service Client |call| stack_list::list(call).await;
     GET    "/stacks/{name}/history"  "stack.history"  Read  Service Client |call, name| stacks::history(call, name).await;
     DELETE "/stacks/{name}/history"  "stack.forget"   Write Service Client |call, name| stacks::forget(call, name).await;
     POST   "/stacks/{name}/deploy"   "stack.deploy"   Write Service Client |call, name| stacks::deploy(call, name).await;

@@ -4,6 +4,7 @@ use super::claims::query_with_timeout;
 use crate::Api;
 use model::control::Query;
 use model::{ServiceId, ServiceSpec};
+use problems::disposable;
 
 /// The volumes that a warning names.
 const MAX_NAMED: usize = 5;
@@ -26,10 +27,21 @@ pub(super) async fn warnings(
             .unwrap_or_default()
             .problems;
     }
+    let mut cluster = None;
+    if (services.iter()).any(|(_, spec)| model::stack::of(&spec.labels).is_some()) {
+        let found = query_with_timeout(api, Query::Cluster).await;
+        cluster = found.ok().and_then(|it| it.cluster);
+    }
+    let users = cluster.as_ref().map(|it| &it.users);
+    // All of the services belong to one stack.
+    let mut of_stack = (users.zip(services.first()))
+        .and_then(|(users, (_, spec))| disposable::of_stack(users, &api.actor.grant, spec));
     let of_service = |(id, spec): &(&ServiceId, &ServiceSpec)| {
         let concerns = problems::concerns(id, spec);
         let own = listed.extract_if(.., |problem| concerns(problem));
-        own.map(problems::warning).collect()
+        let ignored = users.and_then(|users| disposable::of_labels(users, spec));
+        let own = own.map(problems::warning).chain(ignored);
+        own.chain(of_stack.take()).collect()
     };
     services.iter().map(of_service).collect()
 }

@@ -41,6 +41,7 @@ pub(crate) mod secrets_and_configs;
 pub(crate) mod service_actions;
 pub(crate) mod service_update;
 pub(crate) mod services;
+pub(crate) mod stack_list;
 pub(crate) mod stacks;
 pub(crate) mod swarm;
 mod swarm_ca;

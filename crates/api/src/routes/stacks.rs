@@ -46,11 +46,13 @@ pub(crate) async fn history(call: Call, name: &str) -> Result<Response<Body>, Ap
     Ok(json(&shown::history(&stack, &services, last)))
 }
 
-/// Route `stack.forget`: Removes the history of a stack that has no services.
+/// Route `stack.forget`: Removes the history of a stack that has no services, and the volumes of a disposable one.
 /// - Response 204
 pub(crate) async fn forget(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let after = find(&call.api, name).await?.0.number();
-    if after > 0 {
+    let is_disposable = |it: Arc<model::Cluster>| it.users.disposable.contains_key(name);
+    if after > 0 || (call.api.swarm.query(Query::Cluster).await?.cluster).is_some_and(is_disposable)
+    {
         call.api
             .write(write(name, after, StackAction::Forget))
             .await?;

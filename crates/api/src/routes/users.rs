@@ -50,9 +50,11 @@ pub(crate) async fn inspect(call: Call, name: &str) -> Result<Response<Body>, Ap
 }
 
 /// Route `user.create`: Creates a user and its certificate. Users connect to `Starling.APIPort` of the swarm's spec.
+/// - Query `confirm` (`String`): The existing stacks that may become disposable, separated by commas.
 /// - Body (`user::UserCreateRequest`)
 /// - Response 201 (`user::UserCredentials`)
 pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
+    let confirmed = confirmed(&call);
     let request: UserCreateRequest = read_json(&call.headers, call.body).await?;
     let grant = grant(&request.name, request.spec)?;
     let api = &call.api;
@@ -69,7 +71,15 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
             certificate: issued.stored,
             ca: issued.ca,
         };
-        match write(api, call.login.as_deref(), &request.name, action).await {
+        match write(
+            api,
+            call.login.as_deref(),
+            &request.name,
+            action,
+            confirmed.clone(),
+        )
+        .await
+        {
             // A concurrent request has created the CA, so the next attempt uses it.
             Err(ControlError::OutOfSequence) if cluster.users.ca.is_none() => {}
             Err(error) => return Err(error.into()),
@@ -80,13 +90,14 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
 
 /// Route `user.update`: Replaces a user's rights.
 /// - Query `version` (`Required<u64>`): The `Version.Index` that was read.
+/// - Query `confirm` (`String`): The existing stacks that may become disposable, separated by commas.
 /// - Body (`user::UserSpec`)
 /// - Response 200
 pub(crate) async fn update(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    let version = call.query.version("user")?;
+    let (version, confirmed) = (call.query.version("user")?, confirmed(&call));
     let grant = grant(name, read_json(&call.headers, call.body).await?)?;
     let action = UserAction::Update { version, grant };
-    write(&call.api, call.login.as_deref(), name, action).await?;
+    write(&call.api, call.login.as_deref(), name, action, confirmed).await?;
     Ok(body::empty(StatusCode::OK))
 }
 
@@ -108,15 +119,27 @@ pub(crate) async fn renew(call: Call, name: &str) -> Result<Response<Body>, ApiE
         id: user.id.clone(),
         certificate: issued.stored,
     };
-    write(&call.api, call.login.as_deref(), name, action).await?;
+    write(&call.api, call.login.as_deref(), name, action, Vec::new()).await?;
     Ok(json(&issued.answer))
 }
 
 /// Route `user.remove`: Removes a user.
 /// - Response 204
 pub(crate) async fn remove(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    write(&call.api, call.login.as_deref(), name, UserAction::Remove).await?;
+    write(
+        &call.api,
+        call.login.as_deref(),
+        name,
+        UserAction::Remove,
+        Vec::new(),
+    )
+    .await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
+}
+
+fn confirmed(call: &Call) -> Vec<String> {
+    let names = call.query.get("confirm").split_terminator(',');
+    names.map(str::to_owned).collect()
 }
 
 /// Applies a change. An admin who changes its own user still gets the response, which may hold its next certificate.
@@ -125,13 +148,18 @@ async fn write(
     login: Option<&Login>,
     name: &str,
     action: UserAction,
+    confirmed: Vec<String>,
 ) -> Result<(), ControlError> {
     let _open = match login {
         Some(login) if api.actor.name == name => Some(login.keep_open().await),
         _ => None,
     };
     let name = name.to_owned();
-    let write = Write::User(Box::new(UserWrite { name, action }));
+    let write = Write::User(Box::new(UserWrite {
+        name,
+        action,
+        confirmed,
+    }));
     api.write(write).await.map(drop)
 }
 
@@ -240,6 +268,7 @@ fn grant(name: &str, spec: UserSpec) -> Result<Grant, ApiError> {
     let stacks = spec.stacks.into_iter().collect();
     let grant = Grant {
         builds: spec.build,
+        disposable: spec.disposable,
         role,
         stacks,
         ports,
@@ -268,6 +297,7 @@ fn spec(grant: &Grant) -> UserSpec {
         ports: grant.ports.iter().map(range).collect(),
         hosts: grant.hosts.iter().cloned().collect(),
         build: grant.builds,
+        disposable: grant.disposable,
     }
 }
 

@@ -217,9 +217,16 @@ impl Engine {
             .map_or(&[][..], |layers| &layers.lower[..]);
         for (target, volume) in volumes::of(&record.config) {
             let claim = store.claim(volume, &record.id)?;
+            // The executor does this for a task, whose stack it knows.
+            if !record.config.managed {
+                store.note_use(&volume.name, "")?;
+            }
             if !volume.no_copy {
                 store.fill(&claim, &volume.subpath, lower, target)?;
             }
+        }
+        for name in record.config.bound_volumes.values() {
+            store.note_use(name, "")?;
         }
         Ok(())
     }

@@ -7,6 +7,25 @@ use crate::starling::{Difference, DryRunPlan};
 use crate::swarm_images::ImageNote;
 
 go_json! {
+    /// An entry of the response to `GET /stacks`.
+    pub struct StackSummary {
+        name: String = "Name",
+        /// The number of its services.
+        services: u64 = "Services",
+        disposable: bool = "Disposable",
+        /// The volumes that are deleted with it, as their nodes last reported them.
+        volumes: Vec<DisposableVolume> = "Volumes" omitempty,
+    }
+
+    /// A volume that was created for a disposable stack.
+    pub struct DisposableVolume {
+        name: String = "Name",
+        host: String = "Host",
+        host_is_down: bool = "HostIsDown" omitempty,
+        /// Whether its stack was removed, so that it only awaits its deletion.
+        is_due: bool = "Due" omitempty,
+    }
+
     /// The response to `GET /stacks/{name}/history`.
     pub struct StackHistory {
         /// Oldest first; empty if none was recorded.

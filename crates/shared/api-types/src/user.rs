@@ -35,6 +35,9 @@ go_json! {
         hosts: Vec<String> = "Hosts" omitempty,
         /// Whether a deployer may build images for its stacks.
         build: bool = "Build" omitempty,
+        /// Whether the stacks that a deployer creates are disposable: they get no backups or standbys, refuse no reboot,
+        /// and lose their volumes when they are removed.
+        disposable: bool = "Disposable" omitempty,
     }
 
     /// The body of `POST /users/create`.

@@ -51,6 +51,8 @@ pub struct Grant {
     pub hosts: BTreeSet<String>,
     /// Whether a deployer may build images for its stacks. False for other roles.
     pub builds: bool,
+    /// Whether the stacks that a deployer creates are [disposable](crate::stack::disposable). False for other roles.
+    pub disposable: bool,
 }
 
 impl Grant {
@@ -62,6 +64,7 @@ impl Grant {
             ports: Vec::new(),
             hosts: BTreeSet::new(),
             builds: false,
+            disposable: false,
         }
     }
 
@@ -76,6 +79,11 @@ impl Grant {
     /// Whether [`Grant::stacks`] covers this stack.
     pub fn has_stack(&self, stack: &str) -> bool {
         crate::stack::is_among(&self.stacks, stack)
+    }
+
+    /// Whether it covers this stack, and has the mark for disposable stacks.
+    pub fn disposes_of(&self, stack: &str) -> bool {
+        self.disposable && self.has_stack(stack)
     }
 
     /// Whether an object with these labels belongs to one of the stacks.

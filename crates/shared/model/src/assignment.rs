@@ -38,6 +38,8 @@ pub struct AssignedTask {
     pub claims: Vec<Arc<Claim>>,
     /// The swarm's log driver, if the spec names none. It is not part of the spec, so a change replaces no task.
     pub default_log_driver: Option<Box<Driver>>,
+    /// The stamp of its stack, if that is [disposable](crate::stack::disposable); otherwise empty.
+    pub stamp: String,
 }
 
 /// One change of a node's assignments.

@@ -162,6 +162,7 @@ features! {
     StartChecks:      "the question whether a task can start", V0_6, OwnNode;
     UndoneMoves:      "moves that are undone",                V0_6, Managers;
     RebootQueues:     "the hosts that wait in a window",      V0_6, Managers;
+    DisposableStacks: "disposable stacks",                    V0_6, Managers | AllNodes;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -1,6 +1,7 @@
 //! The labels that assign an object to a stack, or share it with stacks, and the history of stacks.
 
 mod code;
+pub mod disposable;
 mod history;
 mod rollback;
 mod switches;

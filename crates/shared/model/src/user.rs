@@ -3,6 +3,7 @@
 use crate::Timestamp;
 use crate::actor::{Grant, UserRole};
 use crate::cluster::RootCa;
+use std::collections::BTreeMap;
 
 /// The maximum number of users. Every change writes the whole list, and every request of a user reads it.
 pub const MAX_USERS: usize = 500;
@@ -15,6 +16,11 @@ pub struct Users {
     pub ca: Option<RootCa>,
     /// In the order of their creation.
     pub list: Vec<User>,
+    /// The stamp of each [disposable](crate::stack::disposable) stack, by its name. Written by the store, so
+    /// `Change::SetUsers` has only those to add.
+    pub disposable: BTreeMap<String, String>,
+    /// The names of the disposable stacks that were removed, by their stamps. Written by the store.
+    pub disposed: BTreeMap<String, String>,
 }
 
 /// A user.
@@ -58,6 +64,8 @@ pub struct UserWrite {
     pub name: String,
     /// What happens to it.
     pub action: UserAction,
+    /// The existing stacks that the admin has agreed to make disposable.
+    pub confirmed: Vec<String>,
 }
 
 /// What a [`UserWrite`] does.
@@ -96,6 +104,11 @@ impl Users {
     /// The user of this name.
     pub fn named(&self, name: &str) -> Option<&User> {
         self.list.iter().find(|user| user.name == name)
+    }
+
+    /// Whether a user with the mark for disposable stacks covers this name.
+    pub fn mark_covers(&self, stack: &str) -> bool {
+        self.list.iter().any(|user| user.grant.disposes_of(stack))
     }
 
     /// The user whose current, unexpired certificate this is.

@@ -155,6 +155,7 @@ pub fn container_config(
     defaults.fill(&mut config);
     if let Ok(Some(policy)) = model::VolumeLabels::of(&task.service_labels).standbys
         && policy.is_sync
+        && task.stamp.is_empty()
     {
         for mount in &mut config.mounts {
             if let engine::MountKind::Volume(volume) = &mut mount.kind {
@@ -384,6 +385,7 @@ pub(crate) mod tests {
             ports: vec![],
             claims: Vec::new(),
             default_log_driver: None,
+            stamp: String::new(),
         }
     }
 

@@ -14,6 +14,7 @@ mod mounts;
 pub mod outcome;
 mod secrets_and_configs;
 mod stack_volumes;
+mod stamps;
 mod tasks;
 mod template;
 

@@ -142,12 +142,14 @@ impl Tasks {
                 container_config(task, node, &self.engine.defaults()).map_err(not_created)?;
             let volumes = crate::stack_volumes::label(&task.spec, &mut config);
             let check_volumes = || crate::stack_volumes::check(&self.engine, &task.spec, &volumes);
+            let stamps = crate::stamps::Stamps::of(task, &config);
             let injected =
                 secrets_and_configs::prepare(task, node, secrets_and_configs, &config.env)
                     .await
                     .map_err(not_created)?;
             if let Some(view) = self.find(&task.id) {
                 self.engine.inject(&view.record.id, injected);
+                stamps.apply(&self.engine).await?;
                 return check_volumes();
             }
             let request = ImageRequest {
@@ -161,6 +163,7 @@ impl Tasks {
             // Checked before anything is written to the volumes, and again once the container keeps them from being replaced.
             check_volumes()?;
             crate::stack_volumes::check_no_twin(&self.engine, &task.service_name, &config)?;
+            stamps.apply(&self.engine).await?;
             crate::claims::secure(&self.engine, &config, &task.claims).await?;
             let guard = self.locks.lock(&task.id).await;
             let (tasks, id) = (self.clone(), task.id.clone());
@@ -173,12 +176,12 @@ impl Tasks {
                 Ok(())
             };
             match isolation::run_to_completion(work).await {
-                Ok(()) => check_volumes(),
-                Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => {
-                    check_volumes()
-                }
-                Err(error) => Err(not_created(error)),
+                Ok(()) => {}
+                Err(CreateError::NameInUse { .. }) if self.find(&task.id).is_some() => {}
+                Err(error) => return Err(not_created(error)),
             }
+            stamps.apply(&self.engine).await?;
+            check_volumes()
         })
     }
 

@@ -229,6 +229,9 @@ impl Leader {
         for change in moves.changes {
             self.propose_decision(step, vec![change]);
         }
+        for change in crate::volumes::disposable::releases(step.view) {
+            self.propose_decision(step, vec![change]);
+        }
         let backups = &mut self.loop_state.backups;
         for changes in backups.decide(step.view, step.now, step.ids, dirty.everything) {
             self.propose_decision(step, changes);

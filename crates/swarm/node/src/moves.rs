@@ -1,5 +1,6 @@
 //! This node's part in moves of volumes: it follows the leader's orders, each of which can be repeated at any time.
 
+mod disposals;
 mod inventory;
 mod older;
 mod receive;
@@ -87,7 +88,7 @@ impl Moves {
 
     /// Never returns.
     pub(crate) async fn follow(self) {
-        tokio::join!(self.obey_all(), self.report_copies());
+        tokio::join!(self.obey_all(), self.report_copies(), self.obey_disposals());
     }
 
     /// A new list must not interrupt an order: its thread would go on, and could undo a later order.

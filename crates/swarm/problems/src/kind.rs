@@ -153,7 +153,7 @@ kinds! {
     VolumeBackupTarget "volume-backup-target" "volumes" "A clone does not back up volumes to the original's target"
         "the clone has its own target";
     VolumeBackupFailed "volume-backup-failed" "volumes" "A volume's backup has failed"
-        "a backup succeeds";
+        "a backup succeeds, or its service is removed";
     VolumeBackupDamaged "volume-backup-damaged" "volumes" "A check has found damage in a volume's backups, so none is deleted"
         "a repair, or a check of all data, succeeds";
     VolumeBackupOverdue "volume-backup-overdue" "volumes" "A volume's backup is late by a whole interval"

@@ -30,7 +30,7 @@ pub use clocks::skew;
 pub use hosts::absent;
 pub use jobs::success_due;
 pub use kind::Kind;
-pub use labels::{concerns, of_dry_run, warning};
+pub use labels::{concerns, disposable, of_dry_run, warning};
 pub use reports::{HostReport, reported_check};
 pub use services::{costly_templates, held_back, of_service, rolled_back_at};
 pub use upkeep::{awaited, of_backups};

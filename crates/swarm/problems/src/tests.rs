@@ -137,6 +137,14 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
         said(&store, HOUR),
         ["the last backup of volume data has failed (full)", ""]
     );
+    let mut removed = store.clone();
+    apply(&mut removed, vec![Change::RemoveService { id: "s".into() }]);
+    let (volume, policy) = ("data".into(), Default::default());
+    change(
+        &mut removed,
+        VolumeBackupChange::SetPolicy { volume, policy },
+    );
+    assert_eq!(said(&removed, HOUR), ["", bare]);
 
     let paused = Target {
         paused: true,

@@ -75,7 +75,10 @@ pub(crate) fn of_swarm(
         if state.active_target().is_some() && claim.state != ClaimState::New {
             own.extend(of_backups(view, claim, now));
         }
-        if view.has(Feature::VolumeBackups) && is_unprotected(claim) {
+        if view.has(Feature::VolumeBackups)
+            && is_unprotected(claim)
+            && !view.has_disposable_data(claim)
+        {
             own.push(unprotected(&claim.volume, state));
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
@@ -175,6 +178,14 @@ pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Pr
     ))
 }
 
+/// Whether anything will try a failed backup again. The removal of a service also fails the one that was in progress.
+fn awaits_backups(view: &Store, claim: &Claim) -> bool {
+    let is_used = view.service_by_name(&claim.service).is_some()
+        || view.tasks_using(claim).any(Task::is_wanted);
+    claim.backups.iter().any(|it| it.policy.every.is_some())
+        || (is_used && !view.has_disposable_data(claim))
+}
+
 /// No service is broken by a missing backup, so these are warnings.
 fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let (volume, mut all) = (&claim.volume, Vec::new());
@@ -214,6 +225,7 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
         error: RunError::Failed(error),
         ..
     }) = &backups.failure
+        && awaits_backups(view, claim)
     {
         let text = match backups.last_good.iter().any(|good| good.run == *run) {
             true => format!(

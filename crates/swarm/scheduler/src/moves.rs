@@ -56,7 +56,10 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
         };
         let mut slots: BTreeSet<u64> = (1..=last.clamp(1, MAX_EMPTY_SLOTS)).collect();
         slots.extend(view.tasks_of_service(&service.id).map(|task| task.slot));
-        let asked = Protection::asked_by(&service.spec);
+        let asked = match view.is_disposable(&service.id) {
+            true => Protection::default(),
+            false => Protection::asked_by(&service.spec),
+        };
         let is_plain = (service.specs_in_use()).all(|it| templated_volumes(&it.task) == 0);
         let mut alike = BTreeMap::<_, usize>::new();
         for slot in slots {

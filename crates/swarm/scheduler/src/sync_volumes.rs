@@ -24,7 +24,7 @@ pub fn asks_for_sync(spec: &ServiceSpec) -> bool {
 pub fn is_sync(view: &Store, claim: &Claim) -> bool {
     let service = || view.service_by_name(&claim.service);
     (claim.standbys.iter()).any(|it| it.policy.is_sync && it.policy.copies > 0)
-        || service().is_some_and(|it| asks_for_sync(&it.spec))
+        || service().is_some_and(|it| asks_for_sync(&it.spec) && !view.is_disposable(&it.id))
 }
 
 /// The number of synchronous volumes on each node.

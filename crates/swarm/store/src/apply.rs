@@ -4,6 +4,7 @@ mod address_job;
 mod backup;
 mod claim;
 mod cluster;
+mod disposable;
 mod handover;
 mod moves;
 mod network;
@@ -176,6 +177,7 @@ impl Run<'_> {
                 self.tables.slot_is_not_crowded(&new.service, &slot)?;
             }
         }
+        self.follow_new_stacks();
         self.follow_removals(changes)
     }
 

@@ -42,6 +42,8 @@ pub(crate) struct Indexes {
     pub(crate) unsettled: BTreeMap<String, BTreeSet<NodeId>>,
     /// The nodes that have reported data under each volume's name.
     pub(crate) data: BTreeMap<String, BTreeSet<NodeId>>,
+    /// The stamps that nodes have reported, by the volume's name.
+    pub(crate) stamps: BTreeMap<String, BTreeMap<NodeId, String>>,
     /// The local volumes of tasks and slots with templates.
     pub(crate) expansions: Expansions,
     /// Wanted tasks in state NEW.

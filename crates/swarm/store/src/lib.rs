@@ -13,6 +13,7 @@ mod apply;
 mod claims;
 mod copies;
 mod dirty;
+mod disposable;
 mod event;
 mod failures;
 mod find;
@@ -35,6 +36,7 @@ mod usage;
 
 pub use apply::Applied;
 pub use dirty::Dirty;
+pub use disposable::DueVolume;
 pub use event::Event;
 pub use failures::MAX_FAILURES_PER_NODE;
 pub use find::FindError;

@@ -24,12 +24,22 @@ impl Indexes {
                         self.data.remove(&volume.name);
                     }
                 }
+                if let Some(nodes) = self.stamps.get_mut(&volume.name) {
+                    nodes.remove(&node.id);
+                    if nodes.is_empty() {
+                        self.stamps.remove(&volume.name);
+                    }
+                }
             }
         }
         if let Some((node, list)) = new.zip(named(new)) {
             for volume in list.iter().filter(|it| !it.is_empty) {
                 let nodes = self.data.entry(volume.name.clone()).or_default();
                 nodes.insert(node.id.clone());
+            }
+            for volume in list.iter().filter(|it| !it.stamp.is_empty()) {
+                let nodes = self.stamps.entry(volume.name.clone()).or_default();
+                nodes.insert(node.id.clone(), volume.stamp.clone());
             }
         }
     }

@@ -44,6 +44,7 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             ports: task.ports.to_wire(),
             claims: task.claims.to_wire(),
             default_log_driver: task.default_log_driver.to_wire(),
+            stamp: task.stamp.clone(),
         }),
         AssignmentChange::SetDesired(id, desired) => Kind::SetDesired(pb::SetDesired {
             id: id.as_str().into(),
@@ -93,6 +94,7 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 ports: Wire::from_wire(task.ports)?,
                 claims: Wire::from_wire(task.claims)?,
                 default_log_driver: Wire::from_wire(task.default_log_driver)?,
+                stamp: task.stamp,
             })
         }
         Kind::SetDesired(set) => {

@@ -4,12 +4,14 @@ use crate::DecodeError;
 use crate::convert::Wire;
 use crate::error::need;
 use crate::pb::volume_orders::{self as pb, answer, from_leader, part};
+use model::stack::disposable::Disposal;
 use model::volume::orders::{Answer, FromLeader, MAX_PARTS, Orders, Part, Report};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 messages! {
-    Orders = pb::Orders { index, moves, backups, repositories, standby_version }
+    Orders = pb::Orders { index, moves, backups, repositories, standby_version, disposals }
+    Disposal = pb::Disposal { volume, stamp, deletes }
 }
 
 oneof! {

@@ -1,6 +1,7 @@
 //! `user`: the users that managers serve over TLS.
 
 mod credentials;
+pub mod stacks;
 
 use api_types::user::{User, UserCreateRequest, UserSpec};
 use clap::{Args, Subcommand};
@@ -33,6 +34,7 @@ const LAYOUT: Layout = Layout {
         ("Ports", "PORTS"),
         ("Hosts", "HOSTS"),
         ("Build", "BUILD"),
+        ("Disposable", "DISPOSABLE"),
         ("Expires", "EXPIRES"),
     ],
     table: r"{{.Name}}\t{{.Role}}\t{{.Stacks}}\t{{.Ports}}\t{{.Expires}}",
@@ -97,6 +99,12 @@ pub struct CreateArgs {
     /// Let the deployer use 'stack deploy --build'
     #[arg(long)]
     build: bool,
+    /// Make its stacks disposable: no backups or standbys, and 'stack rm' deletes their new volumes
+    #[arg(long)]
+    disposable: bool,
+    /// Agree that this existing stack becomes disposable, instead of being asked
+    #[arg(long, value_name = "STACK", value_delimiter = ',')]
+    confirm_stack: Vec<String>,
     #[command(flatten)]
     certificate: CertificateFlags,
 }
@@ -136,6 +144,12 @@ pub struct UpdateArgs {
     /// Let the deployer use 'stack deploy --build'; --build=false ends that
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     build: Option<bool>,
+    /// Make its stacks disposable: no backups or standbys, and 'stack rm' deletes their new volumes; --disposable=false ends that
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    disposable: Option<bool>,
+    /// Agree that this existing stack becomes disposable, instead of being asked
+    #[arg(long, value_name = "STACK", value_delimiter = ',')]
+    confirm_stack: Vec<String>,
 }
 
 /// Runs the subcommand.
@@ -146,6 +160,14 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                 if !args.host.is_empty() {
                     crate::route::require(session, "--host").await?;
                 }
+                let confirmed = stacks::review(
+                    session,
+                    &args.name,
+                    &args.stack,
+                    args.disposable,
+                    &args.confirm_stack,
+                )
+                .await?;
                 let pending = Pending::prepare(session, &args.certificate).await?;
                 let request = UserCreateRequest {
                     name: args.name.clone(),
@@ -155,12 +177,14 @@ pub fn run<'a>(session: &'a mut Session, command: &'a UserCommand) -> BoxedFutur
                         ports: args.port.clone(),
                         hosts: args.host.clone(),
                         build: args.build,
+                        disposable: args.disposable,
                     },
                     certificate: pending.request.clone(),
                 };
+                let query = Vec::from_iter(confirmed.as_deref().map(|it| ("confirm", it)));
                 let issued = session
                     .client
-                    .post_json("/users/create", &[], Some(&request))
+                    .post_json("/users/create", &query, Some(&request))
                     .await?;
                 pending.finish(session, &args.name, &issued)?;
                 if args.build {
@@ -233,6 +257,7 @@ fn user_row(user: &User) -> Row {
         ("Ports", user.spec.ports.join(",").into()),
         ("Hosts", user.spec.hosts.join(",").into()),
         ("Build", user.spec.build.into()),
+        ("Disposable", user.spec.disposable.into()),
         ("Expires", expires.into()),
     ])
 }
@@ -245,8 +270,12 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
         &args.port_rm,
         &args.host_add,
         &args.host_rm,
+        &args.confirm_stack,
     ];
-    if args.role.is_none() && args.build.is_none() && lists.iter().all(|list| list.is_empty()) {
+    if args.role.is_none()
+        && args.build.or(args.disposable).is_none()
+        && lists.iter().all(|list| list.is_empty())
+    {
         return Err(Error::usage(
             "nothing to change: give at least one flag, see 'starling user update --help'",
         ));
@@ -283,14 +312,26 @@ async fn update(session: &mut Session, args: &UpdateArgs) -> Result<()> {
     spec.ports.extend_from_slice(&args.port_add);
     spec.hosts.extend_from_slice(&args.host_add);
     spec.build = args.build.unwrap_or(spec.build);
+    spec.disposable = args.disposable.unwrap_or(spec.disposable);
+    let reached = match args.disposable {
+        Some(true) => &spec.stacks,
+        _ => &args.stack_add,
+    };
+    let confirmed = stacks::review(
+        session,
+        &args.name,
+        reached,
+        spec.disposable,
+        &args.confirm_stack,
+    )
+    .await?;
     let (path, version) = (
         object("/users", &args.name, "/update")?,
         user.version.index.to_string(),
     );
-    session
-        .client
-        .post(&path, &[("version", &version)], Some(&spec))
-        .await?;
+    let mut query = vec![("version", version.as_str())];
+    query.extend(confirmed.as_deref().map(|it| ("confirm", it)));
+    session.client.post(&path, &query, Some(&spec)).await?;
     if args.build == Some(true) {
         ensure_builds(session, &args.name).await?;
     }

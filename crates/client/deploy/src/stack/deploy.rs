@@ -172,7 +172,13 @@ async fn prepare(
     }
     if args.backup && !outcomes.is_empty() {
         let before = Vec::from_iter(survey.found.services.iter().map(|it| &it.spec));
-        super::backup::volumes_of(session, &before, &stack.services).await?;
+        let name = std::slice::from_ref(&stack.name);
+        match super::disposable::among(session, name).await?.first() {
+            Some(name) => (session.console).line_err(format!(
+                "WARNING: --backup is ignored, because stack {name} is disposable"
+            )),
+            None => super::backup::volumes_of(session, &before, &stack.services).await?,
+        }
     }
     create_shared(session, &mut survey).await?;
     Ok(Some((survey, outcomes, after)))

@@ -3,6 +3,7 @@
 mod backup;
 mod builds;
 mod deploy;
+mod disposable;
 mod history;
 mod images;
 mod list;
@@ -79,13 +80,13 @@ pub enum StackCommand {
     Rollback(switch::RollbackArgs),
     /// Promote the canaries of all services of a stack
     Promote(switch::SwitchArgs),
-    /// Remove one or more stacks, but keep their volumes
+    /// Remove one or more stacks; only disposable ones lose their volumes
     #[command(visible_aliases = ["remove", "down"])]
     Rm {
         /// Stack names
         #[arg(required = true, value_name = "STACK")]
         stacks: Vec<String>,
-        /// Exit immediately (default); with --detach=false, wait until the tasks have stopped
+        /// Exit immediately (default); with --detach=false, wait until the tasks have stopped and those volumes are gone
         #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
         detach: Option<bool>,
     },

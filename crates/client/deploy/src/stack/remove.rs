@@ -6,7 +6,7 @@ use api_types::service::Service;
 use api_types::task::Task;
 use compose::stack::Kind;
 
-use super::{about, history, label, parts, secrets_and_configs};
+use super::{about, disposable, history, label, parts, secrets_and_configs};
 use api_types::task::ended;
 use client::{Error, Result};
 use console::session::{Session, object};
@@ -14,10 +14,11 @@ use console::wait::poll;
 
 pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool) -> Result<()> {
     stacks.iter().try_for_each(|stack| label(stack).map(drop))?;
+    let disposable = disposable::among(session, stacks).await?;
     let mut doomed = Vec::new();
     for stack in stacks {
         let found = contents(session, stack).await?;
-        if found.is_empty() {
+        if found.is_empty() && !disposable.contains(stack) {
             session
                 .console
                 .line_err(format!("Nothing found in stack: {stack}"));
@@ -46,9 +47,11 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
     if has_failed {
         return Err(Error::Silent);
     }
+    let volumes = disposable::volumes(session, &disposable).await?;
     for stack in stacks {
         history::forget(session, stack).await?;
     }
+    disposable::announce(session, &volumes)?;
     for stack in stacks.iter().filter(|_| waits) {
         let gone = poll(session, async |session: &mut Session| {
             let tasks: Vec<Task> = parts(session, "/tasks", stack).await?;
@@ -66,6 +69,9 @@ pub(super) async fn remove(session: &mut Session, stacks: &[String], waits: bool
                 .then_some(()))
         });
         gone.await?.ok_or(Error::Detached)?;
+    }
+    if waits {
+        disposable::wait(session, &disposable).await?;
     }
     Ok(())
 }

@@ -158,6 +158,7 @@ impl Engine {
                 && !written.contains(&volume.name)
                 && std::fs::read_dir(&volume.mountpoint).is_ok_and(|mut it| it.next().is_none()),
             stack: model::stack::of(&volume.labels).unwrap_or_default().into(),
+            stamp: self.0.volumes.stamp(&volume.name).unwrap_or_default(),
             name: volume.name,
         };
         named.map(describe).collect()

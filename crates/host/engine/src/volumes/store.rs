@@ -5,6 +5,7 @@ mod moves;
 mod reinstate;
 mod replace;
 mod served;
+mod stamp;
 mod vacate;
 
 pub(super) use last_round::LastRound;

@@ -144,7 +144,7 @@ pub enum StackAction {
     RollbackCode(u64),
     /// Promotes all canaries.
     Promote,
-    /// Removes the history of a stack that has no services.
+    /// Removes the history of a stack that has no services, and the volumes of a [disposable](super::disposable) one.
     Forget,
 }
 

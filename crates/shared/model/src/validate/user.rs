@@ -23,6 +23,12 @@ pub fn user(user: &str, grant: &Grant) -> Result<(), Invalid> {
                 "only a deployer can be given the right to build: an admin has it anyway, and other roles never",
             );
         }
+        if grant.disposable {
+            return invalid(format!(
+                "only a deployer's stacks can be disposable: omit that for the role {}",
+                grant.role.name()
+            ));
+        }
         if !grant.hosts.is_empty() {
             return invalid(format!(
                 "only a deployer has host names: omit them for the role {}",

@@ -10,6 +10,8 @@ use std::sync::Arc;
 
 /// The bytes of a stack's name. No stack has a longer one, since it is a part of its services' names.
 const MAX_STACK_BYTES: usize = 63;
+/// The bytes of a stamp: twice those of the longest ID.
+const MAX_STAMP_BYTES: usize = 64;
 
 /// A volume that is not anonymous.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub struct NamedVolume {
     pub stack: String,
     /// Whether it is known to have neither a file nor a container that may write to it.
     pub is_empty: bool,
+    /// The stamp of the [disposable](crate::stack::disposable) stack that it was created for; empty if none.
+    pub stamp: String,
 }
 
 /// The named volumes of one node.
@@ -41,6 +45,9 @@ impl NamedVolumes {
         for volume in &mut list {
             if volume.stack.len() > MAX_STACK_BYTES {
                 volume.stack.clear();
+            }
+            if volume.stamp.len() > MAX_STAMP_BYTES {
+                volume.stamp.clear();
             }
         }
         NamedVolumes { list: list.into() }
@@ -67,7 +74,7 @@ mod tests {
         let volume = |name: &str, stack: &str| NamedVolume {
             name: name.into(),
             stack: stack.into(),
-            is_empty: false,
+            ..NamedVolume::default()
         };
         let mut list = vec![volume("../up", ""), volume("long", &"s".repeat(64))];
         list.extend((0..2 * MAX_COPIES).map(|n| volume(&format!("a{n}"), "")));

@@ -80,6 +80,8 @@ pub struct Orders {
     pub repositories: BTreeMap<String, Access>,
     /// Changes when a [`Part::Standbys`] would get other orders; 0 if it would get none.
     pub standby_version: u64,
+    /// About the volumes of disposable stacks that were removed.
+    pub disposals: Vec<crate::stack::disposable::Disposal>,
 }
 
 /// What the leader says to one [`Part`].

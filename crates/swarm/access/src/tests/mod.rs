@@ -47,6 +47,7 @@ fn deployer() -> Actor {
         ports: vec![8000..=8099],
         hosts: Default::default(),
         builds: false,
+        disposable: false,
     };
     Actor {
         name: "ci".into(),

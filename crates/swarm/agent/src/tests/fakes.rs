@@ -35,6 +35,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         ports: Vec::new(),
         claims: Vec::new(),
         default_log_driver: None,
+        stamp: String::new(),
     }
 }
 

@@ -40,6 +40,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
         ports: Vec::new(),
         claims: Vec::new(),
         default_log_driver: None,
+        stamp: String::new(),
     }
 }
 

@@ -315,5 +315,6 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
             .cluster()
             .filter(|_| task.spec.log_driver.is_none())
             .and_then(|cluster| cluster.spec.log_driver.clone().map(Box::new)),
+        stamp: view.stamp_of(&task.service).cloned().unwrap_or_default(),
     }
 }

@@ -60,7 +60,7 @@ pub fn plan_as(
         grant,
         check_key,
     };
-    let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(e)| e)?;
+    let (changes, _) = requests::predict(&mut context, write).map_err(|Rejected(e)| e)?;
     if matches!(subject, Subject::NoTask) {
         let mut plan = WritePlan::default();
         if is_reviewed

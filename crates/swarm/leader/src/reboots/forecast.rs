@@ -133,7 +133,7 @@ pub(super) fn predict(
         obstacles: Vec::from_iter(refusal(facts, node)),
     };
     if node.spec.availability == Availability::Pause
-        && health::tasks_on(view, &node.id).next().is_some()
+        && health::tasks_on(view, &node.id).any(|task| !view.is_disposable(&task.service))
     {
         forecast
             .obstacles
@@ -303,7 +303,10 @@ fn add_volumes(
         }
     }
     for claim in claims().filter(|claim| !moved.contains(&claim.volume)) {
-        if let Some(task) = view.tasks_using(claim).find(|task| task.is_wanted()) {
+        if let Some(task) = view
+            .tasks_using(claim)
+            .find(|task| task.is_wanted() && !view.is_disposable(&task.service))
+        {
             forecast.pauses.push(format!(
                 "service {} stops, because volume {} has no standby",
                 task.service_name, claim.volume

@@ -114,13 +114,15 @@ pub(super) fn tasks_on<'a>(view: &'a Store, node: &'a NodeId) -> impl Iterator<I
         .filter(|task| task.holds_resources())
 }
 
-/// The services of those that are wanted, each once.
+/// The services of those that are wanted, each once. No reboot waits for a disposable one.
 pub(super) fn services_on<'a>(
     view: &'a Store,
     node: &'a NodeId,
 ) -> impl Iterator<Item = &'a Service> {
     let services = view.services().map(AsRef::as_ref);
-    services.filter(move |service| view.active_on(&service.id, node) > 0)
+    services.filter(move |service| {
+        view.active_on(&service.id, node) > 0 && !view.is_disposable(&service.id)
+    })
 }
 
 /// A drain would begin a job again, and mix its own replacements with those of an update.

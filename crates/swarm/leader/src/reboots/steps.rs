@@ -228,7 +228,7 @@ impl Turn<'_> {
         // A service may have come since the check.
         let mut writers = claims()
             .flat_map(|claim| view.tasks_using(claim))
-            .filter(|task| task.is_wanted());
+            .filter(|task| task.is_wanted() && !view.is_disposable(&task.service));
         self.accept_pause(
             writers
                 .next()
@@ -261,7 +261,9 @@ impl Turn<'_> {
         self.ensure_drained()?;
         // A task that has not begun to run serves nobody, and its successor may wait as long as it does.
         let started = || {
-            health::tasks_on(view, &node.id).filter(|task| task.status.state == TaskState::Running)
+            health::tasks_on(view, &node.id).filter(|task| {
+                task.status.state == TaskState::Running && !view.is_disposable(&task.service)
+            })
         };
         let stays = |task: &Task| {
             view.tasks_in_slot(&task.service, &task.slot_key())

@@ -23,6 +23,19 @@ pub(super) fn record(context: &RequestContext<'_>, request: &WriteRequest) -> Op
     })))
 }
 
+/// The record for a prediction, which knows only its caller's rights. The store tells by the record whether a new stack
+/// is disposable.
+pub(super) fn predicted_record(context: &RequestContext<'_>) -> Option<Change> {
+    let mut users = context.view.cluster()?.users.list.iter();
+    let user = users.find(|it| it.grant.disposable && it.grant == *context.grant)?;
+    Some(Change::Audit(Arc::new(AuditRecord {
+        at: context.now,
+        user: user.name.clone(),
+        action: String::new(),
+        object: String::new(),
+    })))
+}
+
 /// Decides [`model::control::Write::Record`], whose only change is its record.
 pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
     ensure_managers_have(context.view, Feature::Audit)?;

@@ -366,6 +366,13 @@ pub(crate) fn decide_own(
     }
 }
 
+/// As [`decide`], for a prediction.
+pub(crate) fn predict(context: &mut RequestContext<'_>, write: Write) -> Planned {
+    let (mut changes, written) = decide(context, write)?;
+    changes.extend(audit::predicted_record(context));
+    Ok((changes, written))
+}
+
 /// Computes the changes for a request, or rejects it. Does not modify the state.
 pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned {
     if let Write::Routing(_) = write

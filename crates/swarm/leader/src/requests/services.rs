@@ -196,7 +196,9 @@ fn has_room_for_sync(
             && old.spec.task.container.mounts == spec.task.container.mounts
             && old.spec.concurrent_tasks() >= spec.concurrent_tasks()
     };
-    if !asks_for_sync(spec) || old.is_some_and(is_unchanged) {
+    let is_disposable =
+        model::stack::of(&spec.labels).is_some_and(|it| view.is_disposable_stack(it));
+    if !asks_for_sync(spec) || is_disposable || old.is_some_and(is_unchanged) {
         return Ok(());
     }
     let id = old.map_or_else(|| "new".into(), |it| it.id.clone());

@@ -1,24 +1,35 @@
 //! Users.
 
-use super::{Planned, Rejected, RequestContext, in_sequence, not_found, precondition};
+use super::{Planned, Rejected, RequestContext, in_sequence, invalid, not_found, precondition};
+use model::actor::Grant;
 use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
 use model::route::{HTTP_PORT, HTTPS_PORT};
 use model::user::{MAX_USERS, User, UserAction, UserWrite, covers};
-use model::{Change, Feature, validate};
+use model::{Change, Feature, ServiceId, stack, validate};
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
-pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
-    let Some(cluster) = context.view.cluster() else {
+/// The stacks that a refusal names, which keeps it to a few KiB.
+const MAX_NAMED: usize = 50;
+
+pub(super) fn write(context: &mut RequestContext<'_>, write: UserWrite) -> Planned {
+    let view = context.view;
+    let Some(cluster) = view.cluster() else {
         return not_found("cluster", CLUSTER_NAME);
     };
-    let UserWrite { name, action } = write;
+    let UserWrite {
+        name,
+        action,
+        confirmed,
+    } = write;
     if let UserAction::Create { grant, .. } | UserAction::Update { grant, .. } = &action
         && grant.stacks.iter().any(|stack| stack.ends_with('*'))
     {
         super::ensure_managers_have(context.view, Feature::Releases)?;
     }
     let mut users = cluster.users.clone();
+    let mut marked = None;
     // Every change of a user raises the cluster's version, so a version is never used twice for one name.
     let next_version = cluster.meta.version;
     let position = users.list.iter().position(|user| user.name == name);
@@ -37,6 +48,7 @@ pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
             None,
         ) => {
             validate::user(&name, &grant)?;
+            marked = Some(newly_disposable(context, None, &grant, &confirmed)?);
             if users.list.len() >= MAX_USERS {
                 return precondition(format!(
                     "there are {MAX_USERS} users already: remove those that are not used any more"
@@ -60,6 +72,12 @@ pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
             validate::user(&name, &grant)?;
             let user = &mut users.list[at];
             in_sequence(user.version, version)?;
+            marked = Some(newly_disposable(
+                context,
+                Some(&user.grant),
+                &grant,
+                &confirmed,
+            )?);
             user.reductions += u64::from(!covers(&grant, &user.grant));
             (user.grant, user.version) = (grant, next_version);
         }
@@ -72,11 +90,57 @@ pub(super) fn write(context: &RequestContext<'_>, write: UserWrite) -> Planned {
         }
         (UserAction::Remove, Some(at)) => drop(users.list.remove(at)),
     }
+    users.disposable = marked.unwrap_or_default();
+    users.disposed.clear();
     let change = Change::SetUsers {
         if_version: cluster.meta.version,
         users: Box::new(users),
     };
     Ok((vec![change], Written::Done))
+}
+
+/// The existing stacks that become disposable with `grant`, and their stamps. Refuses unless all that the mark reaches
+/// for the first time are `confirmed`.
+fn newly_disposable(
+    context: &mut RequestContext<'_>,
+    old: Option<&Grant>,
+    grant: &Grant,
+    confirmed: &[String],
+) -> Result<BTreeMap<String, String>, Rejected> {
+    if let Some(name) = confirmed.iter().find(|it| !grant.disposes_of(it)) {
+        return invalid(format!(
+            "stack {} cannot be confirmed: the user needs that stack, and --disposable",
+            model::audit::object_name(name)
+        ));
+    }
+    if !grant.disposable {
+        return Ok(BTreeMap::new());
+    }
+    let view = context.view;
+    if old.is_none_or(|it| !it.disposable) {
+        super::ensure_managers_have(view, Feature::DisposableStacks)?;
+        super::networks::ensure_all_nodes_have(context, Feature::DisposableStacks)?;
+    }
+    let confirmed = BTreeSet::from_iter(confirmed.iter().map(String::as_str));
+    let stacks = view.services().filter_map(|it| stack::of(&it.spec.labels));
+    let covered = stacks.filter(|it| grant.has_stack(it) && !view.is_disposable_stack(it));
+    let (agreed, mut open): (BTreeSet<_>, BTreeSet<_>) =
+        covered.partition(|it| confirmed.contains(it));
+    open.retain(|name| old.is_none_or(|it| !it.disposes_of(name)));
+    if !open.is_empty() {
+        let more = if open.len() > MAX_NAMED { ",..." } else { "" };
+        let names = Vec::from_iter(open.into_iter().take(MAX_NAMED)).join(",");
+        return precondition(format!(
+            "existing stacks would become disposable, and get no more backups or standbys: narrow the user's stacks, or agree with --confirm-stack {names}{more}"
+        ));
+    }
+    let stamped = |name: &str| {
+        (
+            name.to_owned(),
+            ServiceId::generate(context.ids).to_string(),
+        )
+    };
+    Ok(agreed.into_iter().map(stamped).collect())
 }
 
 /// Refuses a new port for users that the cluster already uses for something else.

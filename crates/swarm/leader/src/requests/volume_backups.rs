@@ -3,6 +3,7 @@
 use super::moves::known_claim;
 use super::{Planned, Rejected, RequestContext, ensure_managers_have, invalid, precondition};
 use crate::volumes::backups::{check_obstacle, images, refusal};
+use model::actor::UserRole;
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::Written;
 use model::volume::backup::{IMAGES_REPOSITORY, Target, VolumeBackupChange};
@@ -110,7 +111,13 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
     ensure_managers_have(view, Feature::VolumeBackups)?;
     match &change {
         VolumeBackupChange::Request(volume) => {
-            if let Some(why) = refusal(view, known_claim(view, volume, "backed up")?) {
+            let claim = known_claim(view, volume, "backed up")?;
+            if context.grant.role == UserRole::Deployer && view.has_disposable_data(claim) {
+                return precondition(format!(
+                    "volume {volume} belongs to a disposable stack, which gets no backups: ask an admin"
+                ));
+            }
+            if let Some(why) = refusal(view, claim) {
                 return precondition(why);
             }
         }

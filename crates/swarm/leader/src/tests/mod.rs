@@ -9,6 +9,7 @@ mod claims;
 mod copies;
 mod deployers;
 mod disks;
+mod disposable;
 mod encryption;
 mod facts;
 mod images;

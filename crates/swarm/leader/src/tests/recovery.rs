@@ -29,6 +29,7 @@ pub(super) fn inventory(store: &Store, node: &NodeId) -> Inventory {
             ports: Vec::new(),
             claims: store.claims_held_by(task).into_iter().cloned().collect(),
             default_log_driver: None,
+            stamp: String::new(),
         };
         (task.id.clone(), (has, task.status.clone()))
     });

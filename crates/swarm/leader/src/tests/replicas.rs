@@ -30,6 +30,7 @@ impl Harness {
             name: name.into(),
             stack: stack.into(),
             is_empty,
+            stamp: String::new(),
         });
         let claims = self.store.claims().filter(|it| it.node.as_str() == node);
         let copies = Copies {

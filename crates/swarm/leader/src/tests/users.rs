@@ -14,7 +14,11 @@ fn certificate(byte: u8) -> UserCertificate {
 
 pub(super) fn write(name: &str, action: UserAction) -> Write {
     let name = name.into();
-    Write::User(Box::new(UserWrite { name, action }))
+    Write::User(Box::new(UserWrite {
+        name,
+        action,
+        confirmed: Vec::new(),
+    }))
 }
 
 pub(super) fn create(name: &str, grant: Grant, ca: &str) -> Write {
@@ -37,6 +41,7 @@ pub(super) fn deployer(stacks: &[&str], ports: &[(u16, u16)]) -> Grant {
         ports: ports.iter().map(|(first, last)| *first..=*last).collect(),
         hosts: BTreeSet::new(),
         builds: false,
+        disposable: false,
     }
 }
 

@@ -27,9 +27,17 @@ pub fn report(view: &Store, id: &NodeId, copies: &Copies) -> Option<Change> {
         .named
         .as_ref()
         .filter(|_| view.has(Feature::NamedVolumes));
+    let known = |named: &NamedVolumes| {
+        let mut named = named.list.to_vec();
+        // A node may have stamps from another swarm.
+        if !view.has(Feature::DisposableStacks) {
+            named.iter_mut().for_each(|it| it.stamp.clear());
+        }
+        NamedVolumes::bounded(named, &list)
+    };
     let copies = Copies {
         is_reported: copies.is_reported,
-        named: named.map(|named| NamedVolumes::bounded(named.list.to_vec(), &list)),
+        named: named.map(known),
         list: list.into(),
     };
     let is_news = view.copies_after(node, &copies) != node.copies;

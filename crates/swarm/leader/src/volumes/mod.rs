@@ -4,6 +4,7 @@
 
 pub mod backups;
 pub mod copies;
+pub(crate) mod disposable;
 pub mod moves;
 pub mod orders;
 pub mod standbys;

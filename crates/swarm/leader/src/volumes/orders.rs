@@ -69,9 +69,11 @@ impl AllOrders {
                 backups,
                 repositories,
                 standby_version,
+                disposals,
             } = next;
             (moves, backups, repositories) == (&last.moves, &last.backups, &last.repositories)
                 && *standby_version == last.standby_version
+                && *disposals == last.disposals
         };
         (!last.is_some_and(is_same)).then(|| next.clone())
     }
@@ -118,6 +120,9 @@ impl Planner {
         }
         for (node, version) in standbys::versions(view, &self.ports) {
             all.entry(node).standby_version = version;
+        }
+        for (node, order) in super::disposable::orders(view) {
+            all.entry(node).disposals.push(order);
         }
         let Some(target) = active_target(view) else {
             return all;

@@ -81,6 +81,7 @@ impl Loss<'_> {
         }
         all.extend(self.of_addresses());
         all.extend(self.of_routes(&all));
+        all.retain(|effect| !self.before.view.is_disposable_stack(&effect.stack));
         all
     }
 

@@ -107,7 +107,7 @@ pub fn worse_after(
         grant,
         check_key,
     };
-    let (changes, _) = requests::decide(&mut context, write).map_err(|Rejected(error)| error)?;
+    let (changes, _) = requests::predict(&mut context, write).map_err(|Rejected(error)| error)?;
     // With the only host, everything stops anyway.
     if view.nodes().len() == 1 {
         return Ok(WhatIf::default());
@@ -246,9 +246,10 @@ fn mounted(view: &Store) -> BTreeMap<String, &Service> {
     let mut all = Vec::new();
     for mounter in scheduler::all_mounters(view) {
         let has_label = mounter.spec.labels.contains_key(STANDBY_LABEL);
+        let matters = !view.is_disposable(&mounter.service.id);
         for volume in mounter.volumes {
             all.push((
-                (mounter.written.contains(&volume), has_label),
+                (matters, mounter.written.contains(&volume), has_label),
                 volume,
                 mounter.service,
             ));

@@ -104,6 +104,11 @@ async fn keep_deciding(here: &LocalControl) {
                         .is_some_and(|it| it.spec.labels.volumes().has_standby)
             }
             Event::Claim(_) | Event::Node(_) => is_used,
+            Event::Cluster(it) => {
+                let [old, new] =
+                    [&it.old, &it.new].map(|it| it.as_ref().map(|it| &it.users.disposable));
+                old != new
+            }
             _ => false,
         };
         // After a lag, anything may have changed.

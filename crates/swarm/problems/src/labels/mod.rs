@@ -1,5 +1,6 @@
 //! Services whose volumes are not protected as their labels ask, or are split. A deploy prints these problems too.
 
+pub mod disposable;
 mod effect;
 mod failovers;
 mod split;
@@ -20,7 +21,7 @@ const MAX_HOSTS: usize = 5;
 
 pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
     let mut all = Vec::new();
-    for service in view.services() {
+    for service in view.services().filter(|it| !view.is_disposable(&it.id)) {
         let found = effect::of_service(view, service).into_iter();
         let found = found.chain(crate::starts::of_files(view, service));
         all.extend(found.map(|problem| about(service, problem)));
@@ -84,7 +85,14 @@ pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
     if grant.role == UserRole::Deployer {
         crate::confine(&mut all, &grant.stacks);
     }
-    all.into_iter().map(warning).collect()
+    let mut warnings = Vec::from_iter(all.into_iter().map(warning));
+    if let Some((cluster, first)) = view.cluster().zip(services.first()) {
+        warnings.extend(match write {
+            Write::Stack(_) => disposable::of_stack(&cluster.users, grant, &first.spec),
+            _ => disposable::of_labels(&cluster.users, &first.spec),
+        });
+    }
+    warnings
 }
 
 fn about(service: &Service, problem: Problem) -> Problem {

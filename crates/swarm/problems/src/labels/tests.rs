@@ -101,6 +101,7 @@ impl World {
             name,
             stack,
             is_empty,
+            stamp: String::new(),
         }]
         .into();
         let copies = Copies {

@@ -93,6 +93,7 @@ impl<'a> Placer<'a> {
             volumes.retain(|volume| {
                 self.claim(&volume.name).is_some()
                     || self.view.is_in_doubt(&volume.name)
+                    || self.view.awaited_deletion(&volume.name).is_some()
                     || service.is_some_and(|s| {
                         volume.is_claimed_by(&s.spec)
                             && !(volume.is_shared_in(&s.spec)
@@ -159,7 +160,7 @@ impl<'a> Placer<'a> {
         let view = self.view;
         if !view
             .service(&task.service)
-            .is_some_and(|it| asks_for_sync(&it.spec))
+            .is_some_and(|it| asks_for_sync(&it.spec) && !view.is_disposable(&it.id))
         {
             return 0;
         }
@@ -186,6 +187,15 @@ impl<'a> Placer<'a> {
             }
             if let Some(doubt) = ties.volumes.iter().find_map(|v| self.view.doubt(&v.name)) {
                 self.set_error(ties.task, &format!("{}: {}", doubt.problem, doubt.remedy));
+                continue;
+            }
+            let mut names = ties.volumes.iter().map(|it| &it.name);
+            if let Some(due) = names.find_map(|name| self.view.awaited_deletion(name)) {
+                let (name, host) = (due.name, due.node.hostname());
+                let why = format!(
+                    "waiting until {host} has disposed of volume {name} of a removed stack"
+                );
+                self.set_error(ties.task, &why);
                 continue;
             }
             let (view, added) = (self.view, self.new_sync_volumes(ties));

@@ -57,7 +57,7 @@ impl Run<'_> {
                 let old = self.tables.known_cluster()?;
                 version(old.meta.version, *if_version)?;
                 let mut new = Cluster::clone(&old);
-                new.users.clone_from(users);
+                new.users = super::disposable::replaced(&old.users, users);
                 self.write_spec(&mut new.meta);
                 self.put(new);
             }

@@ -76,6 +76,7 @@ impl Run<'_> {
                 if change.after > 0 {
                     self.remove::<Stack>(name);
                 }
+                self.dispose_of(name);
             }
         }
         Ok(())

@@ -13,7 +13,7 @@ messages! {
     }
     Copies = pb::VolumeCopies { is_reported, list, named }
     NamedVolumes = pb::NamedVolumes { list }
-    NamedVolume = pb::NamedVolume { name, stack, is_empty }
+    NamedVolume = pb::NamedVolume { name, stack, is_empty, stamp }
     VolumeCopy = pb::VolumeCopy { name, volume, mark, follows, usage, is_settled }
     Usage = pb::CopyUsage { bytes = size, written_at }
 }

@@ -16,12 +16,12 @@ const CERTIFICATE: Required = Required("the certificate of a user");
 
 messages! {
     Actor = pb::Actor { name, grant: Required("the grant of an actor") }
-    Grant = pb::Grant { role, stacks, ports, hosts, builds }
+    Grant = pb::Grant { role, stacks, ports, hosts, builds, disposable }
     AuditRecord = pb::AuditRecord { at, user, action, object }
-    Users = pb::Users { ca, list }
+    Users = pb::Users { ca, list, disposable, disposed }
     User = pb::User { id, name, grant: GRANT, certificate: CERTIFICATE, version, reductions, created_at }
     UserCertificate = pb::UserCertificate { fingerprint, expires_at, host }
-    UserWrite = control::UserWrite { name, action: Required("the change of a user (or it is unknown)") }
+    UserWrite = control::UserWrite { name, action: Required("the change of a user (or it is unknown)"), confirmed }
 }
 
 oneof! {

@@ -53,6 +53,7 @@ fn evidence(feature: Feature) -> &'static str {
         Notifications => "Change.receivers ",
         BackupChecks => "ClaimBackups.damage ",
         BackupHistories => "Claim.origin ",
+        DisposableStacks => "Grant.disposable ",
         VolumeBackups => "Change.volume_backups ",
         Standbys => "Change.standbys ",
         NamedVolumes => "VolumeCopies.named ",
@@ -159,6 +160,7 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
     let user = Write::User(Box::new(model::user::UserWrite {
         name: "ann".into(),
         action: model::user::UserAction::Remove,
+        confirmed: Vec::new(),
     }));
     let rotate = Write::RotateCa {
         version: 1,

@@ -558,6 +558,7 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
     )
         .prop_map(|(task, registry_auth, claims, default_log_driver)| {
             AssignmentChange::Put(AssignedTask {
+                stamp: task.service.to_string(),
                 id: task.id,
                 service: task.service,
                 service_name: task.service_name,

@@ -102,6 +102,7 @@ fn a_leader_of_0_3_gets_nothing_about_routes() {
             Write::User(Box::new(UserWrite {
                 name: "ann".into(),
                 action: UserAction::Update { version: 1, grant },
+                confirmed: Vec::new(),
             })),
         ]
     };

@@ -18,6 +18,11 @@ fn orders() -> impl Strategy<Value = Orders> {
             backups,
             repositories,
             standby_version: !index,
+            disposals: vec![model::stack::disposable::Disposal {
+                volume: "data".into(),
+                stamp: index.to_string(),
+                deletes: index % 2 == 1,
+            }],
         },
     )
 }
@@ -53,6 +58,7 @@ proptest! {
 
     #[test]
     fn the_two_lists_of_an_older_leader_have_all_orders(orders in orders()) {
+        let orders = Orders { disposals: Vec::new(), ..orders };
         let mut joined = JoinedLists::new(Orders::default());
         joined.take_backups(list_of_backups(&orders)).unwrap();
         prop_assert_eq!(joined.take_moves(list_of_moves(&orders)).unwrap(), orders);

@@ -87,7 +87,11 @@ impl Fake {
         let is_target = |it: &Object| it.kind == kind && (it.id == target || it.name == target);
         let found = self.objects.iter().position(is_target);
         let found = found.ok_or((404_u16, "no such object"));
-        if let Some(history) = self.history.clone().filter(|_| kind == "stacks") {
+        if let Some(history) = self
+            .history
+            .clone()
+            .filter(|_| kind == "stacks" && !target.is_empty())
+        {
             let line = format!("{} {path}", request.method);
             self.check(&line)?;
             if request.method == "GET" {

@@ -94,6 +94,7 @@ impl Engine {
         let mut index = lock(&store.index);
         // A container may have got the copy since the first check.
         index.unused(copy)?;
+        super::stamp::remove(&old)?;
         // Before the rename, so that a crash leaves no volume that the swarm does not list.
         if let Some(mark) = &how.mark {
             disk::replace(&old.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))?;

@@ -134,6 +134,7 @@ impl Store {
             }
             // The next container would take the files for a partial copy of its image, and delete them.
             end_filling(&directory)?;
+            super::stamp::remove(&directory)?;
             let flags = if exists {
                 RenameFlags::EXCHANGE
             } else {

@@ -67,6 +67,11 @@ impl Backups {
                 let key = |it: &Arc<Claim>| it.meta.version;
                 self.has_policies && old.as_ref().map(key) != new.as_ref().map(key)
             }
+            Event::Cluster(Changed {
+                old: Some(old),
+                new: Some(new),
+                ..
+            }) => old.users.disposable != new.users.disposable,
             // A node's report tells which stack owns a volume.
             Event::Node(Changed { old, new, .. }) if self.has_policies => {
                 old.as_ref().map(|it| &it.copies) != new.as_ref().map(|it| &it.copies)

@@ -391,7 +391,7 @@ pub(super) mod tests {
             ca: ca.clone(),
             users: model::user::Users {
                 ca: Some(ca.clone()),
-                list: Vec::new(),
+                ..Default::default()
             },
             trust: Default::default(),
             receivers: vec![Arc::default()],

@@ -201,6 +201,7 @@ pub fn copies() -> impl Strategy<Value = Copies> {
     });
     let volume = (text(), text(), any::<bool>());
     let volume = volume.prop_map(|(name, stack, is_empty)| NamedVolume {
+        stamp: name.repeat(2),
         name,
         stack,
         is_empty,

@@ -16,6 +16,7 @@ fn grant() -> impl Strategy<Value = Grant> {
     );
     parts.prop_map(|(role, stacks, ports, hosts, builds)| Grant {
         builds,
+        disposable: ports.len() == 1,
         hosts: hosts.into_iter().collect(),
         role: UserRole::ALL[role],
         stacks: stacks.into_iter().collect(),
@@ -53,8 +54,16 @@ pub fn users() -> BoxedStrategy<Users> {
         reductions: numbers[1],
         created_at,
     });
-    let users = (of(ca()), vec(user, 0..3));
-    users.prop_map(|(ca, list)| Users { ca, list }).boxed()
+    let stamps = || proptest::collection::btree_map(text(), text(), 0..3);
+    let users = (of(ca()), vec(user, 0..3), stamps(), stamps());
+    users
+        .prop_map(|(ca, list, disposable, disposed)| Users {
+            ca,
+            list,
+            disposable,
+            disposed,
+        })
+        .boxed()
 }
 
 pub fn user_write() -> BoxedStrategy<UserWrite> {
@@ -71,6 +80,10 @@ pub fn user_write() -> BoxedStrategy<UserWrite> {
         (text(), certificate()).prop_map(|(id, certificate)| UserAction::Renew { id, certificate }),
         Just(UserAction::Remove),
     ];
-    let write = (text(), action).prop_map(|(name, action)| UserWrite { name, action });
+    let write = (text(), action, texts()).prop_map(|(name, action, confirmed)| UserWrite {
+        name,
+        action,
+        confirmed,
+    });
     write.boxed()
 }

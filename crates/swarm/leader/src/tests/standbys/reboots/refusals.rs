@@ -288,3 +288,50 @@ fn writers_that_wait_for_their_only_standby_are_a_pause() {
         );
     }
 }
+
+#[test]
+fn a_disposable_stack_refuses_no_reboot() {
+    use crate::tests::users;
+    use model::actor::{Grant, STACK_LABEL};
+    let mut site = Site::new();
+    let h = &mut site.s.h;
+    let format = Feature::DisposableStacks.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    let in_stack = |mut spec: ServiceSpec| {
+        spec.labels.insert(STACK_LABEL.into(), "pr-1".into());
+        spec
+    };
+    let db = crate::tests::claims::mounting(&replicated("pr-1_db", 1), "pr-1_data", false);
+    h.start(in_stack(on(&db, "c")));
+    let web = in_stack(replicated("pr-1_web", 3));
+    let id = h.start(web.clone());
+    for agent in h.agents.values_mut() {
+        agent.missing_image = Some("bad");
+    }
+    let broken = changed(&web, |task| task.container.image = "bad".into());
+    h.update(&id, broken).unwrap();
+    site.pass(30);
+    let refusals = |site: &mut Site| {
+        let all = site.forecasts(&[], false).into_iter();
+        let texts = all.flat_map(|it| [it.pauses, it.obstacles].concat());
+        Vec::from_iter(texts).join("; ")
+    };
+    let before = refusals(&mut site);
+    assert!(
+        before.contains("pr-1_web") && before.contains("pr-1_db"),
+        "{before}"
+    );
+    let grant = Grant {
+        disposable: true,
+        ..users::deployer(&["pr-*"], &[])
+    };
+    let mut write = users::create("previews", grant, "ca");
+    if let Write::User(it) = &mut write {
+        it.confirmed.push("pr-1".into());
+    }
+    site.s.h.execute(write).unwrap();
+    assert_eq!(refusals(&mut site), "");
+    site.begin("c", OPTIONS);
+    site.reach(Step::Done);
+    assert_eq!(site.ordered, "c");
+}

@@ -1,0 +1,81 @@
+//! The volumes of disposable stacks that were removed; see [`model::stack::disposable`].
+//!
+//! Everything follows from the stamps in the state and in the nodes' reports, so a new leader and a node that returns
+//! simply go on. A claim is released before its volume is deleted, so no claim ever names a missing volume. The scheduler
+//! assigns no task with such a name meanwhile (`Store::awaited_deletion`).
+
+use model::container::MountKind;
+use model::stack::{self, disposable::Disposal};
+use model::{Change, Claim, NodeId, NodeState};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use store::{DueVolume, Store};
+
+/// For each name of a volume, the stacks whose services mount it as their own. `None` stands for any other mount.
+type Users<'a> = BTreeMap<String, BTreeSet<Option<&'a str>>>;
+
+fn users(view: &Store) -> Users<'_> {
+    let mut all = Users::new();
+    for service in view.services() {
+        let own = stack::of(&service.spec.labels);
+        let mounts = (service.specs_in_use()).flat_map(|it| &it.task.container.mounts);
+        for mount in mounts.filter(|it| matches!(it.kind, MountKind::Volume(_))) {
+            let declares = own.filter(|name| mount.is_declared_by(name));
+            all.entry(mount.source.clone())
+                .or_default()
+                .insert(declares);
+        }
+    }
+    // These have the names that templates yield.
+    for mounter in scheduler::all_mounters(view) {
+        let own = stack::of(&mounter.service.spec.labels);
+        for name in mounter.volumes {
+            all.entry(name).or_default().insert(own);
+        }
+    }
+    all
+}
+
+/// Whether someone else needs the volume. A new stack of the same name does not: it is to start with an empty one.
+fn is_needed(view: &Store, users: &Users<'_>, due: &DueVolume<'_>) -> bool {
+    let has_moved = |claim: &Claim| {
+        claim.moving().is_some()
+            || (due.claim.is_none() && claim.retired.iter().any(|it| it.node == due.node.id))
+    };
+    let mut stacks = users.get(due.name).into_iter().flatten();
+    stacks.any(|it| *it != Some(due.stack)) || view.claim(due.name).is_some_and(|it| has_moved(it))
+}
+
+/// The claims to release, each in a proposal of its own.
+pub(crate) fn releases(view: &Store) -> Vec<Change> {
+    let users = LazyCell::new(|| users(view));
+    let goes = |due: &DueVolume<'_>| {
+        due.claim
+            .is_some_and(|it| view.why_not_releasable(it).is_none())
+            && !is_needed(view, &users, due)
+    };
+    let release = |due: DueVolume<'_>| Change::RemoveClaim {
+        volume: due.name.into(),
+    };
+    view.due_volumes().filter(goes).map(release).collect()
+}
+
+/// The orders, each with its node.
+pub(crate) fn orders(view: &Store) -> Vec<(NodeId, Disposal)> {
+    // A restored swarm learns before it decides.
+    if crate::recovery::wait_until(view).is_some() {
+        return Vec::new();
+    }
+    let users = LazyCell::new(|| users(view));
+    let order = |due: DueVolume<'_>| {
+        let deletes = !is_needed(view, &users, &due);
+        let order = Disposal {
+            volume: due.name.into(),
+            stamp: due.stamp.into(),
+            deletes,
+        };
+        (!deletes || due.claim.is_none()).then(|| (due.node.id.clone(), order))
+    };
+    let is_up = |due: &DueVolume<'_>| due.node.status.state != NodeState::Down;
+    view.due_volumes().filter(is_up).filter_map(order).collect()
+}
