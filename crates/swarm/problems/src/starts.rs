@@ -21,7 +21,10 @@ fn standbys<'a>(view: &'a Store, service: &Service) -> Option<Vec<&'a Node>> {
 /// What the hosts have answered that would get the service's tasks after a loss.
 pub(crate) fn of_answers(view: &Store, service: &Service) -> Option<Problem> {
     let (name, (_, version)) = (&service.spec.name, service.stable()?);
-    if view.unfit_nodes(&service.id, version).is_empty() || service.spec.mode.is_global() {
+    if view.unfit_nodes(&service.id, version).is_empty()
+        || service.spec.mode.is_global()
+        || view.is_disposable(&service.id)
+    {
         return None;
     }
     let refusal = |node: &Node| view.can_start(service, version, node).refusal();
@@ -68,6 +71,7 @@ pub(crate) fn of_files(view: &Store, service: &Service) -> Option<Problem> {
         || service.is_idle()
         || spec.mode.is_global()
         || spec.held_back().is_some()
+        || view.is_disposable(&service.id)
     {
         return None;
     }

@@ -54,6 +54,7 @@ pub(super) fn check(
         ports: Vec::new(),
         claims: Vec::new(),
         default_log_driver: None,
+        stamp: String::new(),
     };
     for slot in question.slots.min(1)..=question.slots {
         task.slot = slot;
