@@ -37,6 +37,7 @@ mod one_replica;
 mod panels;
 mod pebble;
 mod pins;
+mod places;
 mod postgres;
 mod predictions;
 mod recovery;

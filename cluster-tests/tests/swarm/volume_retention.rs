@@ -34,7 +34,7 @@ fn largest_pack(repository: &Path) -> Result<PathBuf> {
     Ok(packs.into_iter().max().context("no pack")?.1)
 }
 
-fn set_target(manager: &Host, target: &Path) -> Result<String> {
+pub(super) fn set_target(manager: &Host, target: &Path) -> Result<String> {
     let passphrase = target.with_file_name("passphrase");
     fs::write(&passphrase, "correct horse battery staple")?;
     fs::create_dir(target)?;

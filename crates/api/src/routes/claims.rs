@@ -5,8 +5,10 @@ use crate::body::{self, Body};
 use crate::router::Call;
 use crate::{Api, ApiError};
 use api_types::starling::{RetiredCopy, StarlingVolumeList, VolumeClaim};
+use api_types::volume_backup::State;
 use http::{Response, StatusCode};
 use model::control::{ControlError, Found, Query, Selector, Write};
+use model::volume::backup::Wait;
 use model::{Availability, Claim, Node, NodeState, Service, ServiceId, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -86,12 +88,21 @@ pub(super) async fn add_services(
     Ok(())
 }
 
+fn waits_for(Wait { reason, behind, .. }: &Wait) -> String {
+    match behind.as_slice() {
+        [] => reason.clone(),
+        [volume] => format!("{reason} (volume {volume})"),
+        volumes => format!("{reason} (volumes {})", volumes.join(", ")),
+    }
+}
+
 fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
     let now = model::Timestamp(api.host.now());
     let nodes = BTreeMap::from_iter(found.nodes.iter().map(|it| (&it.node.id, it.node.as_ref())));
     let groups = found.standbys.iter();
     let heard =
         BTreeMap::from_iter(groups.flat_map(|it| it.volumes.iter().map(move |name| (name, it))));
+    let waits = BTreeMap::from_iter(found.backup_waits.iter().map(|it| (&it.volume, it)));
     let shown = |claim: &Claim| {
         let node = nodes.get(&claim.node).copied();
         let status = node.map_or(REMOVED, status);
@@ -109,7 +120,13 @@ fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
             })),
             services: Vec::new(),
             unprotected: problems::is_unprotected(claim),
-            backups: (claim.backups.as_deref()).map(|it| super::volume_backups::shown(it, now)),
+            backups: (claim.backups.as_deref()).map(|it| State {
+                waits_for: waits
+                    .get(&claim.volume)
+                    .map(|it| waits_for(it))
+                    .unwrap_or_default(),
+                ..super::volume_backups::shown(it, now)
+            }),
             standbys: (claim.standbys.as_deref())
                 .and_then(|it| crate::convert::standbys(it, heard.get(&claim.volume).copied())),
         }

@@ -8,6 +8,21 @@ use api_types::what_if as types;
 use http::Response;
 use model::control::Query;
 use model::what_if::{Effect, HostLoss};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Weak};
+use tokio::sync::Semaphore;
+
+/// The leader answers one question at a time, in order. So each user asks one at a time, and cannot fill its queue.
+fn turn_of(user: &str) -> Arc<Semaphore> {
+    static TURNS: Mutex<BTreeMap<String, Weak<Semaphore>>> = Mutex::new(BTreeMap::new());
+    let mut turns = isolation::lock(&TURNS);
+    turns.retain(|_, turn| turn.strong_count() > 0);
+    turns.get(user).and_then(Weak::upgrade).unwrap_or_else(|| {
+        let turn = Arc::new(Semaphore::new(1));
+        turns.insert(user.into(), Arc::downgrade(&turn));
+        turn
+    })
+}
 
 /// Route `swarm.what_if`: Predicts the outages and the lost writes if a host loses power. It changes nothing.
 /// - Query `node` (`String`): The name or ID of the only node to examine.
@@ -17,6 +32,7 @@ pub(crate) async fn answer(call: Call) -> Result<Response<Body>, ApiError> {
         "" => None,
         name => Some(nodes::find(&call.api, name).await?.node.id.clone()),
     };
+    let _turn = turn_of(&call.api.actor.name).acquire_owned().await;
     let answer = ask(&call.api, Query::WhatIf(node)).await?;
     Ok(json(&answer.ok_or_else(|| {
         ApiError::internal("the managers returned no answer: try again")

@@ -137,6 +137,10 @@ impl Swarm for Scoped {
         }
         super::standbys::confine(&mut found);
         let volumes = BTreeSet::from_iter(found.claims.iter().map(|it| &it.volume));
+        found.backup_waits.retain(|it| volumes.contains(&it.volume));
+        for wait in &mut found.backup_waits {
+            wait.behind.retain(|it| volumes.contains(it));
+        }
         for found in found
             .nodes
             .iter_mut()

@@ -233,3 +233,33 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
         .await
         .expect(403);
 }
+
+#[tokio::test]
+async fn a_backup_that_waits_names_no_volume_of_another_stack() {
+    let (server, fake, _) = start().await;
+    {
+        let mut state = fake.state();
+        let node = Arc::clone(&state.nodes[0].node);
+        for (volume, service) in [
+            ("shop_a", "shop_x"),
+            ("shop_b", "shop_x"),
+            ("bank_a", "bank_x"),
+        ] {
+            let marked = model::ClaimState::Marked;
+            let mut claim =
+                model::Claim::with_mark(volume.into(), "m".into(), service, &node, marked);
+            claim.backups = Some(Box::default());
+            state.claims.push(Arc::new(claim));
+        }
+        state.backup_waits.push(model::volume::backup::Wait {
+            volume: "shop_a".into(),
+            reason: "all places are taken".into(),
+            behind: vec!["bank_a".into(), "shop_b".into()],
+        });
+    }
+    let listed = server.get("/volumes?claims=1").await.expect(200).json();
+    assert_eq!(
+        listed["Starling"]["Claims"][0]["Backups"]["WaitsFor"],
+        "all places are taken (volume shop_b)"
+    );
+}

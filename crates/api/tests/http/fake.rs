@@ -55,6 +55,7 @@ pub(crate) struct FakeState {
     pub(crate) networks: Vec<Arc<Network>>,
     pub(crate) claims: Vec<Arc<model::Claim>>,
     pub(crate) standbys: Vec<model::volume::standby::Status>,
+    pub(crate) backup_waits: Vec<model::volume::backup::Wait>,
     /// The body with which a node answers every request. Without it, the nodes are down.
     pub(crate) node_answer: Option<String>,
     pub(crate) writes: Vec<Write>,
@@ -470,6 +471,7 @@ impl FakeState {
             Query::Claims => {
                 found.claims.clone_from(&self.claims);
                 found.standbys.clone_from(&self.standbys);
+                found.backup_waits.clone_from(&self.backup_waits);
                 found.nodes.clone_from(&self.nodes);
             }
             Query::Plan(..) => found.plan = Some(plan()),

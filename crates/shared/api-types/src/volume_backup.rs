@@ -54,6 +54,8 @@ go_json! {
         every: i64 = "Every" omitempty,
         /// When a user asked for a backup that has not begun.
         requested: Option<Timestamp> = "Requested" omitempty,
+        /// What a requested backup or check waits for.
+        waits_for: String = "WaitsFor" omitempty,
         run: Option<Run> = "Run" omitempty,
         last_good: Option<Saved> = "LastGood" omitempty,
         /// Present if the last run failed. If `LastGood` has the same run, its backup is stored, but older ones are

@@ -340,6 +340,8 @@ pub struct Found {
     pub claims: Vec<Arc<Claim>>,
     /// With the claims: what the leader has heard about their standbys.
     pub standbys: Vec<crate::volume::standby::Status>,
+    /// With the claims: what their requested backups and checks wait for. Leaders up to 0.5.0 omit it.
+    pub backup_waits: Vec<crate::volume::backup::Wait>,
     /// Images, with their holders.
     pub images: Vec<crate::image::HeldImage>,
     /// The result of a dry run.

@@ -1,7 +1,7 @@
 //! Reboots hosts while this manager leads. [`leader::reboots`] decides each step.
 
 use crate::clock::wall;
-use crate::control::{LocalControl, on_copy};
+use crate::control::{Allowance, LocalControl, Places};
 use crate::mailboxes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -24,8 +24,8 @@ const STEP_PAUSE: Duration = Duration::from_millis(250);
 /// The longest sleep before a window, so that a clock that is set does not make the swarm miss it.
 const LONGEST_SLEEP: Duration = Duration::from_secs(300);
 
-/// One simulation runs at a time.
-static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+/// One for the run, and one for dry runs.
+static PLACES: Places = Places::new(2);
 
 /// Runs until the manager stops.
 pub(crate) async fn run(here: LocalControl) {
@@ -59,7 +59,13 @@ async fn lead(here: &LocalControl) {
         };
         let began = Instant::now();
         let action = match is_checking {
-            true => on_copy(here, &TURN, decide).await.unwrap_or(Action::Wait),
+            true => {
+                PLACES
+                    .on_copy(&here.machine, "run", Allowance::WHOLE, move |view| {
+                        decide(&view)
+                    })
+                    .await
+            }
             false => decide(&here.machine.view()),
         };
         tokio::join!(
@@ -143,12 +149,10 @@ pub(crate) async fn forecast(
         _ => Scope::All,
     };
     let (facts, ()) = tokio::join!(gather(here, all, Duration::ZERO), here.ask_hosts(scope));
-    let reboots = on_copy(here, &TURN, move |view| {
-        reboots::forecasts(view, &facts, &selection, &mut OsIds)
-    })
-    .await;
+    let predict = move |view| reboots::forecasts(&view, &facts, &selection, &mut OsIds);
+    let reboots = PLACES.on_copy(&here.machine, "dry run", Allowance::PREDICTION, predict);
     Ok(Found {
-        reboots: reboots.ok_or_else(|| ControlError::Internal(isolation::Panicked.to_string()))?,
+        reboots: reboots.await,
         ..Found::default()
     })
 }

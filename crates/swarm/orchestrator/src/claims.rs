@@ -2,7 +2,6 @@
 
 use crate::plan::{Member, PlacementState, ServicePlan};
 use model::volume::backup::Phase;
-use model::volume::claim::LocalVolume;
 use model::{
     Change, Claim, ClaimState, Feature, Node, NodeState, Service, Task, TaskState, Timestamp,
 };
@@ -18,7 +17,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
         return;
     }
     let (mut decided, mut splits) = (BTreeSet::new(), Splits::new());
-    let mut changes = Vec::new();
+    let (mut changes, mut examined) = (Vec::new(), None::<&Task>);
     for member in plan.slots.values().flatten() {
         let task = member.task.as_ref();
         let Some(task) = task.filter(|it| !it.spec.container.mounts.is_empty()) else {
@@ -38,8 +37,12 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
             let knows = plan
                 .node(member)
                 .is_some_and(|node| node.has(Feature::Claims));
+            if !knows || examined.is_some_and(|other| view.share_volumes(other, task)) {
+                continue;
+            }
+            examined = Some(task);
             let claims = adopted(view, plan.service, task, &mut splits).into_iter();
-            let new = claims.filter(|claim| knows && decided.insert(claim.volume.clone()));
+            let new = claims.filter(|claim| decided.insert(claim.volume.clone()));
             changes.extend(new.map(|claim| Change::CreateClaim(Box::new(claim))));
         }
     }
@@ -57,9 +60,7 @@ pub(crate) fn skips_back_off(view: &Store, members: &[Member]) -> bool {
                 && node.status.state == NodeState::Ready
                 && node.status.since > task.status.applied_at
         };
-        let volumes = view.local_volumes(task);
-        let mut claims = volumes.iter().filter_map(|it| view.claim(&it.name));
-        claims.any(|claim| {
+        view.claims_of(task).into_iter().any(|claim| {
             task.placed_on().is_some_and(|node| {
                 *node != claim.node || view.node(node).is_some_and(has_returned)
             })
@@ -74,8 +75,7 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
         .values()
         .flatten()
         .filter_map(|m| m.task.as_ref());
-    let end = |volume: &LocalVolume| {
-        let claim = plan.view.claim(&volume.name)?;
+    let end = |claim: &Arc<Claim>| {
         if claim.is_paused() {
             return Some(plan.now);
         }
@@ -88,7 +88,7 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
         });
         moved.map(|it| it.since).max(of_backup)
     };
-    let of_task = |task: &Task| plan.view.local_volumes(task).iter().filter_map(end).max();
+    let of_task = |task: &Task| plan.view.claims_of(task).into_iter().filter_map(end).max();
     let wanted = tasks.filter(|task| task.is_wanted());
     wanted.filter_map(|task| of_task(task)).max()
 }

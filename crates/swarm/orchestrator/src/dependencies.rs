@@ -8,16 +8,21 @@ use model::reason::{Reason, released};
 use model::service::{UpdateState, UpdateStatus};
 use model::{Change, Feature, Service, ServiceSpec, TaskState, Timestamp};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
 /// Why a dependency is not met.
+#[derive(Clone)]
 pub(crate) enum Unmet {
     NotYet,
     Promotion,
     Stuck(String),
 }
+
+/// The results of [`check`] in one decision. Each visits all tasks of a service, on which hundreds may depend.
+#[derive(Default)]
+pub(crate) struct Verdicts(BTreeMap<(String, &'static str, bool), Result<(), Unmet>>);
 
 /// The service as this decision should reconcile it; `None` if its tasks must be left alone.
 pub(crate) fn admit<'a>(
@@ -25,12 +30,13 @@ pub(crate) fn admit<'a>(
     view: &Store,
     service: &'a Service,
     decision: &mut Decision,
+    verdicts: &mut Verdicts,
 ) -> Option<Cow<'a, Service>> {
     let Some(hold) = &service.hold else {
         return Some(Cow::Borrowed(service));
     };
     let (id, if_spec_version) = (service.id.clone(), service.spec_version);
-    let Some(mut status) = waiting(now, view, service) else {
+    let Some(mut status) = waiting(now, view, service, verdicts) else {
         decision.changes.push(Change::ReleaseService {
             id,
             if_spec_version,
@@ -66,10 +72,19 @@ pub(crate) fn admit<'a>(
 }
 
 /// The update status of a service that must wait. A stuck dependency is reported before a pending one.
-fn waiting(now: Timestamp, view: &Store, service: &Service) -> Option<UpdateStatus> {
+fn waiting(
+    now: Timestamp,
+    view: &Store,
+    service: &Service,
+    verdicts: &mut Verdicts,
+) -> Option<UpdateStatus> {
     let all = needs(view, &service.spec).into_iter();
     let is_scheduled = service.spec.schedule.is_some();
-    let unmet = all.filter_map(|on| Some((on, check(now, view, on, is_scheduled).err()?)));
+    let unmet = all.filter_map(|on| {
+        let known = (verdicts.0).entry((on.service.clone(), on.condition.name(), is_scheduled));
+        let verdict = known.or_insert_with(|| check(now, view, on, is_scheduled));
+        Some((on, verdict.clone().err()?))
+    });
     // Requests that create a cycle are refused, but a rollback or two concurrent requests can still create one. Its
     // members would copy each other's status forever.
     let (on, why) = match cycle_through(view, &service.spec, |other| other.hold.is_some()) {

@@ -38,15 +38,9 @@ pub(crate) fn is_unfit(
 /// The task was placed before the volume that it reads was claimed on another node. A writer stays: its own volume has
 /// data.
 fn reads_another_volume(view: &Store, task: &Task, node: &Node) -> bool {
-    let is_elsewhere = |name: &str| {
-        let claim = view.claim(name);
-        claim.is_some_and(|claim| claim.state == ClaimState::Marked && claim.node != node.id)
-    };
-    if view.claims().len() == 0 {
-        return false;
-    }
-    let volumes = view.local_volumes(task);
-    volumes.iter().all(|v| !v.writable) && volumes.iter().any(|v| is_elsewhere(&v.name))
+    let mut claims = view.claims_of(task).into_iter();
+    claims.any(|claim| claim.state == ClaimState::Marked && claim.node != node.id)
+        && view.local_volumes(task).iter().all(|v| !v.writable)
 }
 
 /// Whether the node violates the service's current constraints because the node changed: it satisfied them when the

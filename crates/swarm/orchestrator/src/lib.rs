@@ -147,6 +147,7 @@ pub fn reconcile_services(
     let mut decision = Decision::default();
     let mut moves = Moves::default();
     let mut capacity = CapacityCache::default();
+    let mut verdicts = dependencies::Verdicts::default();
     for id in services {
         if view.is_frozen(&id) {
             continue;
@@ -157,7 +158,9 @@ pub fn reconcile_services(
         }
         let begin = decision.changes.len();
         let service = view.service(&id);
-        match service.map(|service| dependencies::admit(ctx.now, view, service, &mut decision)) {
+        match service.map(|service| {
+            dependencies::admit(ctx.now, view, service, &mut decision, &mut verdicts)
+        }) {
             Some(None) => {}
             Some(Some(service)) => {
                 let mut plan = ServicePlan::new(

@@ -73,7 +73,7 @@ pub struct Facts {
     pub root_expiry: Option<Timestamp>,
 }
 
-/// All problems but those of [`of_service`].
+/// All problems but those of [`of_service`]. Some are missing if the budget of `view` has ended.
 pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     let Some(cluster) = view.cluster() else {
         return Vec::new();
@@ -99,8 +99,30 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     all.extend(routes::of_swarm(view, cluster, &facts.routes, now));
     all.extend(route_errors::of_swarm(view, facts));
     all.extend(labels::of_swarm(view));
-    all.extend(volumes::of_swarm(view, cluster, &facts.standbys, now));
+    if !view.is_out_of_budget() {
+        all.extend(volumes::of_swarm(view, cluster, &facts.standbys, now));
+    }
     all
+}
+
+/// Whether [`of_swarm`] takes longer than copying the state, and long enough to delay writes.
+pub fn is_costly(view: &Store) -> bool {
+    /// The volumes that the rules examine in about 20 ms.
+    const FEW_VOLUMES: u64 = 10_000;
+    let mounted = view.services().map(|it| {
+        let slots = it
+            .spec
+            .completions()
+            .map_or(0, |(_, total)| total.min(store::MAX_EMPTY_SLOTS));
+        let slots = slots
+            .max(it.spec.concurrent_tasks())
+            .max(view.slot_count(&it.id) as u64);
+        let mounts = it
+            .specs_in_use()
+            .map(|spec| spec.task.container.mounts.len());
+        slots.max(1) * mounts.sum::<usize>() as u64
+    });
+    mounted.sum::<u64>() + view.claims().len() as u64 > FEW_VOLUMES + view.tasks().len() as u64
 }
 
 /// Whether the leader knows the state of every node. Until then, a problem may be missing from the list.

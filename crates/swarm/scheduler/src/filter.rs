@@ -147,6 +147,14 @@ impl<'a> Demand<'a> {
         self.rules.number()
     }
 
+    /// The checks that one node takes.
+    pub(crate) fn checks(&self) -> usize {
+        let constraints = self.rules.constraints.iter();
+        let constraints: usize = constraints.map(|it| it.shared.len() + it.own.len()).sum();
+        let lists = self.platforms.len() + self.generic.len() + self.ports.len();
+        1 + constraints + self.rules.spread_keys.len() + lists
+    }
+
     /// `rules` must have been built from `spec`.
     pub(crate) fn with(
         spec: &'a TaskSpec,

@@ -26,7 +26,8 @@ pub struct Mounter<'a> {
     is_placed: bool,
     /// The slots that it stands for.
     slots: u64,
-    demand: Demand<'a>,
+    /// The slots of a spec share it.
+    demand: Arc<Demand<'a>>,
 }
 
 /// The slots that mount one of `volumes`, those without a task first.
@@ -61,7 +62,7 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
             false => Protection::asked_by(&service.spec),
         };
         let is_plain = (service.specs_in_use()).all(|it| templated_volumes(&it.task) == 0);
-        let mut alike = BTreeMap::<_, usize>::new();
+        let (mut alike, mut demands) = (BTreeMap::<_, usize>::new(), BTreeMap::new());
         for slot in slots {
             let tasks = view.tasks_in_slot(&service.id, &SlotKey::Replica(slot));
             let canary = service.canary.as_ref();
@@ -91,6 +92,7 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
             lists.dedup();
             let volumes = || lists.iter().flat_map(|list| list.iter());
             let written = volumes().filter(|volume| volume.writable);
+            let demand = demands.entry(std::ptr::from_ref(spec));
             found.push(Mounter {
                 service,
                 spec,
@@ -99,7 +101,7 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
                 protection: asked.clone(),
                 is_placed,
                 slots: 1,
-                demand: Demand::of(spec),
+                demand: Arc::clone(demand.or_insert_with(|| Arc::new(Demand::of(spec)))),
             });
         }
     }
@@ -155,6 +157,7 @@ fn try_node<'m, E>(
     let slots = |it: &'m Mounter<'m>| (0..if it.is_placed { it.slots } else { 1 }).map(move |_| it);
     for mounter in mounters.flat_map(slots) {
         let (service, demand) = (&mounter.service.id, &mounter.demand);
+        view.count_steps(demand.checks());
         let added: &mut u64 = added.entry(service).or_default();
         let seen = NodeWithUsage {
             node,

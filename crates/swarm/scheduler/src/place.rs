@@ -51,12 +51,16 @@ pub(crate) struct Placer<'a> {
     /// The claims that this decision creates, by volume.
     claimed: BTreeMap<String, Claim>,
     claim_bytes: usize,
+    /// The checks of nodes that were made for the changes of tied tasks.
+    checks: usize,
+    /// For each node, the first task that is left over with each volume. Finding them visits all of its tasks.
+    leftovers: RefCell<BTreeMap<NodeId, BTreeMap<String, &'a Arc<Task>>>>,
     /// Counted when the first task needs it, and with the claims of this decision.
     sync_volumes: Option<SyncVolumes>,
     /// The first two hosts of each shared volume of the last group's service. Finding them visits all of its tasks.
     shared: RefCell<BTreeMap<String, [Option<&'a Node>; 2]>>,
     pub(crate) changes: Vec<Change>,
-    /// The services with tasks whose claims did not fit into this decision.
+    /// The services with tied tasks that did not fit into this decision.
     pub(crate) postponed: Vec<ServiceId>,
 }
 
@@ -76,6 +80,8 @@ impl<'a> Placer<'a> {
             placed: BTreeMap::new(),
             claimed: BTreeMap::new(),
             claim_bytes: 0,
+            checks: 0,
+            leftovers: RefCell::default(),
             sync_volumes: None,
             shared: RefCell::default(),
             changes: Vec::new(),
@@ -94,8 +100,13 @@ impl<'a> Placer<'a> {
         }
         let demand = Demand::with(&first.spec, first.endpoint.as_ref(), group.rules.clone());
         let (mut tied, mut free) = (Vec::new(), Vec::new());
+        let (mut before, mut volumes) = (None::<&Task>, Arc::default());
         for &task in group.tasks {
-            match self.ties(task) {
+            if !before.is_some_and(|other| self.view.share_volumes(other, task)) {
+                volumes = self.tying_volumes(task);
+            }
+            before = Some(task);
+            match self.ties(task, &volumes) {
                 Some(ties) => tied.push(ties),
                 None if task.node.is_some() => self.place_bound(task, &demand),
                 None => free.push(task),

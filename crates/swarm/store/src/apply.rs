@@ -76,6 +76,7 @@ impl Store {
             user: audit_record(proposal).map_or("", |record| &record.user),
             events: Vec::new(),
         };
+        run.tables.count_steps(proposal.changes.len());
         let outcome = run.all(&proposal.changes);
         let events = run.events;
         if let Err(refusal) = outcome {

@@ -10,6 +10,10 @@ impl Tables {
         if self.claims.is_empty() {
             return Vec::new();
         }
+        if let Some(claimed) = self.claimed_volumes(task) {
+            self.count_steps(claimed.len());
+            return Vec::from_iter(claimed.iter().filter_map(|name| self.claims.get(name)));
+        }
         let volumes = self.local_volumes(task);
         Vec::from_iter(volumes.iter().filter_map(|v| self.claims.get(&v.name)))
     }
@@ -27,13 +31,7 @@ impl Tables {
                 claim.volume
             ));
         }
-        let task = self
-            .indexes
-            .nodes
-            .get(&node.id)?
-            .tasks
-            .values()
-            .find(|task| self.is_meant_to_run(&task.id) && self.uses(task, claim))?;
+        let task = (self.tasks_using(claim)).find(|task| self.is_meant_to_run(&task.id))?;
         let (service, volume, host) = (&task.service_name, &claim.volume, node.hostname());
         Some(format!(
             "service {service} has a task with volume {volume} on {host}: stop or remove the service first"
@@ -42,14 +40,7 @@ impl Tables {
 
     /// Whether a task on the claim's node may have a process that mounts the volume.
     pub(crate) fn is_in_use(&self, claim: &Claim) -> bool {
-        let node = self.indexes.nodes.get(&claim.node);
-        node.is_some_and(|node| node.tasks.values().any(|task| self.uses(task, claim)))
-    }
-
-    fn uses(&self, task: &Task, claim: &Claim) -> bool {
-        task.holds_resources()
-            && task.node.as_ref() == Some(&claim.node)
-            && self.mounts(task, &claim.volume, false)
+        self.tasks_using(claim).next().is_some()
     }
 }
 
@@ -61,8 +52,7 @@ impl Store {
 
     /// The tasks on the claim's node that mount the volume and have not ended.
     pub fn tasks_using<'a>(&'a self, claim: &'a Claim) -> impl Iterator<Item = &'a Task> {
-        let tasks = self.tasks_on_node(&claim.node).map(AsRef::as_ref);
-        tasks.filter(move |task| self.tables.uses(task, claim))
+        self.tables.tasks_using(claim)
     }
 
     /// Whether tasks stay with their local volumes in this cluster.
@@ -77,7 +67,15 @@ impl Store {
 
     /// All claims, by volume.
     pub fn claims(&self) -> impl ExactSizeIterator<Item = &Arc<Claim>> {
-        self.tables.claims.values()
+        self.tables
+            .claims
+            .values()
+            .inspect(move |_| self.count_steps(1))
+    }
+
+    /// The claims of the task's volumes, wherever they are.
+    pub fn claims_of(&self, task: &Task) -> Vec<&Arc<Claim>> {
+        self.tables.claims_of(task)
     }
 
     /// The claims that tie a task to its node. A task that was placed before the volume was claimed on another node has

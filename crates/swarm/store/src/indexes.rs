@@ -2,6 +2,7 @@
 
 use crate::local_volumes::Expansions;
 use crate::routes::RouteIndex;
+use crate::volume_users::VolumeUsers;
 use crate::{GenericUse, Usage};
 use model::network::{Attachment, Endpoint, Protocol, PublishMode};
 use model::{
@@ -78,6 +79,7 @@ pub(crate) struct OnNode {
     pub(crate) tasks: BTreeMap<TaskId, Arc<Task>>,
     pub(crate) usage: Usage,
     pub(crate) generic: GenericUse,
+    pub(crate) users: VolumeUsers,
 }
 
 /// Tasks of one service and spec version, by slot and id.
@@ -247,6 +249,7 @@ impl Indexes {
                 self.take_addresses(&new.attachments, &holder);
             }
         }
+        self.users_changed(old, new);
     }
 
     fn enter_slot(&mut self, task: &Arc<Task>) {

@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod apply;
+mod budget;
 mod claims;
 mod copies;
 mod dirty;
@@ -33,8 +34,10 @@ mod starts;
 mod tables;
 mod touched;
 mod usage;
+mod volume_users;
 
 pub use apply::Applied;
+pub use budget::Budget;
 pub use dirty::Dirty;
 pub use disposable::DueVolume;
 pub use event::Event;

@@ -1,7 +1,8 @@
 //! The local volumes of tasks and slots.
 //!
 //! A service may have hundreds of templates in its volumes' names, and hundreds of slots. The leader reads those names in
-//! every pass while it holds the state, so each list is expanded at its first use and then kept.
+//! every pass while it holds the state, so each list is expanded at its first use and then kept. Without templates in the
+//! names, all tasks of a spec share one list.
 
 use crate::Store;
 use crate::tables::Tables;
@@ -14,6 +15,8 @@ use std::sync::{Arc, OnceLock};
 /// A list is kept if it has at most this many mounts for each template. The limit of templated volumes times tasks then
 /// bounds the memory, and any other list costs little more to expand than to copy.
 const MOUNTS_PER_TEMPLATE: usize = 8;
+/// In a shared list of more mounts, the claims are looked up once for all tasks.
+const LONG_LIST: usize = 16;
 /// The slots of one service that are examined although they have no task. A job may have a million.
 pub const MAX_EMPTY_SLOTS: u64 = 1_000;
 
@@ -25,6 +28,24 @@ pub(crate) struct Expansions {
     tasks: BTreeMap<TaskId, Arc<OnceLock<Volumes>>>,
     /// By the number of the slot.
     slots: BTreeMap<ServiceId, Arc<[OnceLock<Volumes>]>>,
+    /// The specs of stored tasks that have mounts, by their [`address`].
+    specs: BTreeMap<usize, OfSpec>,
+    /// For those whose shared list is long, the volumes in it that have claims.
+    claimed: BTreeMap<usize, OnceLock<Arc<[String]>>>,
+}
+
+#[derive(Clone, Debug)]
+struct OfSpec {
+    tasks: usize,
+    /// See [`templated_volumes`].
+    templated: usize,
+    /// The list of all its tasks, if nothing is templated.
+    shared: OnceLock<Volumes>,
+}
+
+/// No other spec can have it while a task with this one is stored.
+fn address(task: &Task) -> usize {
+    Arc::as_ptr(&task.spec).addr()
 }
 
 /// The state does not depend on which lists have been used.
@@ -41,12 +62,12 @@ pub fn templated_volumes(spec: &TaskSpec) -> usize {
     spec.container.mounts.iter().filter(is_templated).count()
 }
 
-fn is_kept(spec: &TaskSpec) -> bool {
-    (1..=templated_volumes(spec) * MOUNTS_PER_TEMPLATE).contains(&spec.container.mounts.len())
+fn is_kept(spec: &TaskSpec, templated: usize) -> bool {
+    (1..=templated * MOUNTS_PER_TEMPLATE).contains(&spec.container.mounts.len())
 }
 
 /// Whether both have the same inputs for templates. It may miss that they do.
-fn is_alike(a: &Task, b: &Task) -> bool {
+pub(crate) fn is_alike(a: &Task, b: &Task) -> bool {
     Arc::ptr_eq(&a.spec, &b.spec)
         && Arc::ptr_eq(&a.service_labels, &b.service_labels)
         && (&a.service, &a.service_name, a.slot) == (&b.service, &b.service_name, b.slot)
@@ -59,10 +80,33 @@ impl Expansions {
         }
         if let Some(old) = old {
             self.tasks.remove(&old.id);
+            if let Some(of_spec) = self.specs.get_mut(&address(old)) {
+                of_spec.tasks -= 1;
+                if of_spec.tasks == 0 {
+                    self.specs.remove(&address(old));
+                    self.claimed.remove(&address(old));
+                }
+            }
         }
-        if let Some(new) = new.filter(|it| is_kept(&it.spec)) {
+        let Some(new) = new.filter(|it| !it.spec.container.mounts.is_empty()) else {
+            return;
+        };
+        let of_spec = self.specs.entry(address(new)).or_insert_with(|| OfSpec {
+            tasks: 0,
+            templated: templated_volumes(&new.spec),
+            shared: OnceLock::new(),
+        });
+        of_spec.tasks += 1;
+        if is_kept(&new.spec, of_spec.templated) {
             self.tasks.insert(new.id.clone(), Arc::default());
+        } else if of_spec.templated == 0 && new.spec.container.mounts.len() > LONG_LIST {
+            self.claimed.entry(address(new)).or_default();
         }
+    }
+
+    /// A claim was created or released.
+    pub(crate) fn forget_claims(&mut self) {
+        self.claimed.values_mut().for_each(|it| drop(it.take()));
     }
 
     pub(crate) fn service_changed(&mut self, old: Option<&Service>, new: Option<&Service>) {
@@ -73,7 +117,8 @@ impl Expansions {
         if let Some(old) = old {
             self.slots.remove(&old.id);
         }
-        if let Some(new) = new.filter(|it| it.specs_in_use().any(|spec| is_kept(&spec.task))) {
+        let keeps = |spec: &TaskSpec| is_kept(spec, templated_volumes(spec));
+        if let Some(new) = new.filter(|it| it.specs_in_use().any(|spec| keeps(&spec.task))) {
             let completions = new.spec.completions().map_or(1, |(_, total)| total);
             let last = (new.spec.concurrent_tasks()).max(completions.min(MAX_EMPTY_SLOTS));
             let slots = 0..=last.min(model::validate::MAX_TASKS);
@@ -84,6 +129,28 @@ impl Expansions {
 }
 
 impl Tables {
+    /// A global task has no list.
+    fn shared_list(&self, task: &Task) -> Option<&OnceLock<Volumes>> {
+        let of_spec = self.indexes.expansions.specs.get(&address(task))?;
+        (of_spec.templated == 0 && task.slot > 0).then_some(&of_spec.shared)
+    }
+
+    pub(crate) fn has_plain_volumes(&self, task: &Task) -> bool {
+        self.shared_list(task).is_some()
+    }
+
+    /// The task's volumes that have claims, if they are kept.
+    pub(crate) fn claimed_volumes(&self, task: &Task) -> Option<&[String]> {
+        let claimed = self.indexes.expansions.claimed.get(&address(task));
+        let names = claimed.filter(|_| task.slot > 0)?.get_or_init(|| {
+            let volumes = self.local_volumes(task);
+            let names = volumes.iter().map(|it| &it.name);
+            let names = names.filter(|name| self.claims.contains_key(*name));
+            names.cloned().collect()
+        });
+        Some(names)
+    }
+
     fn kept_list(&self, task: &Task) -> Option<&OnceLock<Volumes>> {
         let list = self.indexes.expansions.tasks.get(&task.id)?;
         // A node may report a task with the ID of a stored one.
@@ -92,9 +159,13 @@ impl Tables {
 
     pub(crate) fn local_volumes(&self, task: &Task) -> Volumes {
         let expand = || Volumes::from(task.local_volumes());
-        match self.kept_list(task) {
+        let mounts = &task.spec.container.mounts;
+        if mounts.is_empty() || task.slot == 0 {
+            return Volumes::default();
+        }
+        self.count_steps(mounts.len());
+        match self.shared_list(task).or_else(|| self.kept_list(task)) {
             Some(list) => list.get_or_init(expand).clone(),
-            None if task.spec.container.mounts.is_empty() => Volumes::default(),
             None => expand(),
         }
     }
@@ -124,6 +195,11 @@ impl Store {
         self.tables.local_volumes(task)
     }
 
+    /// Whether both are known to have the same local volumes, without looking at them.
+    pub fn share_volumes(&self, a: &Task, b: &Task) -> bool {
+        Arc::ptr_eq(&a.spec, &b.spec) && [a, b].iter().all(|it| self.tables.has_plain_volumes(it))
+    }
+
     /// Whether this is one of the task's local volumes.
     pub fn mounts(&self, task: &Task, volume: &str) -> bool {
         self.tables.mounts(task, volume, false)
@@ -139,9 +215,11 @@ impl Store {
             Volumes::from_iter(specs.flat_map(|spec| spec.volumes_of_slot(id, slot)))
         };
         let lists = self.tables.indexes.expansions.slots.get(id);
-        match lists.and_then(|it| it.get(usize::try_from(slot).ok()?)) {
+        let volumes = match lists.and_then(|it| it.get(usize::try_from(slot).ok()?)) {
             Some(list) => list.get_or_init(expand).clone(),
             None => expand(),
-        }
+        };
+        self.count_steps(volumes.len());
+        volumes
     }
 }

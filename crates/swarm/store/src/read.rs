@@ -22,10 +22,14 @@ impl Store {
     }
     /// All services, by id.
     pub fn services(&self) -> impl ExactSizeIterator<Item = &Arc<Service>> {
-        self.tables.services.values()
+        self.tables
+            .services
+            .values()
+            .inspect(move |_| self.count_steps(1))
     }
     /// The service with this name, ignoring case.
     pub fn service_by_name(&self, name: &str) -> Option<&Arc<Service>> {
+        self.count_steps(1);
         let id = self.tables.indexes.names.get(&name.to_ascii_lowercase())?;
         self.tables.services.get(id)
     }
@@ -125,7 +129,10 @@ impl Store {
     }
     /// All tasks, by id.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = &Arc<Task>> {
-        self.tables.tasks.values()
+        self.tables
+            .tasks
+            .values()
+            .inspect(move |_| self.count_steps(1))
     }
     /// The tasks of a service (even a removed one), by slot, oldest first within a slot.
     pub fn tasks_of_service<'a>(
@@ -141,6 +148,7 @@ impl Store {
     ) -> impl Iterator<Item = (SlotKey, &'a [Arc<Task>])> + use<'a> {
         let of_service = self.tables.indexes.services.get(id);
         let slots = of_service.into_iter().flat_map(|s| s.slots.iter());
+        let slots = slots.inspect(move |(_, tasks)| self.count_steps(tasks.len()));
         slots.map(|(slot, tasks)| (slot.clone(), tasks.as_slice()))
     }
     /// The number of [`Store::slots_of_service`].
@@ -165,11 +173,16 @@ impl Store {
         id: &NodeId,
     ) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
         let on_node = self.tables.indexes.nodes.get(id);
-        on_node.into_iter().flat_map(|n| n.tasks.values())
+        let tasks = on_node.into_iter().flat_map(|n| n.tasks.values());
+        tasks.inspect(move |_| self.count_steps(1))
     }
     /// Wanted tasks in state NEW, by id: the allocator's work.
     pub fn new_tasks(&self) -> impl ExactSizeIterator<Item = &Arc<Task>> {
-        self.tables.indexes.new.values()
+        self.tables
+            .indexes
+            .new
+            .values()
+            .inspect(move |_| self.count_steps(1))
     }
     /// Wanted tasks in state PENDING, grouped by service and spec version, by slot within a group: the
     /// scheduler's work. Tasks of a group share one spec.
@@ -190,7 +203,10 @@ impl Store {
     }
     /// All nodes, by id.
     pub fn nodes(&self) -> impl ExactSizeIterator<Item = &Arc<Node>> {
-        self.tables.nodes.values()
+        self.tables
+            .nodes
+            .values()
+            .inspect(move |_| self.count_steps(1))
     }
     /// The total usage of the tasks on a node.
     pub fn node_usage(&self, id: &NodeId) -> Usage {

@@ -92,6 +92,7 @@ impl Store {
             format: self.format,
             ..Store::default()
         };
+        store.tables.meter = self.tables.meter.clone();
         store.put_all(&self.tables.clusters);
         store.put_all(&self.tables.services);
         store.put_all(&self.tables.nodes);

@@ -1,6 +1,7 @@
 //! The tables: objects by id. Every write goes through [`Stored::set`], which keeps the indexes.
 
 use crate::Event;
+use crate::budget::Meter;
 use crate::indexes::Indexes;
 use crate::object::{Stored, Table, replace};
 use model::site_certificate::SiteCertificate;
@@ -24,6 +25,7 @@ pub(crate) struct Tables {
     pub(crate) claims: Table<Claim>,
     pub(crate) site_certificates: Table<SiteCertificate>,
     pub(crate) indexes: Indexes,
+    pub(crate) meter: Meter,
 }
 
 impl Stored for Cluster {
@@ -86,7 +88,11 @@ impl Stored for Network {
 
 impl Stored for Claim {
     fn set(tables: &mut Tables, volume: String, new: Option<Arc<Self>>) -> Event {
-        Event::Claim(replace(&mut tables.claims, volume, new))
+        let changed = replace(&mut tables.claims, volume, new);
+        if changed.old.is_none() || changed.new.is_none() {
+            tables.indexes.expansions.forget_claims();
+        }
+        Event::Claim(changed)
     }
 }
 

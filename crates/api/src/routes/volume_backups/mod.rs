@@ -292,6 +292,7 @@ pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
     types::State {
         every: it.policy.every.map_or(0, nanos),
         requested: it.requested.map(time),
+        waits_for: String::new(),
         run: it.run.as_ref().map(|run| types::Run {
             id: run.id.to_string(),
             began: time(run.began),

@@ -167,6 +167,17 @@ pub struct ClaimBackups {
     pub checks: Checks,
 }
 
+/// Why a requested backup or check has not begun. It is derived from the state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Wait {
+    /// The volume of the request.
+    pub volume: String,
+    /// It names no other volume, so a deployer may read it.
+    pub reason: String,
+    /// The first of the other volumes whose operations must end.
+    pub behind: Vec<String>,
+}
+
 /// A backup in progress. Volumes that share a task have the same run, and so the same point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {

@@ -130,15 +130,23 @@ impl Directory {
     ) -> impl Iterator<Item = (&'a str, Option<&'a str>)> {
         let tasks = view.tasks_on_node(node);
         let tasks = tasks.filter(|task| task.holds_resources());
-        let mut specs: Vec<_> = tasks.map(|task| (&task.service, &task.spec)).collect();
-        let mut incoming = scheduler::incoming_volumes(view, node);
-        let standbys = view.claims().filter(|it| it.standby_on(node).is_some());
-        incoming.extend(standbys.map(|it| it.volume.clone()));
-        if !incoming.is_empty() {
-            let mounters = scheduler::mounters(view, &incoming).into_iter();
-            specs.extend(mounters.map(|it| (&it.service.id, &it.spec.task)));
-        }
-        let of_tasks = specs.into_iter().filter_map(move |(service, spec)| {
+        // This examines all slots, so it is skipped if a task answers the caller's question.
+        let for_volumes = std::iter::once_with(move || {
+            let mut incoming = scheduler::incoming_volumes(view, node);
+            let standbys = view.claims().filter(|it| it.standby_on(node).is_some());
+            incoming.extend(standbys.map(|it| it.volume.clone()));
+            match incoming.is_empty() {
+                true => Vec::new(),
+                false => scheduler::mounters(view, &incoming),
+            }
+        });
+        let specs = tasks.map(|task| (&task.service, &task.spec));
+        let specs = specs.chain(
+            for_volumes
+                .flatten()
+                .map(|it| (&it.service.id, &it.spec.task)),
+        );
+        let of_tasks = specs.filter_map(move |(service, spec)| {
             let image = spec.exact_image()?;
             if spec.image_pin.is_some() {
                 return Some((image, Some(image)));

@@ -106,6 +106,31 @@ pub(crate) fn leave_out(plan: &mut WritePlan, without: &WritePlan, own: Option<&
         .retain(|u| is_new(&waits, &u.service_name, &u.slot));
 }
 
+/// Removes what only looks like a failure because the simulation ended early, in the state `after`.
+pub(super) fn leave_out_unfinished(plan: &mut WritePlan, notes: &mut Vec<Note>, after: &Store) {
+    let is_refused = |name: &str, slot: &SlotKey| {
+        let service = after.service_by_name(name);
+        let mut tasks = service
+            .into_iter()
+            .flat_map(|it| after.tasks_in_slot(&it.id, slot));
+        tasks.any(|it| it.is_wanted() && it.placed_on().is_none() && !it.status.error.is_empty())
+    };
+    plan.unplaced
+        .retain(|it| is_refused(&it.service_name, &it.slot));
+    plan.replace
+        .retain(|it| it.new_node.is_some() || is_refused(&it.old.service_name, &it.old.slot));
+    notes.retain(|note| {
+        let service = after.service_by_name(&note.service);
+        let status = service.and_then(|it| it.update_status.as_ref());
+        !status.is_some_and(|it| {
+            matches!(
+                it.state,
+                UpdateState::Updating | UpdateState::RollbackStarted
+            )
+        })
+    });
+}
+
 /// The newest wanted task of each slot, among those accepted by `counts`.
 fn slots(state: &Store, counts: impl Fn(&Task) -> bool) -> Slots {
     let mut slots = Slots::new();

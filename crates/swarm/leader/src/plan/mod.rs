@@ -96,6 +96,9 @@ pub fn plan_as(
             service.is_some_and(|it| grant.owns(&it.spec.labels))
         });
     }
+    if ended_after.is_some() {
+        compare::leave_out_unfinished(&mut plan, &mut notes, &state);
+    }
     if let Subject::Stack(name) = &subject {
         plan.unchanged = compare::unchanged_in(name, &before, &state);
     }

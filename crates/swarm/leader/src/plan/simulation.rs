@@ -1,4 +1,4 @@
-//! The real loops on a copy of the state, with simulated agents.
+//! The real loops on a copy of the state, with simulated agents. A run also ends with the copy's [`store::Budget`].
 
 use super::agents;
 use crate::Limits;
@@ -93,7 +93,7 @@ impl Simulation<'_> {
     fn run_to(&mut self, end: Option<Timestamp>) -> Option<usize> {
         let mut idle = 0;
         for round in 0..MAX_ROUNDS {
-            if self.visits > MAX_TASK_VISITS {
+            if self.visits > MAX_TASK_VISITS || self.state.is_out_of_budget() {
                 return Some(round);
             }
             let decided = self.decide();

@@ -164,12 +164,13 @@ pub(super) fn predict(
         }
     }
     let drain = vec![set_availability(node, Availability::Drain, None)];
+    let simulates = simulates && !view.is_out_of_budget();
     let drained = simulates
         .then(|| crate::plan::outcome(view, facts.now, &facts.limits, drain))
         .flatten();
     match drained {
         Some(_) => {}
-        None if simulates => forecast
+        None if simulates && !view.is_out_of_budget() => forecast
             .obstacles
             .push("its drain cannot be predicted: wait for the updates in progress".into()),
         None => forecast
@@ -263,10 +264,19 @@ fn add_volumes(
             .map(AsRef::as_ref)
             .filter(|claim| has_standby(claim)),
     );
+    let later = "its volumes are checked at its turn";
+    if !protected.is_empty() && view.is_out_of_budget() {
+        prediction.forecast.actions.push(later.into());
+        return BTreeSet::new();
+    }
     let moved = scheduler::tied_volumes(view, &protected);
     // The volumes of a group move together, and planning a move examines all slots.
     let mut targets = BTreeMap::new();
     for claim in protected {
+        if view.is_out_of_budget() {
+            prediction.forecast.actions.push(later.into());
+            break;
+        }
         let volume = &claim.volume;
         let group = claim.standbys.as_ref().map(|it| &it.members[0].id);
         let is_first = !targets.contains_key(&group);

@@ -17,6 +17,7 @@ mod services;
 pub(crate) mod stacks;
 mod tasks;
 mod tokens;
+pub(crate) mod totals;
 mod users;
 mod volume_backups;
 

@@ -21,7 +21,7 @@ const MAX_INJECTED_BYTES: usize = 64 << 20;
 pub(super) fn create(context: &mut RequestContext<'_>, spec: Arc<ServiceSpec>) -> Planned {
     validate::service(&spec)?;
     volume_backups::check_labels(context, &spec, &[])?;
-    is_within_limits(context.view, &spec, &[])?;
+    is_within_limits(context, &spec, &[])?;
     has_room_for_sync(context.view, None, &spec)?;
     schedule_is_valid(&spec)?;
     let spec = routes::resolve(context, None, spec);
@@ -60,7 +60,7 @@ pub(super) fn update(
     };
     validate::service(&spec)?;
     volume_backups::check_labels(context, &spec, &[&service.spec])?;
-    is_within_limits(context.view, &spec, &service.last_specs())?;
+    is_within_limits(context, &spec, &service.last_specs())?;
     has_room_for_sync(context.view, Some(service), &spec)?;
     schedule_is_valid(&spec)?;
     in_sequence(service.meta.version, version)?;
@@ -112,7 +112,7 @@ pub(super) fn rollback(
             for it in own {
                 stored.push(&it.spec);
             }
-            is_within_limits(context.view, &spec, &stored)?;
+            is_within_limits(context, &spec, &stored)?;
             let message = format!("manually requested rollback to revision {number}");
             (spec, RevisionCause::Rollback(number), message)
         }
@@ -138,7 +138,7 @@ pub(super) fn rollback_code(
             "service {name} has no other code there: choose a revision from 'starling service history {name}' with --to"
         ));
     };
-    is_within_limits(context.view, &spec, &service.last_specs())?;
+    is_within_limits(context, &spec, &service.last_specs())?;
     let cause = RevisionCause::Rollback(to.unwrap_or(0));
     let message = "manually requested rollback of the code".into();
     go_back(context, service, Arc::new(spec), cause, message)
@@ -276,11 +276,13 @@ pub(super) fn ensure_not_frozen(view: &Store, id: &ServiceId) -> Result<(), Reje
 
 /// Checks the totals of a spec. Those of the `stored` specs stay allowed.
 fn is_within_limits(
-    view: &Store,
+    context: &RequestContext<'_>,
     spec: &ServiceSpec,
     stored: &[&ServiceSpec],
 ) -> Result<(), Rejected> {
     validate::size(spec, stored)?;
+    super::totals::check(context, spec, stored)?;
+    let view = context.view;
     let has = injected_bytes(view, spec);
     if has > MAX_INJECTED_BYTES && stored.iter().all(|it| has > injected_bytes(view, it)) {
         return invalid(format!(

@@ -3,13 +3,14 @@
 mod checks;
 mod images;
 mod lists;
+mod places;
 mod stops;
 mod times;
 
 use super::claims::{db, mounting, on};
 use super::*;
 use crate::volumes::backups::{
-    DOWN_LIMIT, NotOrdered, PROGRESS_PAUSE, RUNS_PER_NODE, STALL_LIMIT, orders, report,
+    DOWN_LIMIT, NotOrdered, PROGRESS_PAUSE, RUNS_PER_USER, STALL_LIMIT, orders, report,
 };
 use model::Feature;
 use model::volume::backup::{
@@ -257,12 +258,12 @@ fn volumes_of_one_task_share_a_run_and_a_node_has_a_limit_of_runs() {
     let mut h = harness();
     h.start(writer("db", &["data", "logs"], &[]));
     assert_eq!(h.ask_backup("logs"), "");
-    let others = Vec::from_iter((0..RUNS_PER_NODE).map(|n| format!("v{n}")));
+    let others = Vec::from_iter((0..RUNS_PER_USER).map(|n| format!("v{n}")));
     for volume in &others {
         h.start(writer(volume, &[volume], &[HOURLY]));
     }
     let all = orders(&h.store);
-    assert_eq!((all.len(), all["a"].len()), (1, RUNS_PER_NODE));
+    assert_eq!((all.len(), all["a"].len()), (1, RUNS_PER_USER));
     assert!(matches!(&all["a"][0], Order::Volumes { volumes, .. } if volumes.len() == 2));
     let last = others.last().unwrap();
     h.tell_backup("data", stored());

@@ -39,6 +39,7 @@ mod standbys;
 mod successors;
 mod targets;
 mod users;
+mod work;
 
 use super::{Input, Leader, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, digest};

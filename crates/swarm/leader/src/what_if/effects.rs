@@ -111,8 +111,7 @@ impl Loss<'_> {
                 .claim(name)
                 .is_some_and(|claim| self.loses_lease(claim))
         };
-        task.local_volumes()
-            .iter()
+        (self.before.view.local_volumes(task).iter())
             .any(|volume| volume.writable && loses_lease(&volume.name))
     }
 

@@ -131,6 +131,9 @@ impl Hosts<'_> {
         let in_office = self.in_office(world.now);
         self.coordinator.skip_to(in_office);
         for _ in 0..MAX_DECISIONS {
+            if world.state.is_out_of_budget() {
+                break;
+            }
             self.report(world.state, world.now);
             let decided =
                 self.coordinator

@@ -140,7 +140,8 @@ impl Loss<'_> {
                 .zip(claim.standby_on(&self.node.id))
                 .is_some_and(|(state, it)| state.lists(it))
         };
-        let mut written = task.local_volumes().into_iter().filter(|it| it.writable);
+        let volumes = self.before.view.local_volumes(task);
+        let mut written = volumes.iter().filter(|it| it.writable);
         let volume = written.find(|it| {
             self.before
                 .view

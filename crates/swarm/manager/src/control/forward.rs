@@ -27,6 +27,9 @@ pub(crate) const LEADER_WAIT: Duration = Duration::from_secs(20);
 /// How long a request waits while there is no leader at all. An election takes about a second, so a longer wait means
 /// that the quorum is lost.
 const QUORUM_WAIT: Duration = Duration::from_secs(5);
+/// A leader that has had a request for this long, and still leads, is slow and not lost. Without a quorum, it would have
+/// stepped down.
+const SLOW_AFTER: Duration = Duration::from_secs(10);
 /// The delay before a retry. A leader change ends it early.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -41,6 +44,8 @@ pub(crate) enum Route {
 
 /// The metadata of a gRPC status that names the [`reason::Code`] of the error.
 const CODE_KEY: &str = "starling-code";
+/// The error of a leader that is slow.
+const SLOW: &str = "The swarm has a leader, but it did not answer in time. Try again, and check the load of its host if this lasts.";
 /// Appended to the error if no response arrived but the leader may have received the request.
 const UNKNOWN: &str = "The request had reached a manager before: what it asks for may or may not have been done. Look before you try again.";
 
@@ -110,7 +115,7 @@ impl LeaderChannel {
     /// so it must be idempotent.
     ///
     /// # Errors
-    /// Returns the leader's error, or [`ControlError::Unavailable`] with [`ControlError::NO_LEADER`], followed by
+    /// Returns the leader's error, or [`ControlError::Unavailable`] because it is slow or there is none, followed by
     /// [`UNKNOWN`] if an attempt may have been applied.
     pub(crate) async fn ask<T, F>(
         &self,
@@ -150,7 +155,7 @@ impl LeaderChannel {
                 return unavailable(reason::Code::Unavailable, &halted.to_string(), open);
             }
             let has_leader = known.is_leader || self.other_leader(&known).is_some();
-            let asked = AtomicBool::new(false);
+            let (asked, began) = (AtomicBool::new(false), Instant::now());
             let given_up = |why: &str| {
                 Err(if asked.load(Ordering::Relaxed) {
                     Failed::Unknown(why.into())
@@ -163,6 +168,9 @@ impl LeaderChannel {
                 () = other_leader(&mut leadership, &known) => given_up("the leader changed"),
                 () = sleep_until(deadline) => given_up("no answer"),
             };
+            let is_unanswered = matches!(outcome, Err(Failed::Unknown(_)))
+                && !has_changed(&known, &leadership.borrow());
+            quorum.note_attempt(began, is_unanswered);
             let why = match outcome {
                 Ok(answer) => return Ok(answer),
                 Err(Failed::Final(error)) => return Err(error),
@@ -176,12 +184,8 @@ impl LeaderChannel {
             quorum.note(has_leader, why.code == reason::Code::NoLeader);
             let until = quorum.until().map_or(deadline, |at| deadline.min(at));
             if Instant::now() >= until {
-                let code = if open {
-                    reason::Code::LeaderLost
-                } else {
-                    reason::Code::NoLeader
-                };
-                return unavailable(code, ControlError::NO_LEADER, open);
+                let (code, text) = quorum.verdict(Instant::now(), open);
+                return unavailable(code, text, open);
             }
             let pause = if has_leader {
                 until.min(Instant::now() + RETRY_PAUSE)
@@ -266,6 +270,8 @@ impl LeaderChannel {
 #[derive(Default)]
 struct Quorum {
     lost_at: Option<Instant>,
+    /// Since when one leader has had the request without answering it.
+    unanswered_since: Option<Instant>,
 }
 
 impl Quorum {
@@ -277,17 +283,35 @@ impl Quorum {
         }
     }
 
+    fn note_attempt(&mut self, began: Instant, is_unanswered: bool) {
+        self.unanswered_since = self
+            .unanswered_since
+            .or(Some(began))
+            .filter(|_| is_unanswered);
+    }
+
+    /// Why the request has given up. `is_open` says that it may have been applied.
+    fn verdict(&self, now: Instant, is_open: bool) -> (reason::Code, &'static str) {
+        match self.unanswered_since {
+            Some(at) if now >= at + SLOW_AFTER => (reason::Code::Unavailable, SLOW),
+            _ if is_open => (reason::Code::LeaderLost, ControlError::NO_LEADER),
+            _ => (reason::Code::NoLeader, ControlError::NO_LEADER),
+        }
+    }
+
     /// The time at which the request gives up.
     fn until(&self) -> Option<Instant> {
         self.lost_at.map(|at| at + QUORUM_WAIT)
     }
 }
 
+fn has_changed(known: &Leadership, now: &Leadership) -> bool {
+    now.leader != known.leader || now.is_leader != known.is_leader || now.halted != known.halted
+}
+
 /// Completes when leadership differs from `known`.
 async fn other_leader(leadership: &mut watch::Receiver<Leadership>, known: &Leadership) {
-    let changed = |now: &Leadership| {
-        now.leader != known.leader || now.is_leader != known.is_leader || now.halted != known.halted
-    };
+    let changed = |now: &Leadership| has_changed(known, now);
     if leadership.wait_for(changed).await.is_err() {
         // Raft has stopped, so the caller is about to stop too.
         std::future::pending::<()>().await;
@@ -404,6 +428,31 @@ mod tests {
         assert!(matches!(reworded, Failed::Again(_)));
         let lost = sent(reason::Code::LeaderLost, ControlError::NO_LEADER);
         assert!(matches!(lost, Failed::Unknown(_)));
+    }
+
+    #[test]
+    fn a_leader_that_stays_without_answering_is_slow_and_not_lost() {
+        use reason::Code::{LeaderLost, NoLeader, Unavailable};
+        let start = Instant::now();
+        // The second in which each attempt began, and whether the same leader left it unanswered.
+        for (attempts, is_open, code) in [
+            (&[(0, true)][..], false, Unavailable),
+            (&[(0, true), (8, true), (16, true)], true, Unavailable),
+            (&[(0, true), (8, true), (16, false)], true, LeaderLost),
+            (&[(0, true), (8, false), (16, true)], false, NoLeader),
+            (&[(0, false)], false, NoLeader),
+        ] {
+            let mut quorum = Quorum::default();
+            for (second, is_unanswered) in attempts {
+                quorum.note_attempt(start + Duration::from_secs(*second), *is_unanswered);
+            }
+            let (given, text) = quorum.verdict(start + LEADER_WAIT, is_open);
+            assert_eq!(
+                (given, text == SLOW),
+                (code, code == Unavailable),
+                "{attempts:?}"
+            );
+        }
     }
 
     #[test]

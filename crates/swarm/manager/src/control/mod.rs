@@ -1,5 +1,6 @@
 //! The control interface of a manager. The leader handles requests locally; followers forward them to the leader.
 
+mod copies;
 pub(crate) mod forward;
 mod leading;
 mod older;
@@ -10,6 +11,7 @@ mod service;
 mod together;
 mod what_if;
 
+pub(crate) use copies::{Allowance, Places};
 pub(crate) use forward::{Failed, LEADER_WAIT, LeaderChannel, Route};
 pub(crate) use service::ControlService;
 
@@ -25,7 +27,7 @@ use consensus::{MembershipError, Raft};
 use leader::plan_as;
 use leader::starts::Scope;
 use model::control::{ControlError, Found, Query, TaskSelector, Write, WriteRequest, Written};
-use model::{Change, Feature, NodeId, NodeState, ServiceId};
+use model::{Actor, Change, Feature, NodeId, NodeState, ServiceId};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -33,6 +35,11 @@ use tonic::transport::Channel;
 
 /// The timeout of one attempt. A slow disk sometimes exceeds it; the request is then retried and applied only once.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long a query that computes on a copy of the state has for its answer: its own time, and that of three before it.
+const COMPUTATION_WAIT: Duration = Duration::from_secs(60);
+
+/// Two, so that one user's dry runs never delay another's.
+static DRY_RUNS: Places = Places::new(2);
 
 /// Handles requests on the leader.
 #[derive(Clone)]
@@ -123,7 +130,7 @@ impl LocalControl {
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
             self.ask_hosts_about(&write).await;
-            return self.plan(actor.grant.clone(), &write).await;
+            return Box::pin(self.plan(actor, write)).await;
         }
         if let Query::TestReceiver(name) = query {
             Box::pin(crate::notify::test(self, name)).await?;
@@ -210,59 +217,41 @@ impl LocalControl {
         found
     }
 
-    /// Runs the loops on a copy of the state. This uses a blocking thread, because it may take seconds.
-    async fn plan(&self, grant: model::actor::Grant, write: &Write) -> Result<Found, ControlError> {
-        /// The dry runs at a time; others wait. Each has a thread and a copy of the state.
-        const MAX_PLANS: usize = 2;
-        static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(MAX_PLANS);
-        let turn = TURNS.acquire().await;
-        let state = self.machine.view().clone();
+    /// Runs the loops on a copy of the state.
+    async fn plan(&self, actor: &Actor, write: Write) -> Result<Found, ControlError> {
         let common_format = *self.raft.common_format().borrow();
-        older::is_known(write, state.format().max(common_format))?;
-        let (here, limits, write) = (self.clone(), self.driver.limits(), write.clone());
-        let plan = isolation::spawn_blocking(move || {
-            // The thread goes on if the caller leaves.
-            let _turn = turn;
+        older::is_known(&write, self.machine.view().format().max(common_format))?;
+        let (here, limits, grant) = (self.clone(), self.driver.limits(), actor.grant.clone());
+        let predict = move |state| {
+            let review = |before: &store::Store,
+                          after: &mut store::Store,
+                          plan: &mut model::plan::WritePlan| {
+                // This examines all volumes, which must not prolong a dry run that has been ended.
+                if after.is_out_of_budget() {
+                    return plan
+                        .notes
+                        .push("the hosts and the protection of volumes were not checked".into());
+                }
+                plan.notes
+                    .extend(::problems::of_dry_run(after, &grant, &write));
+                here.check_plan(before, after, (&grant, &write), plan);
+            };
             plan_as(
                 &grant,
                 crate::certificates::check_key,
-                &|before, after, plan| {
-                    plan.notes
-                        .extend(::problems::of_dry_run(after, &grant, &write));
-                    here.check_plan(before, after, (&grant, &write), plan);
-                },
+                &review,
                 state,
                 wall(),
                 &limits,
                 write.clone(),
             )
-        });
-        let ended = |error: tokio::task::JoinError| match error.is_panic() {
-            true => ControlError::Internal(isolation::Panicked.to_string()),
-            false => ControlError::Unavailable("this manager is shutting down".into()),
         };
-        let plan = plan.await.map_err(ended)??;
+        let plan = DRY_RUNS.on_copy(&self.machine, &actor.name, Allowance::PREDICTION, predict);
         Ok(Found {
-            plan: Some(plan),
+            plan: Some(plan.await?),
             ..Found::default()
         })
     }
-}
-
-/// Runs work that may take seconds, with one of `turns`, without delaying the log.
-pub(crate) async fn on_copy<T: Send + 'static>(
-    here: &LocalControl,
-    turns: &'static tokio::sync::Semaphore,
-    work: impl FnOnce(&store::Store) -> T + Send + 'static,
-) -> Option<T> {
-    let turn = turns.acquire().await;
-    let state = here.machine.view().clone();
-    let done = isolation::spawn_blocking(move || {
-        // The thread goes on if the caller leaves.
-        let _turn = turn;
-        work(&state)
-    });
-    done.await.ok()
 }
 
 fn unavailable(error: consensus::ProposeError) -> ControlError {
@@ -342,6 +331,17 @@ pub(crate) async fn query(
     leader: &LeaderChannel,
     query: &Query,
 ) -> Result<Found, ControlError> {
+    let (wait, attempt_timeout) = match query {
+        Query::Plan(..)
+        | Query::WorseAfter(..)
+        | Query::WhatIf(_)
+        | Query::Reboots(_)
+        | Query::Problems(_) => {
+            // Another attempt would only begin the computation again.
+            (COMPUTATION_WAIT, COMPUTATION_WAIT + ATTEMPT_TIMEOUT)
+        }
+        _ => (LEADER_WAIT, ATTEMPT_TIMEOUT),
+    };
     let attempt = |route| async move {
         match route {
             Route::Local => again(here.query(query).await),
@@ -350,14 +350,14 @@ pub(crate) async fn query(
                     return Ok(found);
                 }
                 let mut message = tonic::Request::new(query.into());
-                message.set_timeout(ATTEMPT_TIMEOUT);
+                message.set_timeout(attempt_timeout);
                 let reply = forward::control(channel).query(message).await;
                 let reply = reply.map_err(|status| forward::classify_status(&status))?;
                 again(decoded(reply.into_inner().try_into())?).map(older::completed)
             }
         }
     };
-    leader.find(LEADER_WAIT, attempt).await
+    leader.find(wait, attempt).await
 }
 
 /// Reports a decoding error. A leader of another version may send values that this version does not know.

@@ -1,6 +1,6 @@
 //! Gathers the list of problems.
 
-use super::LocalControl;
+use super::{Allowance, LocalControl, Places};
 use crate::clock::wall;
 use model::control::Found;
 use model::problem::Problem;
@@ -17,6 +17,9 @@ const IDLE_FACTOR: u32 = 10;
 /// The work after which a survey lets others use its thread.
 const TURN: Duration = Duration::from_millis(2);
 
+/// For the list of a swarm with very many volumes.
+static LISTS: Places = Places::new(1);
+
 /// The results of one pass over all tasks.
 pub(crate) struct Survey {
     at: Instant,
@@ -26,6 +29,8 @@ pub(crate) struct Survey {
     problems: Vec<Problem>,
     /// The ready tasks of each route of each service.
     ready: BTreeMap<ServiceId, BTreeMap<String, u64>>,
+    /// The last whole list if it was costly, and when it was begun. It answers all who were waiting by then.
+    costly: Option<(Instant, Vec<Problem>)>,
 }
 
 impl Survey {
@@ -36,6 +41,7 @@ impl Survey {
             tasks: u32::try_from(tasks).unwrap_or(u32::MAX),
             problems: Vec::new(),
             ready: BTreeMap::new(),
+            costly: None,
         }
     }
 
@@ -48,7 +54,14 @@ impl Survey {
 impl LocalControl {
     /// All problems, sorted. Only the leader knows those of managers, hosts and standbys.
     pub(crate) async fn problems(&self) -> Vec<Problem> {
+        let asked = Instant::now();
         let mut last = self.survey.lock().await;
+        if let Some((began, all)) = last.as_ref().and_then(|it| it.costly.as_ref())
+            && *began > asked
+        {
+            return all.clone();
+        }
+        let began = Instant::now();
         let index = self.machine.view().index();
         let survey = last.take().filter(|it| it.is_recent(index, Instant::now()));
         let survey = last.insert(match survey {
@@ -69,9 +82,18 @@ impl LocalControl {
             skews: self.doctor.skews(),
             root_expiry: self.root_expiry(),
         };
-        let mut all = problems::of_swarm(&self.machine.view(), &facts, now);
+        let is_costly = problems::is_costly(&self.machine.view());
+        let mut all = if is_costly {
+            let list = move |view| problems::of_swarm(&view, &facts, now);
+            LISTS
+                .on_copy(&self.machine, "", Allowance::WHOLE, list)
+                .await
+        } else {
+            problems::of_swarm(&self.machine.view(), &facts, now)
+        };
         all.extend_from_slice(&survey.problems);
         problems::sort(&mut all);
+        survey.costly = is_costly.then(|| (began, all.clone()));
         all
     }
 

@@ -67,6 +67,7 @@ pub(crate) fn answer(
         Query::Networks(selector) => found.networks = select_networks(view, selector)?,
         Query::Claims => {
             found.claims = view.claims().cloned().collect();
+            found.backup_waits = leader::volumes::backups::waits(view, now);
             let ids: BTreeSet<&NodeId> = view.claims().map(|claim| &claim.node).collect();
             let has_any = |it: &&Arc<Node>| ids.contains(&it.id) || !it.copies.list.is_empty();
             let nodes = view.nodes().filter(has_any).cloned();

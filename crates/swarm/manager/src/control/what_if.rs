@@ -1,6 +1,6 @@
 //! Gathers the facts for [`leader::what_if`].
 
-use super::{LocalControl, on_copy};
+use super::{Allowance, DRY_RUNS, LocalControl, Places};
 use crate::clock::wall;
 use leader::starts::Scope;
 use leader::what_if::{self, Facts};
@@ -9,8 +9,8 @@ use model::what_if::WhatIf;
 use model::{Actor, NodeId};
 use store::Store;
 
-/// One simulation runs at a time.
-static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+/// One simulation runs at a time. The query names no user, so the API lets each ask once at a time.
+static WHAT_IFS: Places = Places::new(1);
 
 type Prediction = Box<dyn FnOnce(&Store, &Facts) -> Result<WhatIf, ControlError> + Send>;
 
@@ -18,9 +18,10 @@ impl LocalControl {
     pub(super) async fn what_if(&self, node: Option<NodeId>) -> Result<Found, ControlError> {
         self.ask_hosts(node.clone().map_or(Scope::All, Scope::Host))
             .await;
-        self.predict(Box::new(move |view, facts| {
-            what_if::answer(view, facts, node.as_ref())
-        }))
+        self.predict(
+            (&WHAT_IFS, ""),
+            Box::new(move |view, facts| what_if::answer(view, facts, node.as_ref())),
+        )
         .await
     }
 
@@ -33,22 +34,30 @@ impl LocalControl {
             actor.grant.clone(),
             access::admit(&self.machine.view(), actor, write.clone())?,
         );
-        self.predict(Box::new(move |view, facts| {
-            what_if::worse_after(view, facts, (&grant, crate::certificates::check_key), write)
-        }))
+        self.predict(
+            (&DRY_RUNS, &actor.name),
+            Box::new(move |view, facts| {
+                what_if::worse_after(view, facts, (&grant, crate::certificates::check_key), write)
+            }),
+        )
         .await
     }
 
-    async fn predict(&self, prediction: Prediction) -> Result<Found, ControlError> {
+    async fn predict(
+        &self,
+        (places, user): (&'static Places, &str),
+        prediction: Prediction,
+    ) -> Result<Found, ControlError> {
         let facts = Facts {
             now: wall(),
             limits: self.driver.limits(),
             voters: self.voters(),
             standbys: self.standby_reports(),
         };
-        let answer = on_copy(self, &TURN, move |view| prediction(view, &facts)).await;
-        let answer =
-            answer.ok_or_else(|| ControlError::Internal(isolation::Panicked.to_string()))??;
+        let predict = move |view| prediction(&view, &facts);
+        let answer = places
+            .on_copy(&self.machine, user, Allowance::PREDICTION, predict)
+            .await?;
         Ok(Found {
             what_if: Some(answer),
             ..Found::default()

@@ -205,14 +205,14 @@ struct Published {
     port: u16,
     target: u16,
     /// The nodes that publish the port, or `None` for all nodes.
-    nodes: Option<BTreeSet<NodeId>>,
+    nodes: Option<Arc<BTreeSet<NodeId>>>,
 }
 
 fn add_published(plan: &mut ProbePlan, view: &Store) {
-    let services = view.services().flat_map(|service| published(view, service));
-    let all: Vec<Published> = services.collect();
-    if all.len() > MAX_PORTS {
-        let more = all.len() - MAX_PORTS;
+    let mut ports = view.services().flat_map(|service| published(view, service));
+    let all: Vec<Published> = ports.by_ref().take(MAX_PORTS).collect();
+    let more = ports.count();
+    if more > 0 {
         let text = format!("{more} more published ports: {MAX_PORTS} are tried");
         plan.unchecked.push(text);
     }
@@ -221,7 +221,7 @@ fn add_published(plan: &mut ProbePlan, view: &Store) {
         // Probe from the following hosts. The only host of a cluster probes itself.
         let visitors = (1..=PROBING_HOSTS).map(|step| (to + step) % count);
         let visitors: BTreeSet<usize> = visitors.filter(|from| *from != to || count == 1).collect();
-        for published in all.iter().take(MAX_PORTS) {
+        for published in &all {
             let nodes = published.nodes.as_ref();
             if nodes.is_some_and(|nodes| !nodes.contains(&host.node)) {
                 continue;
@@ -250,7 +250,7 @@ fn published(view: &Store, service: &Service) -> Vec<Published> {
     if nodes.is_empty() {
         return Vec::new();
     }
-    let ports = service.endpoint.ports.iter();
+    let (nodes, ports) = (Arc::new(nodes), service.endpoint.ports.iter());
     let ports = ports.filter(|port| port.protocol == Protocol::Tcp && port.published != 0);
     let published = ports.map(|port| Published {
         service: service.spec.name.clone(),
@@ -258,7 +258,7 @@ fn published(view: &Store, service: &Service) -> Vec<Published> {
         target: port.target,
         nodes: match port.mode {
             PublishMode::Ingress => None,
-            PublishMode::Host => Some(nodes.clone()),
+            PublishMode::Host => Some(Arc::clone(&nodes)),
         },
     });
     published.collect()

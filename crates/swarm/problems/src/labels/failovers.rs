@@ -2,6 +2,7 @@
 
 use super::{about, names};
 use crate::Kind;
+use leader::volumes::standbys::{MAX_GROUP, in_large_groups};
 use model::problem::Problem;
 use model::volume::claim::CLAIM_LABEL;
 use model::volume::standby::{Policy, STANDBY_LABEL};
@@ -20,6 +21,17 @@ pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
     let (labelled, mut all) = (Vec::from_iter(labelled), Vec::new());
     if labelled.is_empty() {
         return all;
+    }
+    for (service, size) in in_large_groups(view, mounters) {
+        let name = &service.spec.name;
+        let text = format!(
+            "service {name} asks for standbys of its volumes, but services tie {size} volumes together, and the limit is {MAX_GROUP}"
+        );
+        let remedy = "mount fewer volumes in the services that share one with it";
+        all.push(about(
+            service,
+            Kind::StandbyLabel.warning(name, text, remedy),
+        ));
     }
     let managers = Vec::from_iter(
         view.nodes()

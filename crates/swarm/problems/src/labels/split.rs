@@ -122,6 +122,9 @@ fn note_writers_elsewhere<'a>(view: &'a Store, service: &Service, hosts: &mut Ho
         let Some(node) = task.placed_on().and_then(|id| view.node(id)) else {
             continue;
         };
+        if view.claims_of(task).iter().all(|it| it.node == node.id) {
+            continue;
+        }
         for volume in view.local_volumes(task).iter() {
             if volume.writable
                 && view

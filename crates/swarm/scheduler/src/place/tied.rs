@@ -21,13 +21,40 @@ use std::sync::Arc;
 const MAX_CLAIM_BYTES: usize = 2 << 20;
 /// The bytes of a claim in the log, without its volume's name.
 const CLAIM_BYTES: usize = 200;
+/// The checks of nodes after which a decision leaves further tied tasks to the next one. They take about 0.2 s.
+const MAX_CHECKS: usize = 2_000_000;
 
 /// The volumes and the predecessor that constrain a task.
 pub(super) struct PlacementTies<'a> {
     task: &'a Task,
     predecessor: Option<&'a Task>,
     /// The volumes that it claims, that are already claimed, or that have unsettled copies.
-    volumes: Vec<LocalVolume>,
+    volumes: Arc<[LocalVolume]>,
+}
+
+/// What the choice of a node depends on, besides the group: the task's own node, the node and the version of its
+/// predecessor, whether it has volumes, and its new synchronous ones.
+type Likeness<'a> = (
+    Option<&'a NodeId>,
+    Option<(Option<&'a NodeId>, u64)>,
+    bool,
+    usize,
+);
+
+impl<'a> PlacementTies<'a> {
+    /// Returns `None` if its predecessor has generic resources, which are its own.
+    fn likeness(&self, sync_volumes: usize) -> Option<Likeness<'a>> {
+        let old = self
+            .predecessor
+            .map(|it| (it.node.as_ref(), it.spec_version));
+        let is_ordinary = self.predecessor.is_none_or(|it| it.generic.is_empty());
+        is_ordinary.then_some((
+            self.task.node.as_ref(),
+            old,
+            self.volumes.is_empty(),
+            sync_volumes,
+        ))
+    }
 }
 
 /// A service's task counts once predecessors have stopped, by node and by branch of the spread preferences.
@@ -84,23 +111,32 @@ impl Spread {
 type Choice = Result<(HostNo, Arc<Node>, Vec<GenericResource>), String>;
 
 impl<'a> Placer<'a> {
-    /// Returns `None` for a task that can be placed like the rest of its group.
-    pub(super) fn ties(&self, task: &'a Task) -> Option<PlacementTies<'a>> {
-        let mut volumes = Vec::new();
-        if self.view.claims_are_on() {
-            let service = self.view.service(&task.service);
-            volumes = self.view.local_volumes(task).to_vec();
-            volumes.retain(|volume| {
-                self.claim(&volume.name).is_some()
-                    || self.view.is_in_doubt(&volume.name)
-                    || self.view.awaited_deletion(&volume.name).is_some()
-                    || service.is_some_and(|s| {
-                        volume.is_claimed_by(&s.spec)
-                            && !(volume.is_shared_in(&s.spec)
-                                && self.hosts_of_shared(task, &volume.name)[1].is_some())
-                    })
-            });
+    /// See [`PlacementTies::volumes`].
+    pub(super) fn tying_volumes(&self, task: &Task) -> Arc<[LocalVolume]> {
+        if !self.view.claims_are_on() || task.spec.container.mounts.is_empty() {
+            return Arc::default();
         }
+        let service = self.view.service(&task.service);
+        let ties = |volume: &&LocalVolume| {
+            self.claim(&volume.name).is_some()
+                || self.view.is_in_doubt(&volume.name)
+                || self.view.awaited_deletion(&volume.name).is_some()
+                || service.is_some_and(|s| {
+                    volume.is_claimed_by(&s.spec)
+                        && !(volume.is_shared_in(&s.spec)
+                            && self.hosts_of_shared(task, &volume.name)[1].is_some())
+                })
+        };
+        let volumes = self.view.local_volumes(task);
+        volumes.iter().filter(ties).cloned().collect()
+    }
+
+    /// Returns `None` for a task that can be placed like the rest of its group.
+    pub(super) fn ties(
+        &self,
+        task: &'a Task,
+        volumes: &Arc<[LocalVolume]>,
+    ) -> Option<PlacementTies<'a>> {
         let predecessor = self.view.predecessor(task).map(AsRef::as_ref);
         let overlaps = || {
             task.node.is_none()
@@ -110,10 +146,10 @@ impl<'a> Placer<'a> {
                     .iter()
                     .any(|old| old.is_wanted() && old.holds_resources())
         };
-        (predecessor.is_some() || !volumes.is_empty() || overlaps()).then_some(PlacementTies {
+        (predecessor.is_some() || !volumes.is_empty() || overlaps()).then(|| PlacementTies {
             task,
             predecessor,
-            volumes,
+            volumes: Arc::clone(volumes),
         })
     }
 
@@ -181,8 +217,13 @@ impl<'a> Placer<'a> {
     ) {
         let mut spread = self.spread(group, demand);
         let failing = self.failing_hosts(group);
+        // Until the next placement, a task that is like a refused one is refused too.
+        let mut refused = BTreeMap::<_, String>::new();
+        let earlier_checks = self.checks;
         for ties in tied {
-            if self.claim_bytes >= MAX_CLAIM_BYTES {
+            // Each group gets a change, so that a large one does not delay the others.
+            let has_had_turn = self.checks > earlier_checks && self.checks >= MAX_CHECKS;
+            if self.claim_bytes >= MAX_CLAIM_BYTES || has_had_turn {
                 return self.postponed.push(group.service.clone());
             }
             if let Some(doubt) = ties.volumes.iter().find_map(|v| self.view.doubt(&v.name)) {
@@ -205,14 +246,29 @@ impl<'a> Placer<'a> {
             }
             let lack = |node: &Node| self.sync_volumes.as_ref()?.lack(node, added);
             let claims = Vec::from_iter(ties.volumes.iter().filter_map(|v| self.claim(&v.name)));
+            let (likeness, mut checks) = (ties.likeness(added), 0);
             let choice = self.expected_claims(ties, &claims).and_then(|expected| {
                 match Vec::from_iter(claims.iter().copied().chain(&expected)).as_slice() {
-                    [] => self.choose(ties, demand, &spread, &failing, &lack),
+                    [] => match likeness.and_then(|it| refused.get(&it)) {
+                        Some(why) => Err(why.clone()),
+                        None => {
+                            let nodes = ties.task.node.as_ref().map_or(view.nodes().len(), |_| 1);
+                            checks = nodes * demand.checks();
+                            let choice = self.choose(ties, demand, &spread, &failing, &lack);
+                            refused.extend(likeness.zip(choice.as_ref().err().cloned()));
+                            choice
+                        }
+                    },
                     claims => self
                         .follow(ties, claims, demand, &spread)
                         .and_then(|it| lack(&it.1).map_or(Ok(it), Err)),
                 }
             });
+            view.count_steps(checks);
+            // Only a change counts, or the next decision would end at the same task.
+            if choice.as_ref().err() != Some(&ties.task.status.error) {
+                self.checks += checks;
+            }
             let (no, node, given) = match choice {
                 Ok(choice) => choice,
                 Err(why) => {
@@ -220,10 +276,11 @@ impl<'a> Placer<'a> {
                     continue;
                 }
             };
+            refused.clear();
             if let Some(counts) = &mut self.sync_volumes {
                 counts.add(&node.id, added);
             }
-            for LocalVolume { name, .. } in &ties.volumes {
+            for LocalVolume { name, .. } in ties.volumes.iter() {
                 if self.claim(name).is_none() {
                     let claim = Claim::new(name.clone(), ties.task, &node, ClaimState::New);
                     self.claim_bytes += CLAIM_BYTES + name.len();
@@ -383,14 +440,23 @@ impl<'a> Placer<'a> {
     /// A task of a removed service or slot that may still write to one of the volumes. Within a slot, the orchestrator
     /// prevents concurrent writers.
     fn leftover(&self, node: &Node, claims: &[&Claim]) -> Option<&'a Arc<Task>> {
-        let claimed = BTreeSet::from_iter(claims.iter().map(|claim| &claim.volume));
-        let is_ours = |v: &LocalVolume| v.writable && claimed.contains(&v.name);
-        self.view.tasks_on_node(&node.id).find(|task| {
-            task.holds_resources()
-                && (task.desired == DesiredState::Remove
-                    || self.view.service(&task.service).is_none())
-                && self.view.local_volumes(task).iter().any(is_ours)
-        })
+        let (view, mut known) = (self.view, self.leftovers.borrow_mut());
+        let of_volume = known.entry(node.id.clone()).or_insert_with(|| {
+            let left = view.tasks_on_node(&node.id).filter(|task| {
+                task.holds_resources()
+                    && (task.desired == DesiredState::Remove
+                        || view.service(&task.service).is_none())
+            });
+            let mut of_volume = BTreeMap::new();
+            for task in left {
+                for volume in view.local_volumes(task).iter().filter(|it| it.writable) {
+                    of_volume.entry(volume.name.clone()).or_insert(task);
+                }
+            }
+            of_volume
+        });
+        let tasks = claims.iter().filter_map(|it| of_volume.get(&it.volume));
+        tasks.min_by_key(|task| &task.id).copied()
     }
 
     fn host(&self, id: &NodeId) -> Option<(HostNo, &Host)> {

@@ -427,3 +427,33 @@ fn the_names_of_volumes_are_expanded_once_and_follow_the_spec() {
     };
     assert!(f.store.mounts(&other, "old2") && !f.store.mounts(&other, "old1"));
 }
+
+#[test]
+fn the_kept_claims_of_a_task_and_users_of_a_volume_follow_each_change() {
+    let mut f = claimed();
+    f.update(model::service::RevisionCause::Update, |spec| {
+        let mounts = &mut Arc::make_mut(&mut spec.task).container.mounts;
+        let more = (0..20).map(|n| Mount {
+            source: format!("v{n}"),
+            ..mounts[0].clone()
+        });
+        mounts.extend(Vec::from_iter(more));
+    });
+    f.pending("t");
+    let counts = |store: &crate::Store| {
+        let task = store.task(&"t".into()).unwrap();
+        let users = store.tasks_using(store.claim("data").unwrap());
+        (store.claims_of(task).len(), users.count())
+    };
+    assert_eq!(counts(&f.store), (1, 0));
+    f.must_apply([claim("v7", "n1", "m", ClaimState::Marked)]);
+    assert_eq!(counts(&f.store), (2, 0));
+    f.must_apply([assign("t", "n1")]);
+    let copy = f.store.clone();
+    assert_eq!(counts(&f.store), (2, 1));
+    let (id, at) = ("t".into(), f.store.time());
+    let status = model::TaskStatus::new(TaskState::Failed, at, "");
+    f.must_apply([Change::SetTaskStatus { id, status }]);
+    f.must_apply(release("v7"));
+    assert_eq!((counts(&f.store), counts(&copy)), ((1, 0), (2, 1)));
+}

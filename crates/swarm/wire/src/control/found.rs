@@ -12,6 +12,7 @@ use model::image::HeldImage;
 use model::plan::{PlannedReplacement, PlannedTask, Unplaced, WritePlan};
 use model::reason::Reason;
 use model::replicas::Replicas;
+use model::volume::backup::Wait;
 use std::sync::Arc;
 
 impl From<&Result<Found, ControlError>> for pb::QueryReply {
@@ -56,6 +57,7 @@ impl From<&Found> for pb::Found {
             networks: found.networks.to_wire(),
             claims: found.claims.to_wire(),
             standbys: found.standbys.to_wire(),
+            backup_waits: found.backup_waits.to_wire(),
             routes: found.routes.to_wire(),
             images: found.images.to_wire(),
             plan: found.plan.to_wire(),
@@ -91,6 +93,7 @@ impl TryFrom<pb::Found> for Found {
             networks: Wire::from_wire(found.networks)?,
             claims: Wire::from_wire(found.claims)?,
             standbys: Wire::from_wire(found.standbys)?,
+            backup_waits: Wire::from_wire(found.backup_waits)?,
             routes: Wire::from_wire(found.routes)?,
             images: Wire::from_wire(found.images)?,
             plan: Wire::from_wire(found.plan)?,
@@ -128,6 +131,7 @@ fn read_replicas(count: pb::Replicas) -> (ServiceId, Replicas) {
 }
 
 messages! {
+    Wait = pb::BackupWait { volume, reason, behind }
     FoundNode = pb::FoundNode { node: Required("a node"), leader, reachable }
     HeldImage = pb::HeldImage { name, id, is_pinned, is_current, services, nodes }
     WritePlan = pb::Plan { version, start, stop, replace, unplaced, unchanged, notes, fails }

@@ -543,6 +543,11 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     diagnosis: None,
                     problems: None,
                     standbys: Vec::new(),
+                    backup_waits: vec![model::volume::backup::Wait {
+                        volume: "data".into(),
+                        reason: "a place".into(),
+                        behind: vec!["logs".into()],
+                    }],
                 }
             },
         )

@@ -90,10 +90,13 @@ fn stored(volume: &str, saved: &Saved) -> String {
     format!("backed up {volume} as {id} ({all}, {added} added{pause})")
 }
 
-/// What a volume's backup is doing, if one is requested or in progress.
+/// What a volume's backup or check is doing, if one is requested or in progress.
 pub(super) fn activity(state: &State) -> Option<String> {
     let Some(run) = &state.run else {
-        return state.requested.map(|_| "waiting".into());
+        return match state.waits_for.as_str() {
+            "" => state.requested.map(|_| "waiting".into()),
+            why => Some(format!("waiting: {why}")),
+        };
     };
     let phase = match run.phase.as_str() {
         "stopping" => "stopping its writers",

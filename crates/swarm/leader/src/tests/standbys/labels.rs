@@ -189,6 +189,17 @@ fn a_volume_that_no_service_mounts_keeps_its_claim_but_not_its_standbys() {
     assert_eq!(s.nodes(), "a");
 }
 
+/// Stores a service that an earlier release has accepted.
+fn stored(s: &mut Swarm, spec: ServiceSpec) -> ServiceId {
+    let (id, spec) = (ServiceId::from("stored"), spec.into());
+    s.h.write(vec![Change::CreateService {
+        id: id.clone(),
+        spec,
+    }]);
+    s.h.settle();
+    id
+}
+
 /// `replicas` slots, each with the most volumes that a service may mount.
 fn with_most_mounts(replicas: u64) -> ServiceSpec {
     let add = |spec, n| mounting(&spec, &format!("d{n}-{{{{.Task.Slot}}}}"), false);
@@ -199,7 +210,7 @@ fn with_most_mounts(replicas: u64) -> ServiceSpec {
 #[test]
 fn a_service_with_the_most_mounts_in_many_slots_delays_no_failover() {
     let mut s = Swarm::with(AUTO);
-    let big = s.h.start(on(&with_most_mounts(100), "none"));
+    let big = stored(&mut s, on(&with_most_mounts(100), "none"));
     s.lose("a", 25);
     assert_ne!(s.claim().node.as_str(), "a");
     s.h.execute(Write::RemoveService(big)).unwrap();
@@ -208,7 +219,7 @@ fn a_service_with_the_most_mounts_in_many_slots_delays_no_failover() {
 #[test]
 fn a_service_with_the_most_mounts_fails_over() {
     let mut s = Swarm::with(AUTO);
-    let big = s.h.start(with_most_mounts(1));
+    let big = stored(&mut s, with_most_mounts(1));
     s.pass(5);
     assert_eq!(s.h.placements(&big), "b:1");
     s.lose("b", 25);

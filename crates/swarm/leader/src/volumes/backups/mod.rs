@@ -5,14 +5,18 @@
 
 pub mod images;
 mod orders;
+mod places;
 mod policies;
 mod runs;
 mod starts;
+mod waits;
 
 pub use orders::PROGRESS_PAUSE;
 pub(crate) use orders::{NotOrdered, orders, report};
+pub use places::RUNS_PER_USER;
 pub use runs::{DOWN_LIMIT, STALL_LIMIT};
-pub use starts::{RUNS_PER_NODE, check_obstacle, obstacle};
+pub use starts::{check_obstacle, obstacle};
+pub use waits::waits;
 
 pub(crate) use starts::refusal;
 

@@ -6,6 +6,9 @@ use model::{Claim, Feature, NodeId, Service, VolumeLabels};
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
+/// A policy has up to 8 KiB of commands, and services can tie more volumes together than one log entry has room for.
+const POLICIES_PER_PROPOSAL: usize = 100;
+
 /// A slot's service, the policy of its labels, and the claims that it writes to.
 type Slot<'a> = (&'a Service, Option<Policy>, Vec<&'a Claim>);
 
@@ -182,9 +185,8 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
                 changes.push(VolumeBackupChange::SetPolicy { volume, policy });
             }
         }
-        if !changes.is_empty() {
-            decided.proposals.push(changes);
-        }
+        let parts = changes.chunks(POLICIES_PER_PROPOSAL);
+        decided.proposals.extend(parts.map(<[_]>::to_vec));
     }
     true
 }

@@ -1,9 +1,13 @@
 //! The leader's part of the runs in progress: the wait for tasks to stop, and the time limits.
 
+use super::places::Places;
+use super::policies::Writers;
+use super::starts::is_requested;
 use super::{Decided, active_target};
 use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running};
 use model::volume::backup::{Phase, Progress, Run, RunError, VolumeBackupChange};
 use model::{BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
@@ -74,12 +78,26 @@ pub(super) fn cannot_stop(view: &Store, claims: &[&Claim]) -> Option<String> {
     Some(format!("the tasks were not stopped: {why}"))
 }
 
-/// Whether someone waits for the end of the claim's run, or its node cannot complete it. A check is then repeated later.
+/// Whether a request on its node waits for the end of the check of `checked`, or would soon.
+fn is_in_the_way<'a>(
+    checked: &[&'a Claim],
+    claims: &[&Claim],
+    places: &Places<'_>,
+    writers: &LazyCell<Writers<'a>, impl FnOnce() -> Writers<'a>>,
+) -> bool {
+    let first = checked[0];
+    let requests = claims
+        .iter()
+        .filter(|it| it.node == first.node && is_requested(it));
+    let requests = Vec::from_iter(requests);
+    !requests.is_empty()
+        && (requests.iter().any(|it| places.gives_way(first, it))
+            || writers.tied(first).into_iter().any(is_requested))
+}
+
+/// Whether a move waits for the end of the claim's run, or its node cannot complete it. A check is then repeated later.
 fn displaces_check(view: &Store, claim: &Claim) -> bool {
     claim.moving().is_some()
-        || view
-            .claims()
-            .any(|other| other.node == claim.node && super::starts::is_requested(other))
         || view.is_being_rebooted(&claim.node)
         || view
             .node(&claim.node)
@@ -89,6 +107,8 @@ fn displaces_check(view: &Store, claim: &Claim) -> bool {
 /// Decides the next step of each run of `claims`.
 pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: &mut Decided) {
     let has_target = active_target(view).is_some();
+    let (all, places) = (claims, Places::of(view, claims));
+    let writers = LazyCell::new(|| Writers::of(view));
     for (id, group) in by_run(claims.iter().copied()) {
         let claims: Vec<&Claim> = group.iter().map(|(claim, _)| *claim).collect();
         let (first, run) = group[0];
@@ -101,7 +121,8 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
         let (deadline, error) = match view.node(&run.node) {
             _ if !has_target => (now, "the target was removed or paused".to_owned()),
             _ if run.phase == Phase::Checking
-                && claims.iter().any(|claim| displaces_check(view, claim)) =>
+                && (claims.iter().any(|claim| displaces_check(view, claim))
+                    || is_in_the_way(&claims, all, &places, &writers)) =>
             {
                 decided
                     .proposals

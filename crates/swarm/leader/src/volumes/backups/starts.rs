@@ -1,22 +1,19 @@
 //! Begins the runs that are due or requested.
 
 use super::Decided;
+use super::places::Places;
 use super::policies::Writers;
 use super::runs::{cannot_stop, has_job};
 use model::feature::Outdated;
 use model::node::Away;
 use model::volume::backup::{CheckPolicy, Phase, VolumeBackupChange};
 use model::{
-    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeId, NodeState, Task, TaskState,
+    BackupRunId, Claim, ClaimState, Feature, IdSource, Intent, NodeState, Task, TaskState,
     Timestamp,
 };
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use store::Store;
-
-/// The runs on one node at a time. More would take the disk from its tasks, and with one, a large volume would delay
-/// all others.
-pub const RUNS_PER_NODE: usize = 2;
 
 /// Why nothing can be written to the target, if so.
 fn without_target(view: &Store) -> Option<String> {
@@ -157,15 +154,10 @@ pub(super) fn begin(
     if without_target(view).is_some() {
         return;
     }
-    let mut running: BTreeMap<&NodeId, BTreeSet<BackupRunId>> = BTreeMap::new();
-    // A node runs one check at a time, which leaves it room for backups.
-    let mut checking = BTreeSet::new();
+    let mut places = Places::of(view, claims);
     let mut due = Vec::new();
     for &claim in claims {
-        if let Some(run) = claim.backup_run() {
-            running.entry(&run.node).or_default().insert(run.id.clone());
-            checking.extend((run.phase == Phase::Checking).then_some(&run.node));
-        } else if let Some(backups) = &claim.backups {
+        if let Some(backups) = claim.backups.as_ref().filter(|it| it.run.is_none()) {
             let both = [
                 (backups.next_run(now), false),
                 (backups.next_check(now), true),
@@ -205,8 +197,7 @@ pub(super) fn begin(
         {
             continue;
         }
-        let on_node = running.entry(&claim.node).or_default();
-        let has_turn = on_node.len() < RUNS_PER_NODE && !begun.contains(&claim.volume);
+        let has_turn = !begun.contains(&claim.volume) && places.holders(claim, is_check).is_none();
         if !has_turn || waiting.contains(&claim.volume) || delay(view, claim).is_some() {
             continue;
         }
@@ -217,15 +208,13 @@ pub(super) fn begin(
             continue;
         }
         if is_check {
-            if let Some(checked) = to_check(view, claim, &writers, now)
-                && checking.insert(&claim.node)
-            {
+            if let Some(checked) = to_check(view, claim, &writers, now) {
                 begun.extend(tied.iter().map(|it| &it.volume));
                 let (id, volumes) = (
                     BackupRunId::generate(ids),
                     checked.iter().map(|it| it.volume.clone()).collect(),
                 );
-                on_node.insert(id.clone());
+                places.take(&id, &checked, true);
                 decided.proposals.push(vec![VolumeBackupChange::Begin {
                     id,
                     volumes,
@@ -240,7 +229,7 @@ pub(super) fn begin(
         let changes = match must_stop.then(|| cannot_stop(view, &tied)).flatten() {
             Some(why) => failed(id, &tied, &why),
             None => {
-                on_node.insert(id.clone());
+                places.take(&id, &tied, false);
                 vec![run(id, &tied)]
             }
         };

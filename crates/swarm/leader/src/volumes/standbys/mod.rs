@@ -10,11 +10,14 @@ mod in_step;
 mod members;
 mod orders;
 mod primary;
+mod size;
 
 pub use in_step::empty_lists;
 pub(crate) use in_step::is_listed;
 pub(crate) use members::{misfit, unsuited, verdict};
 pub(crate) use orders::versions;
+pub(crate) use size::group_size;
+pub use size::{MAX_GROUP, in_large_groups};
 
 use groups::Group;
 use model::volume::moves::Image;
@@ -119,6 +122,9 @@ impl Coordinator {
         let mounters = scheduler::all_mounters(view);
         let mut round = members::Round::new(view, &groups, now, wall, ids);
         for mut wanted in groups::wanted(view, &mounters) {
+            if wanted.is_too_large() {
+                continue;
+            }
             self.defer_sync(view, &mut wanted);
             let mut changes = self.adjust(&mut round, &wanted);
             if changes.is_empty()
