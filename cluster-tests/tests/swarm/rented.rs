@@ -1,5 +1,6 @@
 //! Servers that share only a router. Their public addresses are from ranges for documentation.
 
+mod addresses;
 pub(crate) mod cloud;
 mod encryption;
 mod entry;

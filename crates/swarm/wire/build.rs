@@ -69,6 +69,8 @@ fn main() -> Result<(), Box<dyn Error>> {
             ".starling.objects.S3Access",
             ".starling.objects.ReceiverAccess",
             ".starling.objects.ProviderToken",
+            ".starling.routing.ProviderRequest",
+            ".starling.routing.ProviderAnswer",
             ".starling.objects.BackupTarget",
             ".starling.objects.BackupSchedule",
             ".starling.objects.BackupSetup",

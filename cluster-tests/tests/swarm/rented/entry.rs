@@ -74,6 +74,19 @@ fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<(
         ),
     );
     reader.follows_until(&page, "What can go wrong")?;
+    has(
+        &second.cli_words("provider test dns", &[])?,
+        "_starling-test.example.com was written and removed",
+    )?;
+    let wrong = format!(
+        "echo wrong | starling provider set other --template powerdns --token-file - \
+        --url http://{}:8081/api/v1 --zone example.org 2>&1; starling provider rm other",
+        outside.address()
+    );
+    has(
+        &sh(second, &format!("set +e; {wrong}"))?,
+        "cannot read the zone example.org: GET /servers/localhost/zones/example.org.",
+    )?;
 
     let browser = Browser {
         cluster: &cluster,

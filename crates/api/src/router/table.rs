@@ -239,6 +239,7 @@ pub(super) static ROUTES: &[Route] = routes! {
 
     GET    "/providers"        "provider.list"   Read  Swarm Client |call| providers::list(call).await;
     POST   "/providers/{name}" "provider.set"    Write Swarm Client |call, name| providers::set(call, name).await;
+    POST   "/providers/{name}/test" "provider.test" Write Swarm Client |call, name| providers::test(call, name).await;
     DELETE "/providers/{name}" "provider.remove" Write Swarm Client |call, name| providers::remove(call, name).await;
 
     GET    "/nodes"             "node.list"    Read  Node Client |call| nodes::list(call).await;

@@ -38,6 +38,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
             since: (it.moved_at.0 != 0)
                 .then(|| api_types::Timestamp::from_unix_nanos(it.moved_at.0)),
             reason: it.reason.clone(),
+            pending: !it.former_holders.is_empty(),
             suspended: cluster.routing.suspended,
         }
     };

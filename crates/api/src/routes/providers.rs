@@ -7,6 +7,7 @@ use crate::body::{Body, json, read_json};
 use crate::router::Call;
 use api_types::provider as types;
 use http::{Response, StatusCode};
+use model::control::Query;
 use model::provider::{ProviderChange, ProviderSpec};
 use model::routing::RoutingWrite;
 use provider::{Action, SHIPPED, Template};
@@ -64,6 +65,22 @@ pub(crate) async fn set(call: Call, name: &str) -> Result<Response<Body>, ApiErr
         StatusCode::NO_CONTENT,
     )
     .await
+}
+
+/// Route `provider.test`: Looks up the nodes, tries the token's right to write, and adds and removes a TXT record in each zone.
+/// - Response 200 (`Vec<provider::ProviderFinding>`)
+pub(crate) async fn test(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
+    let found = call
+        .api
+        .swarm
+        .query(Query::TestProvider(name.into()))
+        .await?;
+    let all = found.tested.into_iter().map(|it| types::ProviderFinding {
+        subject: it.subject,
+        failed: it.is_failure,
+        text: it.text,
+    });
+    Ok(json(&Vec::from_iter(all)))
 }
 
 /// Route `provider.remove`: Removes a provider. Its DNS records stay as they are.
@@ -135,6 +152,7 @@ fn changed(mut spec: ProviderSpec, sent: types::ProviderSpec) -> Result<Provider
         return Err("--zone needs a template with the actions set_record and remove_record".into());
     }
     spec.moves_addresses = template.has(Action::MoveAddress);
+    spec.has_newer_template = template.is_newer();
     Ok(spec)
 }
 

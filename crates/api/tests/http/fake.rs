@@ -477,6 +477,7 @@ impl FakeState {
             Query::Plan(..) => found.plan = Some(plan()),
             Query::Audit
             | Query::TestReceiver(_)
+            | Query::TestProvider(_)
             | Query::Reboots(_)
             | Query::WhatIf(_)
             | Query::WorseAfter(..)

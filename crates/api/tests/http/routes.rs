@@ -268,6 +268,7 @@ async fn writes_reach_the_leader_and_the_audit_log() {
         moved_at: Timestamp(NOW),
         reason: "added".into(),
         is_unserved: false,
+        former_holders: Vec::new(),
     };
     edit_cluster(&fake, |it| it.routing.addresses = vec![held]);
     assert_eq!(

@@ -131,8 +131,8 @@ async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> 
             }
             let created = session.client.post("/addresses/create", &[], Some(&spec));
             created.await?;
-            if let Some(name) = &args.provider {
-                crate::provider::confirm(session, name, Some(args.address.addr().to_string()))
+            if args.provider.is_some() {
+                crate::provider::confirm_address(session, &args.address.addr().to_string(), false)
                     .await?;
             }
             session.console.line(spec.address)
@@ -151,6 +151,7 @@ async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> 
             let node = node.as_deref().map(|node| ("node", node));
             let moved = session.client.post(&path, node.as_slice(), None::<&()>);
             moved.await?;
+            crate::provider::confirm_address(session, address, true).await?;
             session.console.line(address)
         }
         AddressCommand::Rm { addresses } => {
@@ -164,7 +165,10 @@ async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> 
     }
 }
 
-fn address_row(it: Address) -> Row {
+fn address_row(mut it: Address) -> Row {
+    if it.pending {
+        it.reason += "; the provider has yet to move it";
+    }
     let since = it
         .since
         .map(|at| notation::time::format(at.unix_seconds(), 0));

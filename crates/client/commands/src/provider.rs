@@ -1,6 +1,7 @@
 //! `provider`: the APIs of hosting providers.
 
-use api_types::provider::{Provider, ProviderCall, ProviderSpec};
+use api_types::provider::{Provider, ProviderCall, ProviderFinding, ProviderSpec};
+use api_types::routing::Address;
 use clap::{Args, Subcommand};
 use client::{BoxedFuture, Error, Result};
 use console::listing::{Format, Layout, Row, row};
@@ -15,6 +16,8 @@ const MAX_INPUT_BYTES: u64 = 256 << 10;
 /// How long a command waits for the outcome of its calls, and how often it asks.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(45);
 const POLL: Duration = Duration::from_millis(250);
+/// How long the calls about an address may fail before its command does. The leader makes three attempts in that time.
+const ERROR_LIMIT: Duration = Duration::from_secs(5);
 
 /// The text after the help of `provider`.
 pub const HELP: &str = "\
@@ -24,7 +27,24 @@ certificates by DNS-01.
 Examples:
   starling provider set cloud --template hetzner --token-file token.txt
   starling address add 203.0.113.7/32 --provider cloud
-  starling provider ls";
+  starling provider test cloud";
+
+const TEST_HELP: &str = "\
+Looks up each node that may hold an address, tries the token's right to move it, and says where it would fail over to.
+In each zone, it writes and removes the TXT record _starling-test. No address moves. The exit code is 1 if a test fails.
+
+Example:
+  starling provider test cloud";
+
+const TEST_LAYOUT: Layout = Layout {
+    headings: &[
+        ("ID", "TEST"),
+        ("Subject", "TEST"),
+        ("Result", "RESULT"),
+        ("Text", "DETAILS"),
+    ],
+    table: r"{{.Subject}}\t{{.Result}}\t{{.Text}}",
+};
 
 const SET_HELP: &str = "\
 The token is stored like a secret, and is never shown again. An existing provider keeps the settings that you omit.
@@ -56,6 +76,16 @@ pub enum ProviderCommand {
     /// List providers, with the state of their calls
     #[command(visible_alias = "list")]
     Ls(Format),
+    /// Try the calls that failovers and renewals need
+    #[command(after_help = TEST_HELP)]
+    Test {
+        /// The name of the provider
+        #[arg(value_name = "PROVIDER")]
+        name: String,
+        /// The form of the results.
+        #[command(flatten)]
+        format: Format,
+    },
     /// Remove one or more providers, and leave their records as they are
     #[command(visible_alias = "remove")]
     Rm {
@@ -103,6 +133,10 @@ pub fn run<'a>(session: &'a mut Session, command: &'a ProviderCommand) -> BoxedF
                 &LAYOUT,
                 all.into_iter().map(provider_row).collect(),
             ),
+            ProviderCommand::Test { name, format } => {
+                let is_known = all.iter().any(|it| it.name == *name);
+                test(session, name, is_known, format).await
+            }
             ProviderCommand::Rm { names } => {
                 let remove = async |session: &mut Session, name: &str| {
                     session
@@ -152,7 +186,7 @@ async fn set(session: &mut Session, args: &SetArgs) -> Result<()> {
         .client
         .post(&object("/providers", &args.name, "")?, &[], Some(&spec))
         .await?;
-    confirm(session, &args.name, None).await?;
+    confirm(session, &args.name).await?;
     session.console.line(&args.name)
 }
 
@@ -179,36 +213,112 @@ fn read(path: &str, flag: &str) -> Result<String> {
     })
 }
 
-/// Waits until the provider shows the result of the call about `address`, or else of all its calls.
-pub(crate) async fn confirm(session: &Session, name: &str, address: Option<String>) -> Result<()> {
+async fn test(session: &mut Session, name: &str, is_known: bool, format: &Format) -> Result<()> {
+    let path = object("/providers", name, "/test")?;
+    let all: Vec<ProviderFinding> = match session.client.post_json(&path, &[], None::<&()>).await {
+        Err(Error::Api { status: 404, .. }) if is_known => Err(Error::Failed(
+            "this daemon cannot test providers: that needs Starling 0.6.0 or later".into(),
+        )),
+        all => all,
+    }?;
+    let (failed, count) = (all.iter().filter(|it| it.failed).count(), all.len());
+    let rows = all.into_iter().map(|it| {
+        row([
+            ("ID", it.subject.clone().into()),
+            ("Subject", it.subject.into()),
+            ("Result", if it.failed { "failed" } else { "ok" }.into()),
+            ("Text", it.text.into()),
+        ])
+    });
+    format.write(session, &TEST_LAYOUT, rows.collect())?;
+    match (failed, count) {
+        (_, 0) => Err(Error::Failed(format!(
+            "provider {name} has nothing to test: give it a --zone"
+        ))),
+        (0, _) => Ok(()),
+        _ => Err(Error::Failed(format!(
+            "{failed} of {count} tests of provider {name} have failed"
+        ))),
+    }
+}
+
+async fn find(session: &Session, name: &str) -> Result<Option<Provider>> {
+    Ok(list(session).await?.into_iter().find(|it| it.name == name))
+}
+
+fn not_done(name: &str, open: &str) -> Error {
+    Error::Failed(format!(
+        "provider {name} {open}\nThe change is saved, and the leader keeps trying: see 'starling provider ls'."
+    ))
+}
+
+/// Waits until the provider shows the results of all its calls.
+async fn confirm(session: &Session, name: &str) -> Result<()> {
     let until = Instant::now() + CONFIRM_LIMIT;
-    while let Some(mut provider) = list(session).await?.into_iter().find(|it| it.name == name) {
-        if let Some(address) = &address {
-            provider.calls.retain(|it| it.subject == *address);
-            provider.records = vec![address.clone()];
-        }
-        let Some(open) = unfinished(&provider) else {
-            break;
-        };
+    while let Some(provider) = find(session, name).await?
+        && let Some(open) = unfinished(&provider)
+    {
         if provider.calls.iter().any(|it| !it.error.is_empty()) || Instant::now() >= until {
-            return Err(Error::Failed(format!(
-                "provider {name} {open}\nThe change is saved, and the leader keeps trying: see 'starling provider ls'."
-            )));
+            return Err(not_done(name, &open));
         }
         sleep(POLL).await;
     }
     Ok(())
 }
 
+/// Waits until the address's provider, if it has one, shows it at its holder. That may change unless it `must_stay`.
+pub(crate) async fn confirm_address(
+    session: &Session,
+    address: &str,
+    must_stay: bool,
+) -> Result<()> {
+    let (until, mut first, mut failing_since) = (Instant::now() + CONFIRM_LIMIT, None, None);
+    loop {
+        let all: Vec<Address> = session.client.get("/addresses", &[]).await?;
+        let is_it = |it: &Address| it.spec.address.split('/').next() == Some(address);
+        let Some(held) = all
+            .into_iter()
+            .find(is_it)
+            .filter(|it| !it.spec.provider.is_empty())
+        else {
+            return Ok(());
+        };
+        if must_stay && *first.get_or_insert_with(|| held.node_id.clone()) != held.node_id {
+            let reason = held.reason;
+            return Err(Error::Failed(format!(
+                "{address} has moved again, because {reason}: see 'starling address ls'"
+            )));
+        }
+        let mut provider = find(session, &held.spec.provider)
+            .await?
+            .unwrap_or_default();
+        provider.calls.retain(|it| it.subject == address);
+        provider.records = vec![address.into()];
+        let moving = held.pending.then(|| format!("has yet to move {address}"));
+        let Some(open) = unfinished(&provider).or(moving) else {
+            return Ok(());
+        };
+        let (now, fails) = (
+            Instant::now(),
+            provider.calls.iter().any(|it| !it.error.is_empty()),
+        );
+        failing_since = fails.then(|| failing_since.unwrap_or(now));
+        if now >= until || failing_since.is_some_and(|since| now >= since + ERROR_LIMIT) {
+            return Err(not_done(&held.spec.provider, &open));
+        }
+        sleep(POLL).await;
+    }
+}
+
 fn unfinished(provider: &Provider) -> Option<String> {
-    let find = |wanted: &dyn Fn(&ProviderCall) -> bool| provider.calls.iter().find(|it| wanted(it));
+    let call = |wanted: &dyn Fn(&ProviderCall) -> bool| provider.calls.iter().find(|it| wanted(it));
     let failed =
-        find(&|it| !it.error.is_empty()).map(|it| format!("cannot {}: {}", it.goal, it.error));
-    let open = find(&|it| it.confirmed_at.is_none()).map(|it| format!("has yet to {}", it.goal));
+        call(&|it| !it.error.is_empty()).map(|it| format!("cannot {}: {}", it.goal, it.error));
+    let open = call(&|it| it.confirmed_at.is_none()).map(|it| format!("has yet to {}", it.goal));
     let idle = provider
         .records
         .iter()
-        .find(|name| find(&|it| it.subject == **name).is_none());
+        .find(|name| call(&|it| it.subject == **name).is_none());
     failed
         .or(open)
         .or(idle.map(|name| format!("has no node for {name}")))

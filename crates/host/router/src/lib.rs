@@ -36,5 +36,5 @@ mod upstream;
 mod worker;
 
 pub use limits::Limits;
-pub use reach::reach;
+pub use reach::{answers, reach};
 pub use server::Server;

@@ -72,6 +72,15 @@ pub async fn reach(egress: &Egress, address: IpAddr, route: &Route) -> Result<()
     }
 }
 
+/// Whether packets pass between this host's router and a task. A refusal shows that too.
+pub async fn answers(egress: &Egress, to: SocketAddr) -> bool {
+    let connect = async { timeout(CONNECT_LIMIT, socket(egress, to)?.connect(to)).await? };
+    let outcome: io::Result<TcpStream> = connect.await;
+    outcome
+        .err()
+        .is_none_or(|it| it.kind() == ErrorKind::ConnectionRefused)
+}
+
 fn scheme(https: bool) -> &'static str {
     if https { "https" } else { "http" }
 }

@@ -31,6 +31,15 @@ go_json! {
         calls: Vec<ProviderCall> = "Calls",
     }
 
+    /// One result of `POST /providers/{name}/test`.
+    pub struct ProviderFinding {
+        /// What was tested, such as `node m1`.
+        subject: String = "Subject",
+        /// Whether a failover or a renewal would fail.
+        failed: bool = "Failed",
+        text: String = "Text",
+    }
+
     /// What the leader last asked of a provider about an address or a name.
     pub struct ProviderCall {
         subject: String = "Subject",

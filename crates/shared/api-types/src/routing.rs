@@ -156,6 +156,8 @@ go_json! {
         since: Option<Timestamp> = "Since" omitempty,
         /// Why it last moved, or why no node holds it.
         reason: String = "Reason" omitempty,
+        /// Set while its provider has yet to show it at that node. The former holder still has it then.
+        pending: bool = "Pending" omitempty,
         /// Set in a clone, which announces no address until `POST /routes/resume`.
         suspended: bool = "Suspended" omitempty,
     }

@@ -1,13 +1,15 @@
 //! Floating addresses: each is held and announced by one node at a time.
 
 use crate::constraint::Constraint;
-use crate::{Node, NodeId, TaskSpec, Timestamp, constraint};
+use crate::{Node, NodeId, ServiceId, TaskSpec, Timestamp, constraint};
 use ipnet::IpNet;
 use std::net::IpAddr;
 use std::time::Duration;
 
 /// The maximum floating addresses of a swarm. They are part of the cluster object, which every move copies.
 pub const MAX_ADDRESSES: usize = 64;
+/// The routed services whose tasks a holder tries to reach. Each costs a connection every few seconds.
+pub const MAX_CHECKED_SERVICES: usize = 16;
 /// How long a planned move waits for the requests that run when it begins. Their node still takes new connections.
 pub const FINISH_LIMIT: Duration = Duration::from_secs(10);
 /// How long it then waits for later requests. New connections wait meanwhile, and a client repeats its SYN after 3 s.
@@ -59,6 +61,9 @@ pub struct FloatingAddress {
     pub reason: String,
     /// Whether its holder is known not to serve it, and no node would do better. The reason says why.
     pub is_unserved: bool,
+    /// Its holders since its provider last showed it at one, oldest first. They keep it, because clients may still be
+    /// sent to any of them.
+    pub former_holders: Vec<NodeId>,
 }
 
 impl FloatingAddress {
@@ -122,6 +127,35 @@ pub struct HeldAddress {
     pub finishes: bool,
     /// The address is about to be added: the node does not hold it, but says whether a machine on its link does.
     pub only_probes: bool,
+    /// Another node holds it, and this one says whether its requests to the address are answered.
+    pub only_checks: bool,
+}
+
+impl HeldAddress {
+    /// Whether the node is to have the address.
+    pub fn is_held(&self) -> bool {
+        !self.only_probes && !self.only_checks
+    }
+}
+
+/// What a node has found out about an address with [`HeldAddress::only_checks`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CheckedAddress {
+    /// The address.
+    pub address: IpAddr,
+    /// As in [`HeldAddress`].
+    pub generation: u64,
+    /// False after several requests in a row without an answer.
+    pub is_reached: bool,
+}
+
+/// Which of the first [`MAX_CHECKED_SERVICES`] routed services a node's router could not forward to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TaskChecks {
+    /// Those of which no task has answered for some seconds.
+    pub unreached: Vec<ServiceId>,
+    /// Those of which none has answered at least once of late. It includes the others.
+    pub missed: Vec<ServiceId>,
 }
 
 /// What a node has found out about an address that is about to be added.

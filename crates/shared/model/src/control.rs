@@ -267,6 +267,8 @@ pub enum Query {
     Images(Option<String>),
     /// Sends a test to the receiver with this name, and fails unless it is accepted. Answers nothing.
     TestReceiver(String),
+    /// Rehearses the calls to the provider with this name; answers [`Found::tested`].
+    TestProvider(String),
     /// A dry run of reboots, for which the hosts are asked; answers [`Found::reboots`].
     Reboots(crate::reboot::Selection),
     /// What the loss of this host would do, or that of each; answers [`Found::what_if`].
@@ -344,6 +346,8 @@ pub struct Found {
     pub backup_waits: Vec<crate::volume::backup::Wait>,
     /// Images, with their holders.
     pub images: Vec<crate::image::HeldImage>,
+    /// The results of a provider's test.
+    pub tested: Vec<crate::provider::Finding>,
     /// The result of a dry run.
     pub plan: Option<WritePlan>,
     /// The hosts to reboot, in the best order.

@@ -163,9 +163,10 @@ impl Write {
                 RoutingWrite::MoveAddress { address, .. } => ("address", "move", Address(*address), Some(Addresses)),
                 RoutingWrite::Renew(host) => ("route", "renew", Name(host), Some(Routes)),
                 RoutingWrite::Resume => ("route", "resume", Name(""), Some(Routes)),
+                RoutingWrite::Provider(ProviderChange::Set(spec)) if spec.has_newer_template => ("provider", "set", Name(&spec.name), Some(Feature::ProviderChecks)),
                 RoutingWrite::Provider(ProviderChange::Set(spec)) => ("provider", "set", Name(&spec.name), Some(Feature::Providers)),
                 RoutingWrite::Provider(ProviderChange::Remove(name)) => ("provider", "remove", Name(name), Some(Feature::Providers)),
-                RoutingWrite::Certificate(_) | RoutingWrite::Provider(ProviderChange::Record { .. }) => {
+                RoutingWrite::Certificate(_) | RoutingWrite::Provider(ProviderChange::Record { .. } | ProviderChange::Servers { .. }) => {
                     return WriteDescription { action: None, target: Name(""), feature: Some(Routes) };
                 }
             },

@@ -163,6 +163,7 @@ features! {
     UndoneMoves:      "moves that are undone",                V0_6, Managers;
     RebootQueues:     "the hosts that wait in a window",      V0_6, Managers;
     DisposableStacks: "disposable stacks",                    V0_6, Managers | AllNodes;
+    ProviderChecks:   "'starling provider test', and this field of templates", V0_6, Managers | OwnNode;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

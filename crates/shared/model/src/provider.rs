@@ -1,12 +1,14 @@
 //! Hosting providers, whose HTTP APIs the leader calls to move addresses and to change DNS records.
 
-use crate::Timestamp;
 use crate::notify::Failure;
+use crate::{Node, NodeId, Timestamp};
 use std::fmt;
 use std::time::Duration;
 
 /// The providers of a swarm. They are part of the cluster object.
 pub const MAX_PROVIDERS: usize = 8;
+/// The nodes that are looked up at one provider. The results are part of the cluster object too.
+pub const MAX_SERVERS: usize = 64;
 /// The label with a node's name at its provider, if that is not its host name.
 pub const SERVER_LABEL: &str = "starling.server";
 /// The label with the address for a node's DNS records, if that is not its address in the swarm.
@@ -44,6 +46,8 @@ pub struct ProviderSpec {
     pub records: Vec<String>,
     /// How long a record takes to reach all name servers.
     pub dns_wait: Duration,
+    /// Whether the template is JSON with fields that managers of 0.5.0 cannot read.
+    pub has_newer_template: bool,
 }
 
 impl ProviderSpec {
@@ -68,9 +72,60 @@ pub struct Provider {
     pub spec: ProviderSpec,
     /// The latest call about each address and name. Written by the leader.
     pub calls: Vec<Call>,
+    /// What it has said about the nodes that may hold its addresses. Written by the leader.
+    pub servers: Vec<Server>,
+}
+
+/// The name under which a node is looked up first.
+pub fn server_name(node: &Node) -> &str {
+    let label = node.spec.labels.get(SERVER_LABEL);
+    label.map_or(node.hostname(), String::as_str)
+}
+
+/// What to do about a node that its provider does not know.
+pub fn server_remedy(node: &Node) -> String {
+    format!(
+        "name its server with 'starling node update --label-add {SERVER_LABEL}=NAME {}'",
+        node.hostname()
+    )
+}
+
+/// A provider's answer about one node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Server {
+    /// The node.
+    pub node: NodeId,
+    /// Its [`server_name`] at the time.
+    pub asked: String,
+    /// The name of its server; empty if the provider does not know it.
+    pub found: String,
+    /// In that case, why not.
+    pub reason: String,
+}
+
+/// One result of `provider test`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Finding {
+    /// What was tested, such as `node m1`.
+    pub subject: String,
+    /// What was found, for the user.
+    pub text: String,
+    /// Whether a failover or a renewal would fail.
+    pub is_failure: bool,
 }
 
 impl Provider {
+    /// Its answer about the node, unless that has another name by now.
+    pub fn server(&self, node: &Node) -> Option<&Server> {
+        let mut all = self.servers.iter();
+        all.find(|it| it.node == node.id && it.asked == server_name(node))
+    }
+
+    /// Whether it knows the node; `None` until it has been asked.
+    pub fn knows(&self, node: &Node) -> Option<bool> {
+        self.server(node).map(|it| !it.found.is_empty())
+    }
+
     /// The call about this address or name.
     pub fn call(&self, subject: &str) -> Option<&Call> {
         self.calls.iter().find(|it| it.goal.subject == subject)
@@ -89,6 +144,8 @@ pub enum Purpose {
     Challenge,
     /// It no longer has that.
     Cleanup,
+    /// The zone that the value names can be read.
+    Zone,
 }
 
 /// What is to be true at a provider.
@@ -110,6 +167,7 @@ impl fmt::Display for Goal {
             Purpose::Address | Purpose::Record => write!(f, "point {subject} to {value}"),
             Purpose::Challenge => write!(f, "publish {subject}"),
             Purpose::Cleanup => write!(f, "remove {subject}"),
+            Purpose::Zone => write!(f, "read the zone {value}"),
         }
     }
 }
@@ -138,5 +196,12 @@ pub enum ProviderChange {
         name: String,
         /// All of its calls.
         calls: Vec<Call>,
+    },
+    /// Records the leader's lookups.
+    Servers {
+        /// The provider's name.
+        name: String,
+        /// All of its answers.
+        servers: Vec<Server>,
     },
 }

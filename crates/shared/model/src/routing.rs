@@ -1,6 +1,8 @@
 //! The swarm's settings and state for routes, and what the leader and a node's router tell each other.
 
-use crate::address::{AddressSpec, FloatingAddress, HeldAddress, ProbedAddress};
+use crate::address::{
+    AddressSpec, CheckedAddress, FloatingAddress, HeldAddress, ProbedAddress, TaskChecks,
+};
 use crate::cluster::RootCa;
 use crate::encryption::Encryption;
 use crate::provider::{Provider, ProviderChange};
@@ -280,6 +282,10 @@ pub struct RouterStatus {
     pub finished: Vec<IpAddr>,
     /// The outcomes for those with [`HeldAddress::only_probes`].
     pub probed: Vec<ProbedAddress>,
+    /// The outcomes for those with [`HeldAddress::only_checks`].
+    pub checked: Vec<CheckedAddress>,
+    /// Present while it holds or checks an address, and runs a router.
+    pub tasks: Option<TaskChecks>,
     /// The stage that all of its networks have reached.
     pub encryption: Encryption,
     /// As in [`crate::encryption::Reach`], at that stage.

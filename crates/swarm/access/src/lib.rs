@@ -72,7 +72,12 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
         }
         (_, Write::Routing(it))
             if actor.name != ROOT
-                && matches!(**it, RoutingWrite::Provider(ProviderChange::Record { .. })) =>
+                && matches!(
+                    **it,
+                    RoutingWrite::Provider(
+                        ProviderChange::Record { .. } | ProviderChange::Servers { .. }
+                    )
+                ) =>
         {
             Err(denied(
                 actor,

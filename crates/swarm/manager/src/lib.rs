@@ -55,7 +55,7 @@ pub use logs::LogStream;
 pub use machine::{EVENT_RING, EventBatch, EventReader, EventsGone};
 pub use manager::{End, Manager, ManagerConfig};
 pub use membership::change_address_at;
-pub use router_check::{CHECK_TIMEOUT, check_router};
+pub use router_check::{CHECK_TIMEOUT, check_other_router, check_router};
 pub use server::{ListenError, listen};
 pub use standalone_containers::StandaloneContainerClient;
 pub use volume_orders::LeaderMessages;

@@ -156,6 +156,7 @@ impl Manager {
                 doctor: Arc::new(doctor),
                 volumes: Arc::default(),
                 survey: Arc::default(),
+                connector: connector.clone(),
                 images,
             };
             let inner = Inner {

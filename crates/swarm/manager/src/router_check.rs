@@ -17,8 +17,20 @@ const MAX_ANSWER_BYTES: u64 = 1024;
 
 /// Checks whether the router at `target` handles requests.
 pub async fn check_router(target: SocketAddr) -> RouterAnswer {
+    check(target, true).await
+}
+
+/// The same, but the outcome is unknown while this host still has the address itself.
+pub async fn check_other_router(target: SocketAddr) -> RouterAnswer {
+    check(target, false).await
+}
+
+async fn check(target: SocketAddr, may_be_own: bool) -> RouterAnswer {
     let exchange = async {
         let mut stream = TcpStream::connect(target).await?;
+        if !may_be_own && stream.local_addr()?.ip() == target.ip() {
+            return Err(ErrorKind::AddrInUse.into());
+        }
         stream.write_all(REQUEST).await?;
         let mut answer = stream.take(MAX_ANSWER_BYTES);
         answer.read_to_end(&mut Vec::new()).await?;

@@ -118,6 +118,8 @@ kinds! {
         "the job runs on the holder";
     ProviderCall "provider-call" "addresses" "A provider's API does not move an address or change a DNS record"
         "the call succeeds";
+    ProviderServer "provider-server" "addresses" "A provider does not know a node that may hold its floating address"
+        "it knows the node";
     HostUnreached "host-unreached" "tunnels" "Hosts do not reach each other's tasks, as behind a firewall or NAT"
         "they answer through the tunnels";
     EncryptionBlocked "encryption-blocked" "tunnels" "A change of `--encrypt` waits, because a host's new tunnels get no answer"

@@ -95,7 +95,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
     for of_spare in [false, true] {
         all.extend(tunnels::unreached(view, cluster, facts, of_spare));
     }
-    all.extend(providers::of_swarm(&cluster.routing));
+    all.extend(providers::of_swarm(view, &cluster.routing));
     all.extend(routes::of_swarm(view, cluster, &facts.routes, now));
     all.extend(route_errors::of_swarm(view, facts));
     all.extend(labels::of_swarm(view));

@@ -2,10 +2,11 @@
 
 use crate::Kind;
 use model::problem::Problem;
-use model::provider::{PUBLIC_ADDRESS_LABEL, Purpose};
+use model::provider::{PUBLIC_ADDRESS_LABEL, Purpose, server_remedy};
 use model::routing::RoutingState;
+use store::Store;
 
-pub(crate) fn of_swarm(state: &RoutingState) -> Vec<Problem> {
+pub(crate) fn of_swarm(view: &Store, state: &RoutingState) -> Vec<Problem> {
     let (kind, mut all) = (Kind::ProviderCall, Vec::new());
     if state.suspended {
         return all;
@@ -13,8 +14,17 @@ pub(crate) fn of_swarm(state: &RoutingState) -> Vec<Problem> {
     for provider in &state.providers {
         let name = &provider.spec.name;
         let remedy = format!(
-            "the leader keeps trying; correct its token or settings with 'starling provider set {name}'"
+            "the leader keeps trying; 'starling provider test {name}' checks the token and each node, and 'starling provider set {name}' changes the settings"
         );
+        for node in provider.servers.iter().filter_map(|it| view.node(&it.node)) {
+            if let Some(server) = provider.server(node).filter(|it| it.found.is_empty()) {
+                let (host, reason) = (node.hostname(), &server.reason);
+                let text = format!(
+                    "provider {name} does not know node {host}, so no floating address can move there ({reason})"
+                );
+                all.push(Kind::ProviderServer.warning(host, text, server_remedy(node)));
+            }
+        }
         for call in &provider.calls {
             let Some(failure) = &call.failure else {
                 continue;

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+mod answer;
 mod run;
 mod template;
 #[cfg(test)]
@@ -35,14 +36,20 @@ pub enum Action {
     AddRecord,
     /// Removes a DNS record if it has a certain value.
     RemoveRecord,
+    /// Finds the name of the server that has an address.
+    FindServer,
+    /// Needs the rights of [`Action::MoveAddress`], but changes nothing.
+    TestAddress,
 }
 
 impl Action {
-    const ALL: [Action; 4] = [
+    const ALL: [Action; 6] = [
         Self::MoveAddress,
         Self::AddRecord,
         Self::SetRecord,
         Self::RemoveRecord,
+        Self::FindServer,
+        Self::TestAddress,
     ];
 
     /// The action's field in a template.
@@ -52,13 +59,17 @@ impl Action {
             Self::SetRecord => "set_record",
             Self::AddRecord => "add_record",
             Self::RemoveRecord => "remove_record",
+            Self::FindServer => "find_server",
+            Self::TestAddress => "test_address",
         }
     }
 
-    /// What the caller gives besides `token`. Only these values may appear in errors.
+    /// What the caller gives besides `token`. These values are no secrets.
     fn variables(self) -> &'static [&'static str] {
         match self {
             Self::MoveAddress => &["address", "server"],
+            Self::FindServer => &["node_address"],
+            Self::TestAddress => &["address"],
             Self::SetRecord | Self::AddRecord | Self::RemoveRecord => {
                 &["zone", "name", "relative", "type", "value", "data"]
             }

@@ -17,6 +17,8 @@ const MAX_STEPS: usize = 8;
 const MAX_DNS_WAIT_SECONDS: u64 = 600;
 /// Enough for most hosted name servers.
 const DEFAULT_DNS_WAIT_SECONDS: u64 = 60;
+/// The variable with the ID of a write that still runs.
+pub(crate) const OPERATION: &str = "operation";
 const METHODS: [&str; 5] = ["GET", "POST", "PUT", "PATCH", "DELETE"];
 
 /// How to call one provider's API.
@@ -30,6 +32,22 @@ pub struct Template {
     set_record: Vec<Step>,
     remove_record: Vec<Step>,
     add_record: Vec<Step>,
+    find_server: Vec<Step>,
+    test_address: Vec<Step>,
+    pub(crate) operations: Option<Operations>,
+    #[serde(skip)]
+    pub(crate) is_shipped: bool,
+}
+
+/// How to follow a write that the provider completes after its answer.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Operations {
+    pub(crate) id: String,
+    pub(crate) path: String,
+    pub(crate) status: String,
+    pub(crate) running: Value,
+    pub(crate) failed: Value,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -50,8 +68,10 @@ pub(crate) struct Step {
 pub(crate) struct Pick {
     pub(crate) list: Option<String>,
     pub(crate) r#where: BTreeMap<String, Value>,
+    pub(crate) where_any: BTreeMap<String, Value>,
     pub(crate) at: Option<String>,
     pub(crate) missing: Option<String>,
+    pub(crate) wait: bool,
 }
 
 impl Template {
@@ -74,12 +94,45 @@ impl Template {
         serde_json::from_str::<Template>(text)
             .map_err(|error| error.to_string())
             .and_then(|template| template.check().map(|()| template))
+            .map(|template| Template {
+                is_shipped: shipped.is_some(),
+                ..template
+            })
             .map_err(|error| format!("invalid template: {error}"))
     }
 
     /// Whether the template has steps for this action.
     pub fn has(&self, action: Action) -> bool {
         !self.steps(action).is_empty()
+    }
+
+    /// Whether it can tell if a server has a certain name, without a write.
+    pub fn finds_servers(&self) -> bool {
+        !self.lookup().is_empty()
+    }
+
+    /// Whether managers of 0.5.0 would refuse it. They have their own shipped ones.
+    pub fn is_newer(&self) -> bool {
+        let steps = Action::ALL.into_iter().flat_map(|it| self.steps(it));
+        let mut picks = steps.flat_map(|it| it.pick.values());
+        !self.is_shipped
+            && (self.has(Action::FindServer)
+                || self.has(Action::TestAddress)
+                || self.operations.is_some()
+                || picks.any(|it| it.wait || !it.where_any.is_empty()))
+    }
+
+    /// The steps of an action before its first write.
+    pub(crate) fn reads(&self, action: Action) -> &[Step] {
+        let steps = self.steps(action);
+        &steps[..steps.iter().take_while(|it| !it.writes()).count()]
+    }
+
+    /// The steps of a move up to the one that finds the server.
+    pub(crate) fn lookup(&self) -> &[Step] {
+        let reads = self.reads(Action::MoveAddress);
+        let last = reads.iter().position(Step::finds_server);
+        &reads[..last.map_or(0, |it| it + 1)]
     }
 
     /// The API's base URL without a final slash. It is empty if the user must give it.
@@ -98,6 +151,8 @@ impl Template {
             Action::SetRecord => &self.set_record,
             Action::AddRecord => &self.add_record,
             Action::RemoveRecord => &self.remove_record,
+            Action::FindServer => &self.find_server,
+            Action::TestAddress => &self.test_address,
         }
     }
 
@@ -126,6 +181,22 @@ impl Template {
         if !Action::ALL.into_iter().any(|action| self.has(action)) {
             return Err("it has no steps; add move_address, set_record or remove_record".into());
         }
+        let finds = |it: &Step| it.pick.contains_key("server");
+        if self.has(Action::FindServer)
+            && (self.find_server.iter().any(Step::writes) || !self.find_server.iter().any(finds))
+        {
+            return Err("find_server must only send GETs, and pick the variable server".into());
+        }
+        if let Some(Operations {
+            id, path, status, ..
+        }) = &self.operations
+        {
+            let mut known = declared(&["token", "address", "zone", OPERATION])?;
+            check_pointer(id)
+                .and_then(|()| check_pointer(status))
+                .and_then(|()| Step::get(path).check(Action::MoveAddress, &mut known))
+                .map_err(|error| format!("operations: {error}"))?;
+        }
         for action in Action::ALL {
             let (name, steps) = (action.name(), self.steps(action));
             if steps.len() > MAX_STEPS {
@@ -133,13 +204,19 @@ impl Template {
             }
             let mut known = declared(action.variables())?;
             known.declare("token")?;
+            if self.operations.is_some() {
+                known.declare(OPERATION)?;
+            }
             for (number, step) in (1..).zip(steps) {
                 step.check(action, &mut known)
                     .map_err(|error| format!("step {number} of {name}: {error}"))?;
             }
             // Such a run would never be confirmed, and be repeated forever.
             let always_writes = |step: &Step| step.writes() && !step.is_conditional();
-            if steps.iter().any(Step::is_conditional) && steps.iter().any(always_writes) {
+            if action != Action::TestAddress
+                && steps.iter().any(Step::is_conditional)
+                && steps.iter().any(always_writes)
+            {
                 return Err(format!(
                     "{name} has conditions but always writes; add `if` or `unless` to each step that is not a GET"
                 ));
@@ -150,6 +227,23 @@ impl Template {
 }
 
 impl Step {
+    pub(crate) fn get(path: &str) -> Step {
+        Step {
+            method: "GET".into(),
+            path: path.into(),
+            ..Step::default()
+        }
+    }
+
+    /// Whether it asks for the server by its name.
+    pub(crate) fn finds_server(&self) -> bool {
+        self.names_server() || self.pick.values().any(Pick::needs_server)
+    }
+
+    pub(crate) fn names_server(&self) -> bool {
+        self.path.contains("{server}")
+    }
+
     pub(crate) fn is_conditional(&self) -> bool {
         !self.r#if.is_empty() || !self.unless.is_empty()
     }
@@ -173,17 +267,24 @@ impl Step {
         for name in self.r#if.iter().chain(&self.unless) {
             known.get(name)?;
         }
-        let compared = self.pick.values().flat_map(|pick| pick.r#where.values());
+        let compared = self
+            .pick
+            .values()
+            .flat_map(|pick| pick.compared().map(|it| it.1));
         for value in compared.chain(&self.body) {
             known.json(value)?;
         }
         for (name, pick) in &self.pick {
-            for pointer in pick.r#where.keys().chain(&pick.list).chain(&pick.at) {
-                if !(pointer.is_empty() || pointer.starts_with('/')) || pointer.contains('{') {
-                    return Err(format!(
-                        "{pointer:?} must be a JSON pointer without variables, such as /servers/0/id"
-                    ));
-                }
+            for pointer in pick
+                .compared()
+                .map(|it| it.0)
+                .chain(&pick.list)
+                .chain(&pick.at)
+            {
+                check_pointer(pointer)?;
+            }
+            if pick.wait && self.writes() {
+                return Err("only a GET can have `wait`".into());
             }
             if let Some(message) = &pick.missing {
                 declared(action.variables())?.text(message)?;
@@ -192,6 +293,27 @@ impl Step {
         }
         Ok(())
     }
+}
+
+impl Pick {
+    fn compared(&self) -> impl Iterator<Item = (&String, &Value)> {
+        self.r#where.iter().chain(&self.where_any)
+    }
+
+    /// Whether it fails unless an entry has the server's name.
+    pub(crate) fn needs_server(&self) -> bool {
+        let mut texts = self.compared().filter_map(|it| it.1.as_str());
+        self.missing.is_some() && texts.any(|it| it.contains("{server}"))
+    }
+}
+
+fn check_pointer(pointer: &str) -> Result<(), String> {
+    if !(pointer.is_empty() || pointer.starts_with('/')) || pointer.contains('{') {
+        return Err(format!(
+            "{pointer:?} must be a JSON pointer without variables, such as /servers/0/id"
+        ));
+    }
+    Ok(())
 }
 
 fn declared(names: &[&str]) -> Result<Variables, String> {

@@ -3,9 +3,12 @@ use serde_json::{Value, json};
 use crate::Action::{AddRecord, MoveAddress, RemoveRecord, SetRecord};
 use crate::{Action, Run, SHIPPED, Template};
 
+mod lookups;
 mod shipped;
+mod waits;
 
-const VALUES: [(&str, &str); 9] = [
+const VALUES: [(&str, &str); 10] = [
+    ("node_address", "10.0.0.2"),
     ("token", "s3cret"),
     ("address", "192.0.2.1"),
     ("server", "one"),
@@ -60,6 +63,7 @@ fn bad_templates_are_refused() {
         (json!({"dns_wait_seconds": 601}), "at most 600"),
         (json!({"headers": {"A:": ""}}), "valid header name"),
         (json!({"headers": {"A": "{tokn}"}}), "one of token"),
+        (json!({"find_server": [put]}), "only send GETs"),
         (json!({"set_record": vec![&put; 9]}), "at most 8"),
         (json!({"set_record": [put, conditional]}), "always writes"),
     ] {
@@ -77,6 +81,7 @@ fn bad_templates_are_refused() {
         ("pick", json!({"a": {"at": "id"}}), "JSON pointer"),
         ("pick", json!({"a": {"where": {"": "{a}"}}}), "no value"),
         ("pick", json!({"a": {"missing": "{token}"}}), "no value"),
+        ("pick", json!({"a": {"wait": true}}), "only a GET"),
         ("pick", json!({"zone": {}}), "exists already"),
     ] {
         let mut template = json!({"set_record": [put]});
@@ -152,4 +157,60 @@ fn an_error_is_never_absence_and_quotes_no_answer() {
             }
         }
     }
+}
+
+#[test]
+fn an_error_has_the_code_and_the_path_but_no_secret() {
+    let error = |template: &str, answers: &[Value]| {
+        writes(template, MoveAddress, &Vec::from_iter(answers)).unwrap_err()
+    };
+    let refusal = |code: &str| json!({"error": {"code": code, "message": "s3cret"}});
+    assert_eq!(
+        error("hetzner", &[refusal("token_readonly")]),
+        "GET /servers?name=one: status 422 (token_readonly)"
+    );
+    for code in [
+        "s3cret",
+        "bad-s3cret",
+        "s3cr",
+        "a b",
+        "\u{1b}",
+        &"a".repeat(41),
+    ] {
+        assert!(error("hetzner", &[refusal(code)]).ends_with("status 422"));
+    }
+    let login =
+        json!({"method": "GET", "path": "/", "pick": {"key": {"at": "/key"}, "id": {"at": "/id"}}});
+    let put = json!({"method": "PUT", "path": "/{id}/{server}?a={token}&b={key}"});
+    assert_eq!(
+        error(
+            &json!({"move_address": [login, put]}).to_string(),
+            &[
+                json!({"key": "session", "id": 7}),
+                json!({"error": 1, "errors": [{"code": 9109}]})
+            ]
+        ),
+        "PUT /7/one?a={token}&b={key}: status 422 (9109)"
+    );
+}
+
+#[test]
+fn an_answer_that_would_fill_the_memory_is_not_parsed() {
+    let template = Template::read("hetzner").unwrap();
+    let answer = |item: &str, count| {
+        let mut run = Run::lookup(&template, &VALUES);
+        let others = format!("{item},").repeat(count);
+        run.answer(
+            200,
+            format!(r#"{{"servers":[{others}{{"id":1,"name":"one"}}]}}"#).as_bytes(),
+        )
+    };
+    for item in [r#"{"a":1}"#, "[0]", "0", r#""\\""#] {
+        fails(answer(item, 400_000), "too many values");
+        assert_eq!(answer(item, 20_000), Ok(()));
+    }
+    assert_eq!(
+        answer(&format!(r#""\"{}""#, "{[,".repeat(100)), 2000),
+        Ok(())
+    );
 }

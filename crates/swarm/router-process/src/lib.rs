@@ -21,7 +21,7 @@ mod protocol;
 pub use access_log::last_lines;
 pub use child::main;
 pub use daemon::{CHECK, Health, Routers, Source};
-pub use router::reach;
+pub use router::{answers, reach};
 
 /// The routers' own log, beside their control sockets.
 const LOG_NAME: &str = "router.log";

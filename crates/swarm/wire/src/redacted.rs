@@ -1,6 +1,6 @@
 //! `Debug` for generated messages that contain secrets. It prints only the fields that identify the object.
 
-use crate::pb::{ca, log, objects, tunnel, volume_backups};
+use crate::pb::{ca, log, objects, routing, tunnel, volume_backups};
 use crate::raft::{Entry, SnapshotRequest, entry, snapshot_request};
 use std::fmt::{Debug, Formatter, Result};
 
@@ -50,6 +50,18 @@ impl Debug for snapshot_request::Part {
             }
             snapshot_request::Part::Chunk(chunk) => write!(f, "Chunk({} bytes)", chunk.len()),
         }
+    }
+}
+
+impl Debug for routing::ProviderRequest {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        write!(f, "ProviderRequest({})", self.provider)
+    }
+}
+
+impl Debug for routing::ProviderAnswer {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        write!(f, "ProviderAnswer({})", self.status)
     }
 }
 

@@ -8,7 +8,8 @@ use crate::convert::rules::{OrDefault, Required, Rule};
 use crate::pb::objects::Nothing;
 use crate::pb::routing as pb;
 use model::TaskId;
-use model::address::{HeldAddress, ProbedAddress};
+use model::address::{CheckedAddress, HeldAddress, ProbedAddress, TaskChecks};
+use model::provider::Finding;
 use model::route::Target;
 use model::routing::{
     Backends, Egress, RouteCounters, RouteStatus, RoutedService, RouterSettings, RouterStatus,
@@ -114,9 +115,12 @@ messages! {
     TaskTargets = pb::TaskTargets { tasks, targets }
     Target = pb::Target { port, h2c, tls }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
-    HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation, finishes, only_probes }
+    HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation, finishes, only_probes, only_checks }
+    CheckedAddress = pb::CheckedAddress { address: ADDRESS, generation, is_reached }
+    TaskChecks = pb::TaskChecks { unreached, missed }
+    Finding = pb::ProviderFinding { subject, text, is_failure }
     ProbedAddress = pb::ProbedAddress { address: ADDRESS, owner }
-    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed, failing_routes, encryption, spare_works, silent, blocked }
+    RouterStatus = pb::RouterStatus { index, failing, refused: Refused, unplugged: Refused, finished: Refused, probed, failing_routes, encryption, spare_works, silent, blocked, checked, tasks }
     RouterUpdate = pb::RouterUpdate { routing: Required("the routes of an update"), backends, egress: OrDefault, is_out_of_service }
     Backends = pb::Backends { service, tasks }
     Egress = pb::Egress { device, source: ADDRESS }

@@ -103,7 +103,9 @@ fn commands_send_their_requests() {
         ("address rm 192.0.2.10/24", "DELETE /addresses/192.0.2.10"),
     ] {
         words(&daemon, line);
-        assert_eq!(daemon.request_lines().last().unwrap(), request);
+        // A move is followed by a look at its outcome.
+        let mut sent = daemon.request_lines().into_iter().rev();
+        assert_eq!(sent.find(|it| it != "GET /addresses").unwrap(), request);
     }
     assert_eq!(
         sent(

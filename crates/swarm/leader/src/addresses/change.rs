@@ -80,6 +80,7 @@ fn put(
     let mut address = old.clone();
     reason.clone_into(&mut address.reason);
     if to != old.holder {
+        address.former_holders = super::assignment::former_holders(view, old, to.as_ref());
         (address.holder, address.moved_at) = (to, now);
         address.generation += 1;
         address.is_unserved = false;

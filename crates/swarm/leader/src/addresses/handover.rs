@@ -1,8 +1,8 @@
 //! A planned move: the former holder keeps the address until its requests have finished.
 //!
 //! The log has the new holder from the start, and only what the nodes are told lags behind. So a new leader simply
-//! completes the move. An address with a job or a provider is on both nodes until that has assigned it, because the provider
-//! decides which of them gets the traffic.
+//! completes the move. An address with a job is on both nodes until that has assigned it, because the provider decides
+//! which of them gets the traffic. [`super::assignment`] does that for providers, unless a manager of 0.5.0 remains.
 
 use super::{Addresses, all};
 use crate::{Leader, Step};
@@ -16,6 +16,9 @@ const SLACK: Duration = Duration::from_millis(2500);
 /// How long the former holder keeps an address whose job does not complete. It must not outlast the time after which
 /// a holder takes an address back from a silent rival.
 const JOB_LIMIT: Duration = Duration::from_secs(30);
+/// The generation that all holders of an address with a provider get. On a shared link, one would otherwise give way to
+/// the other before the provider has moved it.
+const NO_RIVALS: u64 = 1;
 
 pub(super) struct Handover {
     from: NodeId,
@@ -34,7 +37,7 @@ pub(super) fn held(spec: &AddressSpec, generation: u64) -> HeldAddress {
 }
 
 impl Addresses {
-    fn handover(&self, address: &FloatingAddress) -> Option<&Handover> {
+    pub(super) fn handover(&self, address: &FloatingAddress) -> Option<&Handover> {
         let memory = self.memory.get(&address.spec.address.addr())?;
         memory.handover.as_ref()
     }
@@ -54,9 +57,24 @@ impl Addresses {
             return Vec::new();
         }
         let told = all(view).iter().filter_map(|address| {
-            let is_awaited = self.is_handed_over(address);
-            if address.holder.as_ref() == Some(node) {
+            let (is_awaited, is_holder) = (
+                self.is_handed_over(address),
+                address.holder.as_ref() == Some(node),
+            );
+            if has_no_handovers(view, address)
+                && (is_holder || address.former_holders.contains(node))
+            {
+                return Some(held(&address.spec, NO_RIVALS));
+            }
+            if is_holder {
                 return (!is_awaited).then(|| held(&address.spec, address.generation));
+            }
+            let memory = self.memory.get(&address.spec.address.addr())?;
+            if memory.witnesses.includes(address, node) {
+                return Some(HeldAddress {
+                    only_checks: true,
+                    ..held(&address.spec, address.generation)
+                });
             }
             let handover = self.handover(address).filter(|it| it.from == *node)?;
             Some(HeldAddress {
@@ -92,7 +110,10 @@ impl Leader {
                 generation,
                 until: step.now + limit,
             };
-            if !was_faulty && self.goes_on(step, address, &handover) {
+            if !was_faulty
+                && !has_no_handovers(step.view, address)
+                && self.goes_on(step, address, &handover)
+            {
                 self.addresses.concerned.insert(handover.from.clone());
                 self.addresses.memory.entry(ip).or_default().handover = Some(handover);
             }
@@ -139,7 +160,11 @@ impl Leader {
     }
 }
 
-fn job_is_pending(view: &Store, address: &FloatingAddress) -> bool {
+fn has_no_handovers(view: &Store, address: &FloatingAddress) -> bool {
+    !address.spec.provider.is_empty() && view.has(Feature::ProviderChecks)
+}
+
+pub(super) fn job_is_pending(view: &Store, address: &FloatingAddress) -> bool {
     let job = view.service_by_name(&address.spec.on_move);
     job.is_some_and(|job| {
         let run = job.job.map(|it| it.iteration);

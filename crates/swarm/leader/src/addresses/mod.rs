@@ -4,15 +4,20 @@
 //! holder's host answers a new leader, and when a better node comes back. This loop does not wait for the others: its
 //! decisions depend on no task, and a site is down until they are applied.
 
+mod assignment;
 mod change;
 mod handover;
 mod probes;
 mod rank;
 mod serving;
 mod watch;
+mod witnesses;
 
+pub use assignment::obstacle;
+pub(crate) use assignment::stuck_at;
 pub use change::moved;
 pub use rank::choose;
+pub(crate) use rank::{is_known, may_hold};
 
 use super::liveness::{self, Liveness};
 use super::{Leader, Output, ProbeTarget, ProposalToken, SessionId, Step};
@@ -62,13 +67,14 @@ struct Memory {
     /// The proposals in a row that were refused.
     failures: u32,
     serving: Serving,
-    /// The former holders at which the leader got no answer, and when. Only holding the address again can clear a node.
+    /// The former holders at which clients got no answer, and when. Only holding the address again can clear a node.
     doubted: BTreeMap<NodeId, Timestamp>,
     /// Whether the holder had a [`Fault`] when the loop last ran.
     is_faulty: bool,
     /// The last generation that was noticed, with its holder.
     seen: Option<(u64, Option<NodeId>)>,
     handover: Option<handover::Handover>,
+    witnesses: witnesses::Witnesses,
 }
 
 /// Why an address should leave its holder, with the words for the user.
@@ -79,6 +85,8 @@ enum Cause {
     Lost(&'static str),
     /// It moves only to a node with a better grade.
     Lesser(Grade, &'static str),
+    /// The provider keeps refusing it, so the other nodes are tried in turn.
+    Unassigned,
 }
 
 impl Addresses {
@@ -134,6 +142,7 @@ impl Leader {
             self.begin_handovers(step);
             self.end_handovers(step);
             self.check_holders(step);
+            self.hear_witnesses(step);
             self.watch_holders(step);
         }
         for node in self.addresses.holders.due_probes(now) {
@@ -158,6 +167,7 @@ impl Leader {
             self.note_refusal(address);
             self.note_fault(step, address);
             let changes = self.decide_holder(step, address, &mut load);
+            let changes = changes.or_else(|| assignment::completed(view, address));
             if let Some(changes) = changes.or_else(|| self.show_flaw(step, address)) {
                 let proposal = Proposal {
                     request: None,
@@ -209,7 +219,7 @@ impl Leader {
         memory.is_faulty = fault.is_some();
         let is_other = |id: &NodeId| address.holder.as_ref() != Some(id);
         (memory.doubted).retain(|id, _| is_other(id) && step.view.node(id).is_some());
-        if fault == Some(Fault::Unreached) {
+        if fault.is_some_and(Fault::is_lasting) {
             (memory.doubted).extend(address.holder.clone().map(|id| (id, step.now)));
         }
     }
@@ -269,25 +279,45 @@ impl Leader {
         // A node that has not reported yet may be worse than the holder, and the address would come back.
         let can_wait = matches!(cause, Some(Cause::Lesser(..)));
         // If the leader's own link is the cause, its node is the one that cannot serve.
-        let is_unreached = self.fault(view, address, now) == Some(Fault::Unreached);
-        let suspect = self.own.as_ref().filter(|_| is_unreached);
+        let fault = self.fault(view, address, now);
+        let suspect = self
+            .own
+            .as_ref()
+            .filter(|_| fault == Some(Fault::Unreached));
         let memory = self.addresses.memory.get(&address.spec.address.addr());
         let has_just_failed = |id: &NodeId| {
             let doubted_at = memory.and_then(|it| it.doubted.get(id));
-            is_unreached && doubted_at.is_some_and(|at| now < *at + HOLD_DOWN)
+            fault.is_some_and(Fault::is_lasting)
+                && doubted_at.is_some_and(|at| now < *at + HOLD_DOWN)
         };
+        let better = memory.map(|it| &it.witnesses.better);
+        let better = better.filter(|_| can_wait && fault == Some(Fault::NoTask));
         let said = |id: &NodeId| {
             let is_candidate = !has_just_failed(id)
+                && better.is_none_or(|it| it.contains(id))
                 && ![holder, suspect].contains(&Some(id))
                 && !self.liveness.quiet().contains(id);
             self.said(address, id)
                 .filter(|it| is_candidate && (it.has_reported || !can_wait))
         };
-        let (to, what) = match (rank::best(view, address, load, said), cause) {
+        let best = |skipped: &[NodeId]| {
+            rank::best(view, address, load, |id| {
+                said(id).filter(|_| !skipped.contains(id))
+            })
+        };
+        let next = match cause {
+            // The address would leave a drained node again at once.
+            Some(Cause::Unassigned) => assignment::tried(address)
+                .filter_map(|it| best(&it))
+                .find(|it| it.1 < Grade::NoRouter && it.1 != Grade::Drained),
+            _ => best(&[]),
+        };
+        let (to, what) = match (next, cause) {
             (None, None | Some(Cause::Barred(_))) => return release(rank::why_none(view, address)),
             (None, Some(_)) => return None,
             (Some((to, _)), None) => (to, ""),
             (Some((to, _)), Some(Cause::Barred(what) | Cause::Lost(what))) => (to, what),
+            (Some((to, _)), Some(Cause::Unassigned)) => (to, "did not get it from the provider"),
             (Some((to, grade)), Some(Cause::Lesser(own, what))) if grade < own => (to, what),
             (Some(_), Some(Cause::Lesser(..))) => return None,
         };
@@ -339,12 +369,17 @@ impl Leader {
         if self.addresses.holders.is_lost(&holder.id) {
             return Some(Cause::Lost("does not answer"));
         }
-        let grade = rank::grade(view, holder, said.unwrap_or_default());
-        match self.fault(view, address, now) {
+        let grade = rank::grade(view, address, holder, said.unwrap_or_default());
+        let memory = self.addresses.memory.get(&address.spec.address.addr());
+        let fault = self.fault(view, address, now);
+        match fault.filter(|fault| memory.is_some_and(|it| it.witnesses.blame_the_holder(*fault))) {
             Some(fault) if grade < Grade::NoRouter => {
                 Some(Cause::Lesser(Grade::NoRouter, fault.flaw()))
             }
-            _ => (grade > Grade::Paused).then_some(Cause::Lesser(grade, grade.flaw())),
+            _ if grade > Grade::Paused => Some(Cause::Lesser(grade, grade.flaw())),
+            _ => self
+                .is_unassigned(view, address, now)
+                .then_some(Cause::Unassigned),
         }
     }
 }

@@ -17,6 +17,8 @@ pub(super) enum Grade {
     /// There are routes, and the node runs no router or one that fails. A holder that does not serve has it too.
     NoRouter,
     Refuses,
+    /// The address's provider does not know it. That answer may be outdated, so it is still better than no node.
+    Unknown,
 }
 
 impl Grade {
@@ -27,6 +29,7 @@ impl Grade {
             Grade::Drained => "was drained",
             Grade::NoRouter => "has no working router",
             Grade::Refuses => "could not add the address: see its daemon's log",
+            Grade::Unknown => "is not known to the provider",
         }
     }
 }
@@ -61,13 +64,19 @@ impl Load {
 }
 
 /// The node other than `except` that suits the address best, as far as the replicated state tells. `None` if no ready
-/// node may hold it, and in a clone.
+/// node that its provider knows may hold it, and in a clone.
 pub fn choose(view: &Store, address: &FloatingAddress, except: Option<&NodeId>) -> Option<NodeId> {
     if view.cluster()?.routing.suspended {
         return None;
     }
     let said = |id: &NodeId| (Some(id) != except).then(Said::default);
-    best(view, address, &Load::of(view), said).map(|(node, _)| node)
+    let (node, grade) = best(view, address, &Load::of(view), said)?;
+    (grade != Grade::Unknown).then_some(node)
+}
+
+/// What the address's provider has said about the node, if anything.
+pub(crate) fn is_known(view: &Store, address: &FloatingAddress, node: &Node) -> Option<bool> {
+    crate::providers::provider_of(view, address)?.knows(node)
 }
 
 /// The best of the ready nodes that may hold the address, and for which `said` has an answer.
@@ -81,17 +90,32 @@ pub(super) fn best(
         let said = said(&node.id)?;
         let is_ready = node.status.state == NodeState::Ready;
         let held = load.0.get(&node.id).copied().unwrap_or_default();
-        (is_ready && may_hold(address, node))
-            .then(|| (grade(view, node, said), !said.has_reported, held, &node.id))
+        (is_ready && may_hold(address, node)).then(|| {
+            let is_unsure = is_known(view, address, node).is_none();
+            (
+                grade(view, address, node, said),
+                !said.has_reported,
+                is_unsure,
+                held,
+                &node.id,
+            )
+        })
     });
-    ranked.min().map(|(grade, _, _, id)| (id.clone(), grade))
+    ranked.min().map(|(grade, .., id)| (id.clone(), grade))
 }
 
-fn may_hold(address: &FloatingAddress, node: &Node) -> bool {
+pub(crate) fn may_hold(address: &FloatingAddress, node: &Node) -> bool {
     node.has(Feature::Addresses) && address.admits(node)
 }
 
-pub(super) fn grade(view: &Store, node: &Node, said: Said) -> Grade {
+pub(super) fn grade(view: &Store, address: &FloatingAddress, node: &Node, said: Said) -> Grade {
+    // Clients still reach a holder whose server was renamed.
+    if is_known(view, address, node) == Some(false)
+        && (address.holder.as_ref() != Some(&node.id)
+            || crate::providers::is_pending(view, address))
+    {
+        return Grade::Unknown;
+    }
     if said.refuses {
         return Grade::Refuses;
     }

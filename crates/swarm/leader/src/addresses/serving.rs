@@ -35,6 +35,9 @@ pub(super) enum Fault {
     Unreached,
     Dead,
     Stale,
+    /// These two are found by [`super::witnesses`].
+    Unseen,
+    NoTask,
 }
 
 impl Fault {
@@ -43,7 +46,14 @@ impl Fault {
             Fault::Unreached => "gives the leader no answer at the address",
             Fault::Dead => "has no daemon, and no router that answers the leader",
             Fault::Stale => "has no daemon, and its routes or tasks are outdated",
+            Fault::Unseen => "gives other nodes no answer at the address",
+            Fault::NoTask => "does not reach tasks that another node reaches",
         }
+    }
+
+    /// Whether only holding the address again can show that it is over.
+    pub(super) fn is_lasting(self) -> bool {
+        matches!(self, Fault::Unreached | Fault::Unseen | Fault::NoTask)
     }
 }
 
@@ -65,7 +75,10 @@ pub(super) struct Serving {
 }
 
 /// The holder of the address, if it is of a version that is checked and may still have it.
-fn checked_holder<'a>(view: &'a Store, address: &FloatingAddress) -> Option<&'a Arc<Node>> {
+pub(super) fn checked_holder<'a>(
+    view: &'a Store,
+    address: &FloatingAddress,
+) -> Option<&'a Arc<Node>> {
     let node = view.node(address.holder.as_ref()?)?;
     (node.has(Feature::AddressChecks) && node.status.state != NodeState::Down).then_some(node)
 }
@@ -228,6 +241,22 @@ impl Leader {
 
     /// Why the holder does not serve the address, apart from what it reports itself.
     pub(super) fn fault(
+        &self,
+        view: &Store,
+        address: &FloatingAddress,
+        now: Timestamp,
+    ) -> Option<Fault> {
+        let witnesses = &self
+            .addresses
+            .memory
+            .get(&address.spec.address.addr())?
+            .witnesses;
+        let own = self.fault_for_leader(view, address, now);
+        own.filter(|it| *it != Fault::Unreached || !witnesses.is_reached)
+            .or(witnesses.fault(address))
+    }
+
+    fn fault_for_leader(
         &self,
         view: &Store,
         address: &FloatingAddress,

@@ -3,7 +3,8 @@
 use crate::certificates::{Source, pause, sources};
 use model::address::FloatingAddress;
 use model::node::Away;
-use model::provider::{Call, Goal, PUBLIC_ADDRESS_LABEL, Provider, Purpose, SERVER_LABEL};
+use model::notify::Failure;
+use model::provider::{Call, Goal, PUBLIC_ADDRESS_LABEL, Provider, Purpose, server_name};
 use model::{Availability, Node, NodeState};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -77,6 +78,9 @@ pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
         }
     }
     all.extend(challenges.into_values());
+    if view.has(model::Feature::ProviderChecks) {
+        all.extend(spec.zones.iter().map(|it| of_zone(it)));
+    }
     Some(all)
 }
 
@@ -89,33 +93,56 @@ pub fn challenge(host: &str, txt: &str) -> Goal {
     }
 }
 
+/// The goal that shows whether the token can read a zone. Its name is that of the record of `provider test`.
+pub fn of_zone(zone: &str) -> Goal {
+    Goal {
+        purpose: Purpose::Zone,
+        subject: format!("_starling-test.{zone}"),
+        value: zone.into(),
+    }
+}
+
+/// The provider that moves the address.
+pub(crate) fn provider_of<'a>(view: &'a Store, address: &FloatingAddress) -> Option<&'a Provider> {
+    Some(view.cluster()?.routing.provider(&address.spec.provider)?)
+}
+
 fn of_address(view: &Store, address: &FloatingAddress) -> Option<Goal> {
     let holder = view.node(address.holder.as_ref()?)?;
-    let server = holder
-        .spec
-        .labels
-        .get(SERVER_LABEL)
-        .map_or(holder.hostname(), String::as_str);
+    let found = provider_of(view, address)?
+        .server(holder)
+        .map(|it| it.found.as_str());
     Some(Goal {
         purpose: Purpose::Address,
         subject: address.spec.address.addr().to_string(),
-        value: server.into(),
+        value: found
+            .filter(|it| !it.is_empty())
+            .unwrap_or(server_name(holder))
+            .into(),
     })
+}
+
+/// The call that gives the address to its present holder, once it is committed.
+pub(crate) fn call_of<'a>(view: &'a Store, address: &FloatingAddress) -> Option<&'a Call> {
+    let goal = of_address(view, address)?;
+    provider_of(view, address)?
+        .calls
+        .iter()
+        .find(|it| it.goal == goal)
 }
 
 /// Whether the address has a provider, which has yet to show it at its holder.
 pub(crate) fn is_pending(view: &Store, address: &FloatingAddress) -> bool {
-    let provider = view
-        .cluster()
-        .and_then(|it| it.routing.provider(&address.spec.provider));
-    provider
-        .zip(of_address(view, address))
-        .is_some_and(|(provider, goal)| {
-            !provider
-                .calls
-                .iter()
-                .any(|it| it.goal == goal && it.confirmed_at.is_some())
-        })
+    of_address(view, address).is_some()
+        && call_of(view, address).is_none_or(|it| it.confirmed_at.is_none())
+}
+
+/// Why the provider has not completed the address's last move.
+pub(crate) fn failed_move<'a>(view: &'a Store, address: &FloatingAddress) -> Option<&'a Failure> {
+    let call = call_of(view, address).filter(|it| it.confirmed_at.is_none())?;
+    call.failure
+        .as_ref()
+        .filter(|_| !address.former_holders.is_empty())
 }
 
 /// Clients follow a record only after its TTL, so it stays while its node may serve, and while no other does.

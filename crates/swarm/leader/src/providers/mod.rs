@@ -8,9 +8,10 @@
 //! nothing to prevent that. So a goal that was reached is checked again, first within seconds, and restored.
 
 mod goals;
+pub mod servers;
 
-pub(crate) use goals::is_pending;
-pub use goals::{challenge, goals, matters};
+pub(crate) use goals::{call_of, failed_move, is_pending, provider_of};
+pub use goals::{challenge, goals, matters, of_zone};
 
 use crate::notify::Undelivered;
 use model::Timestamp;
@@ -31,6 +32,8 @@ const MAX_CHECK_PAUSE: Duration = Duration::from_secs(600);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// The changes in a row that a provider may accept without showing them: about 15 s.
 const MAX_UNSEEN: u32 = 4;
+/// How long after a change the provider may refuse its repetition. Many do while they apply it, with any status.
+const APPLYING: Duration = Duration::from_secs(12);
 
 /// Whether the provider showed the goal as reached. `Ok(false)` means that it accepted a change.
 pub type Outcome = Result<bool, Undelivered>;
@@ -60,6 +63,8 @@ struct Progress {
     due: Timestamp,
     /// Whether the last attempt found the goal reached, and how many before it did the same.
     streak: Option<(bool, u32)>,
+    /// When the provider first accepted a change that it does not show yet.
+    accepted_at: Option<Timestamp>,
 }
 
 impl Planner {
@@ -90,6 +95,7 @@ impl Planner {
                         due: asked.unwrap_or(now).min(now + MAX_RETRY_AFTER),
                         call,
                         streak: None,
+                        accepted_at: None,
                     }
                 });
             self.progress.insert(subject, progress);
@@ -108,7 +114,8 @@ impl Planner {
             .values()
             .filter(|it| !self.running.contains_key(&it.call.goal.subject));
         // Of those that are due, a failover goes before the checks of a new leader.
-        match idle.min_by_key(|it| (it.due.max(now), it.call.confirmed_at.is_some(), it.due)) {
+        let can_wait = |it: &Call| it.confirmed_at.is_some() || it.goal.purpose == Purpose::Zone;
+        match idle.min_by_key(|it| (it.due.max(now), can_wait(&it.call), it.due)) {
             Some(first) if first.due <= now => {
                 self.running.insert(first.call.goal.subject.clone(), true);
                 Action::Start(first.call.goal.clone())
@@ -121,10 +128,19 @@ impl Planner {
     pub fn done(&mut self, goal: &Goal, outcome: Outcome, now: Timestamp) {
         let is_current = self.running.remove(&goal.subject) == Some(true);
         let progress = self.progress.get_mut(&goal.subject);
-        let Some(Progress { call, due, streak }) =
-            progress.filter(|it| is_current && it.call.goal == *goal)
+        let Some(Progress {
+            call,
+            due,
+            streak,
+            accepted_at,
+        }) = progress.filter(|it| is_current && it.call.goal == *goal)
         else {
             return;
+        };
+        let is_applying = accepted_at.is_some_and(|at| now < at + APPLYING);
+        let outcome = match outcome {
+            Err(failed) if is_applying && failed.retry_after.is_none() => Ok(false),
+            outcome => outcome,
         };
         let is_reached = matches!(outcome, Ok(true));
         let repeats = streak
@@ -143,10 +159,16 @@ impl Planner {
         let failed = match outcome {
             Ok(true) => {
                 call.confirmed_at.get_or_insert(now);
+                *accepted_at = None;
+                // No late request can undo a read.
+                if goal.purpose == Purpose::Zone {
+                    *due = now + MAX_CHECK_PAUSE;
+                }
                 None
             }
             Ok(false) => {
                 call.confirmed_at = None;
+                accepted_at.get_or_insert(now);
                 (repeats >= MAX_UNSEEN)
                     .then(|| ("it accepts the change, but does not show it".into(), None))
             }

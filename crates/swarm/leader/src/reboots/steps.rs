@@ -434,6 +434,15 @@ impl Turn<'_> {
             node,
             run,
         } = *self;
+        if let Some(why) = crate::addresses::stuck_at(view, &node.id, facts.now) {
+            return Err(Halt::Fails(why));
+        }
+        let mut all = view
+            .cluster()
+            .into_iter()
+            .flat_map(|it| &it.routing.addresses);
+        let is_moving = all.any(|it| it.former_holders.contains(&node.id));
+        wait_if(is_moving.then(|| "its provider has yet to move a floating address".into()))?;
         let keeps_one = run.options.accepts_pause
             && self
                 .addresses()

@@ -1,12 +1,12 @@
 //! Floating addresses, and the certificates of routes.
 
 use super::{Planned, Rejected, RequestContext, invalid, not_found, precondition};
-use crate::addresses::{choose, moved};
+use crate::addresses::{choose, is_known, moved};
 use model::address::{AddressSpec, FloatingAddress, MAX_ADDRESSES};
 use model::cluster::CLUSTER_NAME;
 use model::control::{ControlError, Written};
 use model::feature::Outdated;
-use model::provider::ProviderChange;
+use model::provider::{Call, Provider, ProviderChange, Purpose, server_remedy};
 use model::routing::{RoutingChange, RoutingState, RoutingWrite};
 use model::site_certificate::{CertificateChange, SiteCertificate};
 use model::{Availability, Change, Feature, Node, NodeId, NodeState, route};
@@ -35,7 +35,7 @@ pub(super) fn write(context: &RequestContext<'_>, write: RoutingWrite) -> Planne
         RoutingWrite::Renew(host) => renew(context, &route::normal_host(&host))?,
         RoutingWrite::Resume => only(RoutingChange::Resume),
         RoutingWrite::Certificate(change) => only(RoutingChange::Certificate(change)),
-        RoutingWrite::Provider(change) => provider(state, change)?,
+        RoutingWrite::Provider(change) => provider(context.view, state, change)?,
     };
     Ok((changes, Written::Done))
 }
@@ -111,7 +111,7 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
     Ok(moved(view, &address, first, "it was added", context.now))
 }
 
-fn provider(state: &RoutingState, change: ProviderChange) -> Changes {
+fn provider(view: &Store, state: &RoutingState, change: ProviderChange) -> Changes {
     let no_longer_moves = match &change {
         ProviderChange::Set(spec) => {
             spec.validate()?;
@@ -127,7 +127,7 @@ fn provider(state: &RoutingState, change: ProviderChange) -> Changes {
             Some(&spec.name).filter(|_| !spec.moves_addresses)
         }
         ProviderChange::Remove(name) => Some(name),
-        ProviderChange::Record { .. } => None,
+        ProviderChange::Record { .. } | ProviderChange::Servers { .. } => None,
     };
     match state
         .addresses
@@ -138,8 +138,48 @@ fn provider(state: &RoutingState, change: ProviderChange) -> Changes {
             "the provider moves the floating address {}: remove that first",
             used.spec.address.addr()
         )),
-        None => Ok(only(RoutingChange::Provider(change))),
+        None => {
+            let reads = zones_to_read(view, state, &change).map(RoutingChange::Provider);
+            Ok([RoutingChange::Provider(change)]
+                .into_iter()
+                .chain(reads)
+                .flat_map(only)
+                .collect())
+        }
     }
+}
+
+/// The reads of the zones are committed with new settings, so that the client finds them and waits for their outcome.
+fn zones_to_read(
+    view: &Store,
+    state: &RoutingState,
+    change: &ProviderChange,
+) -> Option<ProviderChange> {
+    let ProviderChange::Set(spec) = change else {
+        return None;
+    };
+    let new = Provider {
+        spec: spec.clone(),
+        ..Provider::default()
+    };
+    let mut zones = crate::providers::goals(view, &new)?;
+    zones.retain(|it| it.purpose == Purpose::Zone);
+    zones.first()?;
+    let old = state
+        .provider(&spec.name)
+        .into_iter()
+        .flat_map(|it| &it.calls);
+    let old = old
+        .map(|it| it.goal.clone())
+        .filter(|it| it.purpose != Purpose::Zone);
+    let calls = old.chain(zones).map(|goal| Call {
+        goal,
+        ..Call::default()
+    });
+    Some(ProviderChange::Record {
+        name: spec.name.clone(),
+        calls: calls.collect(),
+    })
 }
 
 fn relocate(
@@ -149,8 +189,12 @@ fn relocate(
 ) -> Changes {
     let (view, ip) = (context.view, address.spec.address.addr());
     let Some(to) = to.or_else(|| choose(view, address, address.holder.as_ref())) else {
+        let known = match address.spec.provider.is_empty() {
+            true => "",
+            false => ", and that its provider knows",
+        };
         return precondition(format!(
-            "no other node can hold {ip}: it needs one that is ready, active and within its constraints"
+            "no other node can hold {ip}: it needs one that is ready, active and within its constraints{known}"
         ));
     };
     let Some(node) = view.node(&to) else {
@@ -179,6 +223,11 @@ fn unsuited(view: &Store, address: &FloatingAddress, node: &Node) -> Option<Stri
         "does not satisfy the constraints of the address"
     } else if view.has_routes() && !crate::routing::runs_router(view, node) {
         "runs no router"
+    } else if is_known(view, address, node) == Some(false) {
+        let (provider, remedy) = (&address.spec.provider, server_remedy(node));
+        return Some(format!(
+            "provider {provider} does not know node {name}: {remedy}"
+        ));
     } else {
         return None;
     };

@@ -11,7 +11,7 @@ pub(crate) mod targets;
 pub use targets::ready_tasks;
 
 use super::{Leader, Output, SessionId, Step};
-use model::address::HeldAddress;
+use model::address::{HeldAddress, MAX_ADDRESSES, MAX_CHECKED_SERVICES};
 use model::routing::{RouterStatus, RoutingItem, RoutingKey, RoutingUpdate};
 use model::{Cluster, Feature, Node, NodeId, NodeState};
 use routers::Routers;
@@ -177,7 +177,9 @@ impl Leader {
                     let (was, is) = (&old.spec.routing, &new.spec.routing);
                     concerns_all |= has_routes && was.router_constraints != is.router_constraints;
                     let addresses = old.routing.addresses.iter().chain(&new.routing.addresses);
-                    concerned.extend(addresses.filter_map(|it| it.holder.clone()));
+                    let holders =
+                        addresses.flat_map(|it| it.holder.iter().chain(&it.former_holders));
+                    concerned.extend(holders.cloned());
                 }
                 Event::Node(Changed { id, .. }) if had_routes => {
                     routing.review(view, id);
@@ -251,6 +253,11 @@ impl Leader {
         let given = given.map(|it| it.address.addr());
         status.refused = given.filter(|it| status.refused.contains(it)).collect();
         let probed = std::mem::take(&mut status.probed);
+        status.checked.truncate(MAX_ADDRESSES);
+        if let Some(tasks) = &mut status.tasks {
+            tasks.unreached.truncate(MAX_CHECKED_SERVICES);
+            tasks.missed.truncate(MAX_CHECKED_SERVICES);
+        }
 
         self.routing.routers.reported(node, &status);
         let is_known = |old: &RouterStatus| {

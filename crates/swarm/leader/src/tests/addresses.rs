@@ -1,8 +1,10 @@
 //! Which node holds a floating address, and when it moves.
 
+mod assignment;
 mod jobs;
 mod planned;
 mod serving;
+mod witnesses;
 
 use super::routing::{
     SITE, agent, current, cut_power, edit_node, elect, limit_routers, report_router, routed,
@@ -75,10 +77,9 @@ fn holder(h: &Harness) -> String {
 /// The nodes that were told to hold the address.
 fn told(h: &Harness) -> Vec<&str> {
     let key = RoutingKey::Address(address(h).spec.address.addr());
-    let agents = h
-        .agents
-        .iter()
-        .filter(|(_, it)| it.items.contains_key(&key));
+    let agents = h.agents.iter().filter(
+        |(_, it)| matches!(it.items.get(&key), Some(RoutingItem::Address(it)) if it.is_held()),
+    );
     agents.map(|(id, _)| id.as_str()).collect()
 }
 

@@ -107,6 +107,10 @@ struct Agent {
     owner: &'static str,
     /// How the leader's checks of its router end, if they fail.
     check_fails: Option<crate::RouterAnswer>,
+    /// Whether its own checks of other nodes' addresses are answered, if it reports that.
+    is_answered: Option<bool>,
+    /// What it reports of the routed tasks.
+    task_checks: Option<model::address::TaskChecks>,
     /// Whether the agent has stopped applying facts and routes.
     stuck: bool,
     /// Whether every task that it starts fails.
@@ -195,6 +199,16 @@ impl Agent {
         });
         let refused = held.clone().map(|(ip, _)| ip);
         let finished = held.clone().filter(|(_, it)| it.finishes && !self.is_busy);
+        let checked = held
+            .clone()
+            .filter(|(_, it)| it.only_checks)
+            .filter_map(|(address, it)| {
+                Some(model::address::CheckedAddress {
+                    address,
+                    generation: it.generation,
+                    is_reached: self.is_answered?,
+                })
+            });
         let probed = held.filter(|(_, it)| it.only_probes).map(|(address, _)| {
             let owner = self.owner.into();
             model::address::ProbedAddress { address, owner }
@@ -206,6 +220,8 @@ impl Agent {
             unplugged: self.unplugged.clone(),
             finished: finished.map(|(ip, _)| ip).collect(),
             probed: probed.collect(),
+            checked: checked.collect(),
+            tasks: self.task_checks.clone(),
             ..RouterStatus::default()
         }
     }

@@ -3,8 +3,86 @@
 use super::routing::{cut_power, edit_node, newest};
 use super::*;
 use crate::notify::Undelivered;
+use crate::providers::servers::{Lookups, possible_holders, to_record};
 use crate::providers::{Action, Planner, goals};
 use model::provider::{Call, Goal, PUBLIC_ADDRESS_LABEL, Provider};
+use model::provider::{ProviderChange, ProviderSpec, SERVER_LABEL, Server};
+use model::routing::{RoutingChange, RoutingWrite};
+
+fn change(h: &mut Harness, change: ProviderChange) {
+    h.write(vec![Change::Routing(Box::new(RoutingChange::Provider(
+        change,
+    )))]);
+    h.settle();
+}
+
+pub(super) fn cloud(h: &Harness) -> Arc<Provider> {
+    h.store.cluster().unwrap().routing.providers[0].clone()
+}
+
+/// Adds a provider, and an address that it shows at `holder`.
+pub(super) fn rent(h: &mut Harness, holder: &str) {
+    let format = model::Feature::ProviderChecks.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    let spec = ProviderSpec {
+        name: "cloud".into(),
+        ..ProviderSpec::default()
+    };
+    change(h, ProviderChange::Set(spec));
+    let mut address = model::address::FloatingAddress::default();
+    (address.spec.address, address.spec.provider) =
+        ("192.0.2.10/32".parse().unwrap(), "cloud".into());
+    h.write(crate::addresses::moved(
+        &h.store,
+        &address,
+        Some(holder.into()),
+        "",
+        h.now,
+    ));
+    calls_end(h, None);
+}
+
+/// The provider shows the present goals as reached, or fails with this error from now on.
+pub(super) fn calls_end(h: &mut Harness, error: Option<&str>) {
+    let calls = goals(&h.store, &cloud(h))
+        .unwrap()
+        .into_iter()
+        .map(|goal| Call {
+            goal,
+            confirmed_at: error.is_none().then_some(h.now),
+            failure: error.map(|reason| model::notify::Failure {
+                since: h.now,
+                reason: reason.into(),
+                not_before: None,
+            }),
+        });
+    let (name, calls) = ("cloud".into(), calls.collect());
+    change(h, ProviderChange::Record { name, calls });
+}
+
+/// Records a lookup, which has found no server if `found` is empty.
+pub(super) fn looked_up(h: &mut Harness, node: &str, found: &str) {
+    let new = Server {
+        node: node.into(),
+        asked: format!("host-{node}"),
+        found: found.into(),
+        reason: String::new(),
+    };
+    let nodes = possible_holders(&h.store, &cloud(h));
+    let (name, servers) = (
+        "cloud".into(),
+        to_record(&cloud(h), &nodes, &[new]).unwrap(),
+    );
+    change(h, ProviderChange::Servers { name, servers });
+}
+
+fn refusal() -> Undelivered {
+    Undelivered {
+        reason: "422".into(),
+        retry_after: None,
+        is_rejected: false,
+    }
+}
 
 fn to(server: &str) -> Goal {
     Goal {
@@ -124,4 +202,73 @@ fn a_record_leaves_a_lost_or_drained_node_only_for_a_better_one() {
         h.advance(Duration::from_secs(30));
         assert_eq!(value(&h), "192.0.2.1");
     }
+}
+
+#[test]
+fn a_refusal_does_not_count_while_the_provider_applies_the_change() {
+    let (planner, provider) = (&mut Planner::default(), &mut Provider::default());
+    for now in [0, 1, 3, 7, 15] {
+        assert_eq!(next(planner, provider, "a", now), Action::Start(to("a")));
+        planner.done(
+            &to("a"),
+            if now == 0 { Ok(false) } else { Err(refusal()) },
+            at(now),
+        );
+        next(planner, provider, "a", now);
+        let reason = provider.calls[0].failure.as_ref().map(|it| &*it.reason);
+        assert_eq!(reason, (now == 15).then_some("422"));
+    }
+}
+
+#[test]
+fn each_possible_holder_is_looked_up_and_again_when_its_name_changes() {
+    let (mut h, mut lookups) = (newest(&["a", "b", "c"]), Lookups::default());
+    rent(&mut h, "a");
+    let mut look = |h: &Harness, error: Option<Undelivered>| {
+        let nodes = possible_holders(&h.store, &cloud(h));
+        let (node, due) = lookups.next(&cloud(h), &nodes).unwrap();
+        lookups.done(node, error.as_ref(), due);
+        format!("{} {}", node.id, due.since(at(0)).as_secs())
+    };
+    assert_eq!(look(&h, None), "a 0");
+    looked_up(&mut h, "a", "web");
+    assert_eq!(goals(&h.store, &cloud(&h)).unwrap()[0].value, "web");
+    assert_eq!(look(&h, Some(refusal())), "b 0");
+    assert_eq!(look(&h, None), "c 10");
+    looked_up(&mut h, "c", "");
+    assert_eq!(look(&h, None), "b 10");
+    looked_up(&mut h, "b", "host-b");
+    assert_eq!(look(&h, None), "c 70");
+    edit_node(&mut h, "a", |it| {
+        _ = it.labels.insert(SERVER_LABEL.into(), "one".into())
+    });
+    assert_eq!(goals(&h.store, &cloud(&h)).unwrap()[0].value, "one");
+    assert_eq!(look(&h, None), "a 10");
+}
+
+#[test]
+fn a_zone_is_to_be_read_as_soon_as_it_is_set_and_newer_templates_wait_for_all_managers() {
+    let mut h = super::routing::current(&["a"]);
+    let set = |h: &mut Harness, feature: model::Feature, has_newer_template| {
+        h.write(vec![Change::RaiseFormat {
+            format: feature.format(),
+        }]);
+        let spec = ProviderSpec {
+            name: "dns".into(),
+            zones: vec!["example.com".into()],
+            has_newer_template,
+            ..ProviderSpec::default()
+        };
+        let write = RoutingWrite::Provider(ProviderChange::Set(spec));
+        h.execute(Write::Routing(Box::new(write))).ok()?;
+        Some(String::from_iter(
+            cloud(h).calls.iter().map(|it| it.goal.to_string()),
+        ))
+    };
+    assert_eq!(set(&mut h, model::Feature::Providers, true), None);
+    assert_eq!(set(&mut h, model::Feature::Providers, false).unwrap(), "");
+    assert_eq!(
+        set(&mut h, model::Feature::ProviderChecks, true).unwrap(),
+        "read the zone example.com"
+    );
 }

@@ -291,7 +291,7 @@ impl Loss<'_> {
         let held = before
             .zip(after)
             .filter(|(old, _)| old.holder.as_ref() == Some(&self.node.id));
-        Vec::from_iter(held.map(|(_, address)| {
+        Vec::from_iter(held.map(|(old, address)| {
             let holder = address
                 .holder
                 .as_ref()
@@ -313,6 +313,10 @@ impl Loss<'_> {
                     "let a second node match the constraints of the address and of routers",
                 ),
             };
+            let obstacle =
+                crate::addresses::obstacle(self.before.view, old).filter(|_| self.has_quorum);
+            let (outage, reason, remedy) =
+                obstacle.map_or((outage, reason, remedy), |it| (None, it.0, it.1));
             Effect::new(
                 EffectKind::Address,
                 &address.spec.address.addr().to_string(),

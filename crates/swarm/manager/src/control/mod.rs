@@ -49,6 +49,7 @@ pub(crate) struct LocalControl {
     pub(crate) sessions: Arc<crate::dispatcher::Sessions>,
     pub(crate) machine: Arc<Machine>,
     pub(crate) raft: Raft,
+    pub(crate) connector: crate::Connector,
     pub(crate) driver: DriverHandle,
     pub(crate) doctor: Arc<Doctor>,
     pub(crate) images: Arc<ImageDirectory>,
@@ -135,6 +136,9 @@ impl LocalControl {
         if let Query::TestReceiver(name) = query {
             Box::pin(crate::notify::test(self, name)).await?;
             return Ok(Found::default());
+        }
+        if let Query::TestProvider(name) = query {
+            return Box::pin(crate::providers::test(self, name)).await;
         }
         if let Query::Reboots(selection) = query {
             return Box::pin(crate::reboots::forecast(self, selection.clone())).await;
@@ -340,6 +344,10 @@ pub(crate) async fn query(
             // Another attempt would only begin the computation again.
             (COMPUTATION_WAIT, COMPUTATION_WAIT + ATTEMPT_TIMEOUT)
         }
+        Query::TestProvider(_) => (
+            LEADER_WAIT + crate::providers::TEST_LIMIT,
+            ATTEMPT_TIMEOUT + crate::providers::TEST_LIMIT,
+        ),
         _ => (LEADER_WAIT, ATTEMPT_TIMEOUT),
     };
     let attempt = |route| async move {

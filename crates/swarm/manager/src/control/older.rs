@@ -52,6 +52,9 @@ pub(super) async fn answer(
         Query::TestReceiver(_) if !Feature::Notifications.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Notifications.name())))
         }
+        Query::TestProvider(_) if !Feature::ProviderChecks.is_in(reads(here, leader).await?) => {
+            Err(Failed::Final(unknown(Feature::ProviderChecks.name())))
+        }
         Query::Reboots(_) if !Feature::Reboots.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Reboots.name())))
         }

@@ -76,6 +76,7 @@ pub(crate) fn answer(
         Query::Routes => found.routes = super::routes::list(view, now),
         Query::Plan(..)
         | Query::TestReceiver(_)
+        | Query::TestProvider(_)
         | Query::Reboots(_)
         | Query::WhatIf(_)
         | Query::WorseAfter(..)

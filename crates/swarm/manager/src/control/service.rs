@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status};
 use wire::pb::control as pb;
 use wire::pb::control::control_server::Control;
+use wire::pb::routing::{ProviderAnswer, ProviderRequest};
 
 /// Serves followers. A request is never forwarded twice: a manager that is not the leader returns an error.
 #[derive(Clone)]
@@ -95,6 +96,17 @@ impl Control for ControlService {
         self.authorizer.manager(&request)?;
         let reads = wire::log::formats::NEWEST;
         Ok(Response::new(pb::FormatReply { reads }))
+    }
+
+    async fn call_provider(
+        &self,
+        request: Request<ProviderRequest>,
+    ) -> Result<Response<ProviderAnswer>, Status> {
+        self.authorizer.manager(&request)?;
+        let answer = crate::providers::relay(&self.here, request.into_inner()).await;
+        answer
+            .map(Response::new)
+            .map_err(|it| Status::failed_precondition(it.reason))
     }
 
     async fn query(

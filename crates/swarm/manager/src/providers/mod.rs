@@ -1,6 +1,12 @@
 //! Calls the APIs of hosting providers while this manager leads. [`leader::providers`] decides the calls.
 
 mod attempt;
+mod caller;
+mod rehearsal;
+mod servers;
+
+pub(crate) use caller::relay;
+pub(crate) use rehearsal::{TEST_LIMIT, test};
 
 use crate::clock::Clock;
 use crate::control::LocalControl;
@@ -20,7 +26,13 @@ const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the manager stops. A loss of leadership cancels all attempts.
 pub(crate) async fn run(here: LocalControl) {
-    here.while_leading(|| lead(&here).boxed()).await;
+    let both = || async {
+        tokio::select! {
+            () = lead(&here) => {}
+            () = servers::lead(&here) => {}
+        }
+    };
+    here.while_leading(|| both().boxed()).await;
 }
 
 async fn lead(here: &LocalControl) {

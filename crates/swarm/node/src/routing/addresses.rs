@@ -69,7 +69,7 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
         let now = *asked.borrow_and_update();
         let mut wanted = lock(&shared.known).table.addresses();
         if let Some(wanted) = &mut wanted {
-            wanted.retain(|it| !it.only_probes);
+            wanted.retain(HeldAddress::is_held);
         }
         is_needed |= wanted.as_ref().is_some_and(|wanted| !wanted.is_empty());
         let mut refused = None;

@@ -38,7 +38,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
         let hangs = failures >= FAILURES;
         (shared.progress).send_if_modified(|it| std::mem::replace(&mut it.hangs, hangs) != hangs);
-        let held = shared.addresses(|_| true);
+        let held = shared.addresses(|it| !it.only_checks);
         if failures > 0 {
             sleep_until(next).await;
         } else if !listens {
@@ -46,7 +46,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             drop(progress.wait_for(|it| it.health.listens).await);
         } else {
             let pause = if held.is_empty() { IDLE_PERIOD } else { PERIOD };
-            let _ = timeout(pause, shared.addresses_change(|_| true, &held)).await;
+            let _ = timeout(pause, shared.addresses_change(|it| !it.only_checks, &held)).await;
         }
     }
 }

@@ -11,9 +11,11 @@ mod probes;
 mod routers;
 mod status;
 mod table;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod tunnels;
+mod witness;
 
 use engine::Engine;
 use isolation::lock;
@@ -92,6 +94,8 @@ impl Routing {
         isolation::plain::spawn(check::run(Arc::clone(&self.0)));
         isolation::plain::spawn(handover::run(Arc::clone(&self.0)));
         isolation::plain::spawn(probes::run(Arc::clone(&self.0)));
+        isolation::plain::spawn(witness::run(Arc::clone(&self.0)));
+        isolation::plain::spawn(tasks::run(Arc::clone(&self.0)));
         isolation::plain::spawn(status::run(Arc::clone(&self.0)));
     }
 
@@ -112,7 +116,7 @@ impl Routing {
 
     /// Whether the leader has given this node a floating address, or has yet to take one back.
     pub(crate) fn has_address(&self) -> bool {
-        !self.0.addresses(|it| !it.only_probes).is_empty()
+        !self.0.addresses(HeldAddress::is_held).is_empty()
     }
 
     /// Before a shutdown, warns a load balancer, and lets the requests at this node's addresses finish. New connections
@@ -123,7 +127,7 @@ impl Routing {
         if self.0.progress.borrow().health.is_checked {
             tokio::time::sleep(BALANCER_NOTICE).await;
         }
-        let addresses = self.0.addresses(|it| !it.only_probes);
+        let addresses = self.0.addresses(HeldAddress::is_held);
         handover::pause(&self.0, &ips(&addresses)).await;
     }
 

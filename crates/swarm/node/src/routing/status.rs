@@ -1,7 +1,7 @@
 //! What the leader is told about this node's router and addresses.
 
 use super::Shared;
-use model::address::ProbedAddress;
+use model::address::{CheckedAddress, ProbedAddress, TaskChecks};
 use model::encryption::{Encryption, Reach};
 use model::routing::RouterStatus;
 use router_process::Health;
@@ -41,10 +41,12 @@ pub(super) struct Progress {
     pub(super) failing_routes: Vec<String>,
     /// Whether the router listens, but has not answered for some seconds.
     pub(super) hangs: bool,
-    /// These three are as in [`RouterStatus`].
+    /// These five are as in [`RouterStatus`].
     pub(super) unplugged: Vec<IpAddr>,
     pub(super) finished: Vec<IpAddr>,
     pub(super) probed: Vec<ProbedAddress>,
+    pub(super) checked: Vec<CheckedAddress>,
+    pub(super) tasks: Option<TaskChecks>,
     /// What the probes of the tunnels have found, and the last stage that all networks have reached.
     pub(super) reach: Option<Reach>,
     pub(super) encryption: Encryption,
@@ -73,6 +75,8 @@ impl Reporter {
             unplugged: progress.unplugged.clone(),
             finished: progress.finished.clone(),
             probed: progress.probed.clone(),
+            checked: progress.checked.clone(),
+            tasks: progress.tasks.clone(),
             encryption: progress.encryption,
             blocked: progress
                 .reach

@@ -2,13 +2,16 @@
 //!
 //! The cost of a message follows the services that it changes.
 
-use model::address::HeldAddress;
+use model::address::{HeldAddress, MAX_CHECKED_SERVICES};
 use model::network::{Fact, FactKey, Facts, MemberFact};
 use model::routing::{Backends, Egress, RouterUpdate, RoutingItem, RoutingKey, RoutingUpdate};
 use model::{NetworkId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+/// A routed service, with some of its ready tasks.
+pub(super) type Sample = (ServiceId, Vec<SocketAddr>);
 
 /// What this node's routers are to know, and what of it they have not been told.
 #[derive(Default)]
@@ -158,6 +161,26 @@ impl RouterTable {
             _ => None,
         });
         Some(held.collect())
+    }
+
+    /// Up to `count` tasks of each service that is checked, and the way there. They are the same on every router.
+    pub(super) fn samples(&self, count: usize) -> Option<(Egress, Vec<Sample>)> {
+        let items = self.routed()?;
+        let samples = self.ready.iter().filter_map(|(id, tasks)| {
+            let RoutingItem::Service(service) = items.get(&RoutingKey::Service(id.clone()))? else {
+                return None;
+            };
+            let port = service.routes.iter().find(|it| it.forwards())?.port;
+            let tasks = tasks
+                .values()
+                .take(count)
+                .map(|it| SocketAddr::new(*it, port));
+            Some((id.clone(), tasks.collect()))
+        });
+        Some((
+            self.egress.clone(),
+            samples.take(MAX_CHECKED_SERVICES).collect(),
+        ))
     }
 
     /// Whether [`RouterTable::changes`] may have something.

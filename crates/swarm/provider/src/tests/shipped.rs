@@ -37,7 +37,7 @@ fn hetzner_moves_an_address() {
     let other = json!({"error": {"code": "other"}});
     fails(
         run(&[&ips(Some(8)), &other, &other]),
-        "POST /floating_ips/{address_id}/actions/assign: status 422",
+        "POST /floating_ips/3/actions/assign: status 422 (other)",
     );
 }
 

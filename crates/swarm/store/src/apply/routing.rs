@@ -37,7 +37,7 @@ fn change_provider(state: &mut RoutingState, change: &ProviderChange) -> Result<
                 )?;
                 all.push(Arc::new(Provider {
                     spec: spec.clone(),
-                    calls: Vec::new(),
+                    ..Provider::default()
                 }));
             }
         },
@@ -48,6 +48,10 @@ fn change_provider(state: &mut RoutingState, change: &ProviderChange) -> Result<
         ProviderChange::Record { name, calls } => {
             let at = find(name)?;
             Arc::make_mut(&mut all[at]).calls.clone_from(calls);
+        }
+        ProviderChange::Servers { name, servers } => {
+            let at = find(name)?;
+            Arc::make_mut(&mut all[at]).servers.clone_from(servers);
         }
     }
     Ok(())

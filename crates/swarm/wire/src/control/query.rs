@@ -29,6 +29,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Tasks(selector) => Kind::Tasks(selector.into()),
             Query::Replicas(ids) => Kind::Tasks((&TaskSelector::Services(ids.clone())).into()),
             Query::Audit => Kind::Audit(pb::All {}),
+            Query::TestProvider(name) => Kind::TestProvider(name.clone()),
             Query::TestReceiver(name) => Kind::TestReceiver(name.clone()),
             Query::Reboots(selection) => Kind::Reboots(selection.to_wire()),
             Query::SecretsAndConfigs(kind, selector) => {
@@ -75,6 +76,7 @@ impl TryFrom<pb::QueryRequest> for Query {
                 selector => Query::Tasks(selector),
             },
             Kind::Audit(pb::All {}) => Query::Audit,
+            Kind::TestProvider(name) => Query::TestProvider(name),
             Kind::TestReceiver(name) => Query::TestReceiver(name),
             Kind::Reboots(selection) => Query::Reboots(Wire::from_wire(selection)?),
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(

@@ -27,7 +27,7 @@ enumerations! {
         Off = Off, Accepting = Accepting, Sending = Sending, On = On,
     }
     "the purpose of a call": model::provider::Purpose, pb::CallPurpose {
-        Address = Address, Record = Record, Challenge = Challenge, Cleanup = Cleanup,
+        Address = Address, Record = Record, Challenge = Challenge, Cleanup = Cleanup, Zone = Zone,
     }
     "the state of a claim": model::ClaimState, pb::ClaimState {
         New = New, Adopted = Adopted, Marked = Marked,

@@ -2,12 +2,14 @@
 
 use super::rules::Required;
 use crate::pb::objects as pb;
-use model::provider::{Call, Goal, Provider, ProviderChange, ProviderSpec, Token};
+use model::provider::{Call, Goal, Provider, ProviderChange, ProviderSpec, Server, Token};
 
 messages! {
-    Provider = pb::Provider { spec: Required("the spec of a provider"), calls }
+    Provider = pb::Provider { spec: Required("the spec of a provider"), calls, servers }
+    Server = pb::ProviderServer { node, asked, found, reason }
     ProviderSpec = pb::ProviderSpec {
         name, template, url, token = credential: Required("the token of a provider"), moves_addresses, zones, records, dns_wait,
+        has_newer_template,
     }
     Token = pb::ProviderToken { text = token }
     Call = pb::ProviderCall { goal: Required("the goal of a call"), confirmed_at, failure }
@@ -20,6 +22,9 @@ wrappers! {
 
 oneof! {
     ProviderChange = pb::provider_change::Change;
-    messages { Record = Record(pb::RecordCalls) { name, calls } }
+    messages {
+        Record = Record(pb::RecordCalls) { name, calls }
+        Servers = Servers(pb::RecordServers) { name, servers }
+    }
     values { Set.0 = Set, Remove.0 = Remove }
 }

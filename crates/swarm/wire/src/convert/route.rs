@@ -29,7 +29,7 @@ messages! {
     AcmeAccount = pb::AcmeAccount { directory, email, url, key: KEY, thumbprint, binding }
     AddressSpec = pb::AddressSpec { address: ADDRESS, interface, constraints, on_move, provider }
     FloatingAddress = pb::FloatingAddress {
-        spec: Required("the spec of a floating address"), holder, generation, moved_at, reason, is_unserved,
+        spec: Required("the spec of a floating address"), holder, generation, moved_at, reason, is_unserved, former_holders,
     }
     SiteCertificate = pb::SiteCertificate {
         host, meta: Required("the metadata of a certificate"), issued, order, failure, history, renew,

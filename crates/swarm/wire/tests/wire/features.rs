@@ -70,6 +70,7 @@ fn evidence(feature: Feature) -> &'static str {
         UnsyncedWrites => "PromoteStandby.may_lack_writes ",
         StartChecks | UndoneMoves => "VolumeMove.undoes ",
         RebootQueues => "RebootRun.asking ",
+        ProviderChecks => "Provider.servers ",
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",

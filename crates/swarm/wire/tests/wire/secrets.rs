@@ -7,7 +7,7 @@ use wire::raft;
 const SECRET: &str = "hunter2";
 
 /// Messages with a field that is itself a secret. Messages that contain them print them through their `Debug`.
-const CARRIERS: [(&str, &str); 25] = [
+const CARRIERS: [(&str, &str); 26] = [
     ("ca", "IssueRequest.token"),
     ("log", "JoinSecrets.worker_token"),
     ("log", "JoinSecrets.manager_token"),
@@ -30,6 +30,7 @@ const CARRIERS: [(&str, &str); 25] = [
     ("objects", "PrivateKey.key_pem"),
     ("raft", "Entry.data"),
     ("raft", "SnapshotRequest.chunk"),
+    ("routing", "ProviderAnswer.data"),
     ("tunnel", "Chunk.data"),
     ("volume_backups", "Access.master_key"),
     ("volume_backups", "Access.key_file"),
@@ -119,6 +120,16 @@ fn objects_and_their_containers_hide_secrets() {
     });
     keeps(&auth());
     keeps(&objects::ProviderToken { token: text() });
+    keeps(&routing::ProviderRequest {
+        path: text(),
+        header_values: vec![text()],
+        body: Some(text()),
+        ..Default::default()
+    });
+    keeps(&routing::ProviderAnswer {
+        data: text().into(),
+        ..Default::default()
+    });
     keeps(&objects::ReceiverAccess {
         url: text(),
         key: text().into(),

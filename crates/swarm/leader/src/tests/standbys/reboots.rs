@@ -344,6 +344,20 @@ fn the_host_keeps_running_until_its_address_has_left() {
 }
 
 #[test]
+fn a_provider_that_does_not_move_the_address_stops_the_run() {
+    let mut site = Site::new();
+    crate::tests::providers::rent(&mut site.s.h, "b");
+    site.begin("b", PAUSING);
+    site.waits(
+        Step::Moving,
+        "its provider has yet to move a floating address",
+    );
+    crate::tests::providers::calls_end(&mut site.s.h, Some("status 503"));
+    site.fails("does not move the floating address 192.0.2.10: status 503");
+    assert_eq!(site.ordered, "");
+}
+
+#[test]
 fn a_cancellation_undoes_the_drain_but_waits_for_a_host_that_is_rebooting() {
     let mut site = Site::new();
     assert!(site.ask(RebootWrite::Cancel).starts_with("no reboot"));

@@ -308,6 +308,26 @@ fn a_route_stops_with_its_dependencies_its_address_and_the_last_router() {
 }
 
 #[test]
+fn no_failover_is_promised_that_the_provider_would_not_make() {
+    use crate::tests::providers::{calls_end, looked_up, rent};
+    let mut s = Swarm::with(AUTO);
+    rent(&mut s.h, "c");
+    let needs_person = |s: &Swarm| s.first_effect("192.0.2.10").needs_person;
+    looked_up(&mut s.h, "a", "");
+    assert!(!needs_person(&s));
+    calls_end(&mut s.h, Some("status 401"));
+    assert!(needs_person(&s));
+    calls_end(&mut s.h, None);
+    looked_up(&mut s.h, "b", "");
+    assert!(
+        needs_person(&s)
+            && s.first_effect("192.0.2.10")
+                .remedy
+                .contains("starling.server")
+    );
+}
+
+#[test]
 fn the_advice_names_the_service_that_writes_to_a_volume_now() {
     let mut s = Swarm::with(AUTO);
     let first = s.h.start(mounting(&replicated("first", 1), "files", false));

@@ -2,8 +2,10 @@
 
 use super::networks::address;
 use super::{id, labels, meta, root_ca, secret_or_config, subnet, text, texts, time};
-use model::address::{AddressSpec, FloatingAddress, HeldAddress, ProbedAddress};
-use model::provider::{Call, Goal, Provider, ProviderSpec, Purpose, Token};
+use model::address::{
+    AddressSpec, CheckedAddress, FloatingAddress, HeldAddress, ProbedAddress, TaskChecks,
+};
+use model::provider::{Call, Goal, Provider, ProviderSpec, Purpose, Server, Token};
 use model::route::{Route, RouteSecret, Target};
 use model::routing::*;
 use model::site_certificate::*;
@@ -133,6 +135,7 @@ fn floating() -> BoxedStrategy<FloatingAddress> {
         generation: any::<u64>(),
         moved_at: time(),
         is_unserved: any::<bool>(),
+        former_holders: vec(id(), 0..2),
         reason: text()
     })
 }
@@ -145,6 +148,7 @@ fn provider() -> BoxedStrategy<Provider> {
         url: text(),
         token: token,
         moves_addresses: any::<bool>(),
+        has_newer_template: any::<bool>(),
         zones: texts(),
         records: texts(),
         dns_wait: any::<u64>().prop_map(std::time::Duration::from_nanos)
@@ -154,6 +158,7 @@ fn provider() -> BoxedStrategy<Provider> {
         Purpose::Record,
         Purpose::Challenge,
         Purpose::Cleanup,
+        Purpose::Zone,
     ];
     let goal = fields!(Goal {
         purpose: proptest::sample::select(purposes),
@@ -165,7 +170,14 @@ fn provider() -> BoxedStrategy<Provider> {
         confirmed_at: of(time()),
         failure: of(Just(Default::default()))
     });
+    let server = fields!(Server {
+        node: id(),
+        asked: text(),
+        found: text(),
+        reason: text()
+    });
     fields!(Provider {
+        servers: vec(server, 0..2),
         spec: spec,
         calls: vec(call, 0..2)
     })
@@ -317,6 +329,7 @@ fn item() -> BoxedStrategy<RoutingItem> {
         interface: text(),
         generation: any::<u64>(),
         finishes: any::<bool>(),
+        only_checks: any::<bool>(),
         only_probes: any::<bool>()
     });
     prop_oneof![
@@ -359,19 +372,38 @@ pub fn router_status() -> BoxedStrategy<RouterStatus> {
         address: address(),
         owner: text()
     });
-    fields!(RouterStatus {
-        encryption: any::<bool>().prop_map(model::encryption::Encryption::of),
-        spare_works: any::<bool>(),
-        silent: vec(id(), 0..2),
-        blocked: vec(id(), 0..2),
-        index: any::<u64>(),
-        failing_routes: vec(text(), 0..3),
-        failing: any::<bool>(),
-        refused: vec(address(), 0..3),
-        unplugged: vec(address(), 0..3),
-        finished: vec(address(), 0..3),
-        probed: vec(probed, 0..3)
-    })
+    let checked = fields!(CheckedAddress {
+        address: address(),
+        generation: any::<u64>(),
+        is_reached: any::<bool>()
+    });
+    let tasks = fields!(TaskChecks {
+        unreached: vec(id(), 0..2),
+        missed: vec(id(), 0..2)
+    });
+    let tunnels = (any::<[bool; 2]>(), vec(id(), 0..2), vec(id(), 0..2));
+    let lists = [(); 3].map(|()| vec(address(), 0..3));
+    let router = (any::<u64>(), vec(text(), 0..3), any::<bool>());
+    let checks = (vec(probed, 0..3), vec(checked, 0..2), of(tasks));
+    (tunnels, lists, router, checks)
+        .prop_map(
+            |(tunnels, [refused, unplugged, finished], router, checks)| RouterStatus {
+                encryption: model::encryption::Encryption::of(tunnels.0[0]),
+                spare_works: tunnels.0[1],
+                silent: tunnels.1,
+                blocked: tunnels.2,
+                index: router.0,
+                failing_routes: router.1,
+                failing: router.2,
+                refused,
+                unplugged,
+                finished,
+                probed: checks.0,
+                checked: checks.1,
+                tasks: checks.2,
+            },
+        )
+        .boxed()
 }
 
 pub fn counters() -> BoxedStrategy<RouteCounters> {

@@ -1,0 +1,117 @@
+//! A move of an address that has a provider, from its entry in the log until the provider shows it.
+//!
+//! Clients may be sent to any holder since the last one that the provider has shown, so all of them keep the address.
+//! They are in the log, so that no election or restart takes it from them.
+
+use super::rank::{self, Grade, choose, is_known, may_hold};
+use crate::Leader;
+use crate::providers::{call_of, failed_move, is_pending};
+use model::address::FloatingAddress;
+use model::routing::RoutingChange;
+use model::{Change, Feature, NodeId, NodeState, Timestamp};
+use std::time::Duration;
+use store::Store;
+
+/// The former holders of an address. The first always stays, because the provider has shown the address there.
+const MAX_FORMER_HOLDERS: usize = 8;
+/// How long a call must fail before the next node is tried: three attempts. It grows with each node, because the cause
+/// is then likely the provider itself.
+const PATIENCE: Duration = Duration::from_secs(6);
+
+/// The former holders once the address has moved on.
+pub(super) fn former_holders(
+    view: &Store,
+    old: &FloatingAddress,
+    to: Option<&NodeId>,
+) -> Vec<NodeId> {
+    if to.is_none() || old.spec.provider.is_empty() || !view.has(Feature::ProviderChecks) {
+        return Vec::new();
+    }
+    let mut all = old.former_holders.clone();
+    all.extend(old.holder.clone());
+    if all.len() > MAX_FORMER_HOLDERS {
+        all.remove(1);
+    }
+    all
+}
+
+/// The change that takes the address from its former holders, once that is due.
+pub(super) fn completed(view: &Store, old: &FloatingAddress) -> Option<Vec<Change>> {
+    (!old.former_holders.is_empty() && !is_pending(view, old)).then(|| {
+        let address = FloatingAddress {
+            former_holders: Vec::new(),
+            ..old.clone()
+        };
+        let expected = Some(old.generation);
+        vec![Change::Routing(Box::new(RoutingChange::PutAddress {
+            expected,
+            address,
+        }))]
+    })
+}
+
+/// The lists of nodes to pass over for the next attempt, by preference: first all that were tried, then the later ones.
+pub(super) fn tried(address: &FloatingAddress) -> impl Iterator<Item = Vec<NodeId>> {
+    let all = &address.former_holders;
+    (1..=all.len()).map(|from| [&all[..1], &all[from..]].concat())
+}
+
+/// Why the provider keeps sending clients to a node that has given up its addresses, if it does.
+pub(crate) fn stuck_at(view: &Store, node: &NodeId, now: Timestamp) -> Option<String> {
+    let mut left = super::all(view)
+        .iter()
+        .filter(|it| it.former_holders.contains(node));
+    left.find_map(|address| {
+        let failure = failed_move(view, address).filter(|it| it.since + PATIENCE <= now)?;
+        let (ip, name) = (address.spec.address.addr(), &address.spec.provider);
+        Some(format!(
+            "provider {name} does not move the floating address {ip}: {}",
+            failure.reason
+        ))
+    })
+}
+
+/// Why the provider would not follow if the holder were lost, with the remedy.
+pub fn obstacle(view: &Store, address: &FloatingAddress) -> Option<(&'static str, &'static str)> {
+    if call_of(view, address).is_some_and(|it| it.failure.is_some()) {
+        return Some((
+            "the calls to its provider fail",
+            "see 'starling provider ls'",
+        ));
+    }
+    let holder = address.holder.as_ref();
+    let mut unknown = view
+        .nodes()
+        .filter(|it| is_known(view, address, it) == Some(false));
+    let is_cause = unknown.any(|it| {
+        Some(&it.id) != holder && it.status.state == NodeState::Ready && may_hold(address, it)
+    });
+    (is_cause && choose(view, address, holder).is_none()).then_some((
+        "its provider knows no other node that may hold it",
+        "give those nodes the label starling.server=NAME, with their servers' names",
+    ))
+}
+
+impl Leader {
+    /// Whether the provider keeps refusing the holder. A move away from a node that serves well can wait for it.
+    pub(super) fn is_unassigned(
+        &self,
+        view: &Store,
+        address: &FloatingAddress,
+        now: Timestamp,
+    ) -> bool {
+        let patience = PATIENCE * address.former_holders.len() as u32;
+        // A rate limit is the same for every node.
+        let has_failed = failed_move(view, address)
+            .is_some_and(|it| it.not_before.is_none() && it.since + patience <= now);
+        let first = address.former_holders.first().and_then(|id| view.node(id));
+        let serves = first.is_some_and(|node| {
+            let said = self
+                .said(address, &node.id)
+                .filter(|_| self.hears(&node.id));
+            may_hold(address, node)
+                && said.is_some_and(|said| rank::grade(view, address, node, said) <= Grade::Paused)
+        });
+        has_failed && !serves
+    }
+}
