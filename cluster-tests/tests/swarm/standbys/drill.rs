@@ -16,7 +16,7 @@ use nix::sys::signal::Signal;
 use test_support::{DEADLINE, expect_within, not_checked};
 
 use super::REPOSITORY;
-use super::hosts::{Swarm, deafen, is_sync};
+use super::hosts::{Swarm, deafen, has_provider, is_sync};
 use client::{Client, Run};
 use shop::{DATABASE, Shop, UPLOADS};
 
@@ -167,13 +167,21 @@ impl Cell {
             number => Ok(Duration::from_secs(number.context("no number")?.parse()?)),
         };
         Ok(Cell {
-            outage: seconds(columns[if is_sync() { 2 } else { 0 }])?,
+            outage: seconds(
+                columns[if has_provider() {
+                    3
+                } else if is_sync() {
+                    2
+                } else {
+                    0
+                }],
+            )?,
             loss: if is_sync() {
                 Duration::ZERO
             } else {
                 seconds(columns[1])?
             },
-            problems: columns[3]
+            problems: columns[4]
                 .split('`')
                 .skip(1)
                 .step_by(2)

@@ -29,6 +29,11 @@ pub(super) fn is_distant() -> bool {
     std::env::var_os("STARLING_DISTANCE").is_some()
 }
 
+/// Whether the hosts share only a router, and a provider moves the drill's address.
+pub(super) fn has_provider() -> bool {
+    std::env::var_os("STARLING_PROVIDER").is_some()
+}
+
 /// Whether the drill has synchronous standbys.
 pub(super) fn is_sync() -> bool {
     std::env::var_os("STARLING_SYNC").is_some()
@@ -96,6 +101,7 @@ impl Swarm {
     pub(super) fn of(hosts: Builder, megabytes: u64) -> Result<Swarm> {
         let between = match is_distant() {
             true => Between::Distance,
+            false if has_provider() => Between::Router,
             false => Between::Link,
         };
         let cluster = hosts.between(between).without_start().start()?;

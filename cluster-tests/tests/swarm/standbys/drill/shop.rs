@@ -14,7 +14,8 @@ use cluster_tests::hosts::{Cluster, Host, eventually};
 use serde_json::json;
 use test_support::DEADLINE;
 
-use crate::standbys::hosts::{Swarm, program_directories};
+use crate::rented::cloud::{self, Cloud};
+use crate::standbys::hosts::{Swarm, has_provider, program_directories};
 use crate::standbys::{REPOSITORY, examples};
 
 pub(super) const DATABASE: &str = "shop_data";
@@ -47,12 +48,16 @@ impl<'a> Shop<'a> {
         write_files(leader)?;
         // Distant hosts do not hear each other's announcements. A link in front of them stands in for their provider.
         let address = match has_own_link || crate::standbys::hosts::is_distant() {
+            _ if has_provider() => cloud::ADDRESS,
             true => add_link(cluster)?,
             false => spare_address(cluster),
         };
         for line in examples("host-drill", "sh")?[0].lines() {
             let line = line.replace("deploy", "deploy -c compose.yaml -c binds.yaml");
-            let line = line.replace("192.0.2.10", &address.to_string());
+            let line = match has_provider() && line.contains("address add") {
+                true => Cloud::unreliable(cluster)?.script(),
+                false => line.replace("192.0.2.10", &address.to_string()),
+            };
             let line = format!("export PASSWORD=drill; {line}");
             eventually(&line, DEADLINE, || sh(leader, &line))?;
         }
