@@ -1,6 +1,7 @@
 //! Groups labels into Traefik's routers, services and middlewares.
 
 use crate::{Service, Translation};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 /// Values by the rest of their keys, in lower case.
@@ -16,6 +17,8 @@ pub(crate) struct Definitions<'a> {
     /// Traefik calls them services.
     pub(crate) balancers: Named<'a>,
     pub(crate) middlewares: Named<'a>,
+    /// The bytes of settings that routes have read.
+    read: Cell<usize>,
 }
 
 /// The labels that Traefik reads.
@@ -43,6 +46,15 @@ impl<'a> Definitions<'a> {
             }
         }
         all
+    }
+
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.read.get() > crate::MAX_READ_BYTES
+    }
+
+    /// Counts these bytes as read.
+    pub(crate) fn count(&self, bytes: usize) {
+        self.read.set(self.read.get().saturating_add(bytes));
     }
 
     fn add(&mut self, owner: usize, key: &str, value: &'a str) -> Result<(), String> {
@@ -74,9 +86,11 @@ impl<'a> Definitions<'a> {
 
 /// Looks up a name such as `auth@swarm`, and returns the services that define it too.
 pub(crate) fn find<'a>(
+    all: &Definitions,
     named: &'a Named<'a>,
     reference: &str,
 ) -> Result<(Vec<usize>, &'a Settings<'a>), String> {
+    ensure(!all.is_too_large(), "the labels are too large")?;
     let reference = reference.to_ascii_lowercase();
     let name = match reference.split_once('@') {
         None => &reference,
@@ -84,6 +98,8 @@ pub(crate) fn find<'a>(
         Some(_) => return Err("it is defined in Traefik, not in labels".into()),
     };
     let found = named.range((name.to_owned(), 0)..=(name.to_owned(), usize::MAX));
+    let settings = found.clone().flat_map(|it| it.1);
+    all.count(settings.map(|(key, value)| key.len() + value.len()).sum());
     let (_, first) = found
         .clone()
         .next()

@@ -21,6 +21,10 @@ const ROUTE_LABEL: &str = "starling.route";
 const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The maximum routes of a service, as the daemon accepts them.
 const MAX_ROUTES: usize = 256;
+/// The maximum routes of all services together, since each is compared with all others.
+const MAX_ALL_ROUTES: usize = 4096;
+/// The maximum bytes of labels that are read for them, since each route reads its middlewares again.
+const MAX_READ_BYTES: usize = 16 << 20;
 
 /// A service of a swarm or of a stack file.
 #[derive(Debug)]
@@ -99,7 +103,12 @@ fn yaml((key, value): &(String, String)) -> String {
 pub fn translate<'a>(services: &[Service<'a>]) -> BTreeMap<&'a str, Translation> {
     let mut all = Vec::from_iter(services.iter().map(|_| Translation::default()));
     let definitions = labels::Definitions::read(services, &mut all);
-    let mut routes = router::routes(&definitions);
+    // Any router may restrict another's requests, so a part of them cannot be translated.
+    let mut routes = router::routes(&definitions).unwrap_or_else(|| {
+        let why = format!("the labels make more than {MAX_ALL_ROUTES} routes, or are too large to translate: use wildcards");
+        all.iter_mut().for_each(|it| it.missing.extend([why.clone()]));
+        Vec::new()
+    });
     overlap::resolve(&mut routes);
     for route in routes {
         let found = &mut all[route.owner];

@@ -1,6 +1,6 @@
 //! Turns middlewares into options. Reasons quote no values, which may be hashes or tokens.
 
-use crate::labels::{Definitions, Settings, ensure, find, get, list};
+use crate::labels::{Definitions, Settings, ensure, find, get, is_true, list};
 use crate::route::{MAX_URL_BYTES, Route, is_made_of};
 use crate::{Service, headers, paths};
 use std::num::{NonZeroU16, NonZeroU32};
@@ -43,7 +43,7 @@ fn apply(
     count: &mut usize,
 ) -> Result<(), String> {
     ensure(*count <= MAX_MIDDLEWARES, "the chain is too long")?;
-    let (owners, labels) = find(&all.middlewares, name)?;
+    let (owners, labels) = find(all, &all.middlewares, name)?;
     let (mut kind, mut settings) = ("", Settings::new());
     for (key, value) in labels {
         let (first, rest) = key.split_once('.').unwrap_or((key, ""));
@@ -77,7 +77,15 @@ fn apply(
             )?;
             route.upgrades = true;
         }
-        "redirectregex" => paths::redirect(route, value("regex"), value("replacement"))?,
+        "redirectregex" => {
+            paths::redirect(route, value("regex"), value("replacement"))?;
+            if route.has(&["redirect"]) && !is_true(value("permanent")) {
+                route.steps.push(format!(
+                    "check that the redirect of {} may be permanent, unlike that of middleware {name}",
+                    route.url()
+                ));
+            }
+        }
         "replacepathregex" => paths::replace(route, value("regex"), value("replacement"))?,
         "stripprefix" => {
             only("prefixes,forceslash")?;
@@ -187,6 +195,11 @@ fn basic_auth(route: &mut Route, name: &str, settings: &Settings) -> Result<(), 
     if !list(get(settings, "users")).all(|it| it.contains(":$2") || it.contains(":$apr1$")) {
         route.steps.push(format!(
             "hash the passwords of middleware {name} again with 'htpasswd -B'"
+        ));
+    }
+    if !is_true(get(settings, "removeheader")) {
+        route.steps.push(format!(
+            "check that the tasks behind middleware {name} do not need the header Authorization: auth removes it, and sends X-Forwarded-User"
         ));
     }
     // A client could forge any other header that the task trusts.

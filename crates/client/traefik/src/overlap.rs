@@ -89,13 +89,18 @@ fn conflict(route: &Route, other: &Route) -> Option<String> {
     let covers = |a: &str, b: &str| {
         a.is_empty() || a == b || a.strip_prefix('*').is_some_and(|it| b.ends_with(it))
     };
-    let base = format!("{}/", route.path());
+    // Whether the other prefix begins with the path and a slash, or is the beginning of those.
+    let path = route.path();
+    let is_nested = || match other.prefix.strip_prefix(path) {
+        Some(rest) => rest.is_empty() || rest.starts_with('/'),
+        None => path.starts_with(&other.prefix),
+    };
     let overlaps = (covers(&route.host, &other.host) || covers(&other.host, &route.host))
-        && (other.prefix.starts_with(&base) || base.starts_with(&other.prefix))
+        && is_nested()
         && (other.https || !route.https);
     let is_alike =
-        route.owner == other.owner && route.options == other.options && !other.lacks_option;
-    if !overlaps || is_alike || other.priority < route.priority {
+        || route.owner == other.owner && route.options == other.options && !other.lacks_option;
+    if !overlaps || is_alike() || other.priority < route.priority {
         return None;
     }
     let (url, name) = (route.url(), &other.router);

@@ -51,7 +51,18 @@ pub(crate) fn replace(route: &mut Route, regex: &str, replacement: &str) -> Resu
         old.ends_with('/') == new.ends_with('/') || new == "/",
         NOT_LITERAL,
     )?;
+    note_start_page(route, &regex, "rewritten");
     rewrite(route, new.trim_end_matches('/'))
+}
+
+/// An expression that ends in `/(.+)` leaves out the path with nothing after that slash.
+fn note_start_page(route: &mut Route, regex: &str, how: &str) {
+    if regex.trim_end_matches('$').ends_with("/(.+)") {
+        route.steps.push(format!(
+            "check that {}/ itself may be {how} too, which Traefik's (.+) does not match",
+            route.url()
+        ));
+    }
 }
 
 pub(crate) fn redirect(route: &mut Route, regex: &str, replacement: &str) -> Result<(), String> {
@@ -99,6 +110,9 @@ pub(crate) fn redirect(route: &mut Route, regex: &str, replacement: &str) -> Res
         !route.has(&["forward-auth", "redirect-exact"]),
         "a redirect cannot have the route's other options",
     )?;
+    if kept.is_empty() {
+        note_start_page(route, &rest, "redirected");
+    }
     route.set("redirect", url)
 }
 

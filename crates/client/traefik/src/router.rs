@@ -5,13 +5,18 @@ use crate::route::Route;
 use crate::{middleware, rule};
 use std::num::NonZeroU16;
 
+/// How many bytes of other labels one of a rule counts for, since its alternatives multiply.
+const RULE_WEIGHT: usize = 16;
 /// The usual names of the entry point on port 80. Labels do not tell the port.
 const PLAIN: [&str; 3] = ["web", "http", "insecure"];
 /// The usual names of the one on port 443.
 const SECURE: [&str; 5] = ["websecure", "web-secure", "web-secured", "https", "secure"];
 
-pub(crate) fn routes(all: &Definitions) -> Vec<Route> {
+/// Returns `None` if the labels exceed the limits.
+pub(crate) fn routes(all: &Definitions) -> Option<Vec<Route>> {
     let mut routes = Vec::new();
+    let is_enabled =
+        Vec::from_iter((all.services.iter()).map(|it| labels::of(it).contains_key("enable")));
     for ((name, owner), settings) in &all.routers {
         let (what, rule) = (format!("router {name}"), get(settings, "rule"));
         let priority = get(settings, "priority").parse().ok().filter(|it| *it != 0);
@@ -21,14 +26,22 @@ pub(crate) fn routes(all: &Definitions) -> Vec<Route> {
             priority: priority.unwrap_or(rule.len() as i64),
             ..Route::default()
         };
-        if !labels::of(&all.services[*owner]).contains_key("enable") {
+        if !is_enabled[*owner] {
             common
                 .steps
                 .push("check that Traefik serves it at all, since it lacks traefik.enable".into());
         }
         entry(&mut common, settings);
         let target = target(&mut common, all, get(settings, "service"));
+        all.count(rule.len() * RULE_WEIGHT);
+        if all.is_too_large() {
+            return None;
+        }
         for found in rule::parse(rule) {
+            all.count(common.missing.iter().map(String::len).sum());
+            if routes.len() == crate::MAX_ALL_ROUTES || all.is_too_large() {
+                return None;
+            }
             let mut route = Route {
                 host: found.host,
                 prefix: found.prefix,
@@ -59,10 +72,37 @@ pub(crate) fn routes(all: &Definitions) -> Vec<Route> {
                     route.host
                 ));
             }
+            add_differences(&mut route, found.is_deep);
             routes.push(route);
         }
     }
-    routes
+    (!all.is_too_large()).then_some(routes)
+}
+
+/// Names the requests that Traefik treats differently, although the route admits nobody else.
+fn add_differences(route: &mut Route, is_deep: bool) {
+    let (url, path) = (route.url(), route.path().to_owned());
+    if route
+        .options
+        .iter()
+        .any(|it| it.0 == "protocol" && it.1 == "https")
+    {
+        route.steps.push(format!(
+            "check that the tasks of {url} accept HTTP/1.1: Traefik also speaks HTTP/2 over TLS, and a gRPC server needs protocol=h2c without TLS"
+        ));
+    }
+    if !path.is_empty() {
+        route.steps.push(match route.prefix.ends_with('/') {
+            true => format!("check that {url} may also get {path} itself, which Traefik's prefix {path}/ does not match"),
+            false => format!("check that {url} needs no paths such as {path}-docs or {path}.json, which only Traefik's prefix matches"),
+        });
+    }
+    if is_deep {
+        route.steps.push(format!(
+            "check that {url} needs no names such as a.b{}: a wildcard matches only one label",
+            route.host.trim_start_matches('*')
+        ));
+    }
 }
 
 /// Decides the scheme. TLS is often set on the entry point, so only a router that is limited to port 80 gets `http`.
@@ -104,7 +144,7 @@ fn target(route: &mut Route, all: &Definitions, name: &str) -> Result<(), String
         _ => name,
     };
     let (owners, settings) =
-        find(&all.balancers, name).map_err(|why| format!("service {name}: {why}"))?;
+        find(all, &all.balancers, name).map_err(|why| format!("service {name}: {why}"))?;
     if !owners.contains(&route.owner) {
         route.owner = owners[0];
     }

@@ -26,6 +26,8 @@ pub(crate) struct Alternative {
     pub(crate) host: String,
     pub(crate) prefix: String,
     pub(crate) clients: Vec<String>,
+    /// Whether its wildcard also matches several labels.
+    pub(crate) is_deep: bool,
     /// Why it matches fewer requests than the other fields say.
     pub(crate) problem: Option<String>,
 }
@@ -50,6 +52,7 @@ impl Alternative {
             host: (&self.host).max(&other.host).clone(),
             prefix: (&self.prefix).max(&other.prefix).clone(),
             clients: (&self.clients).max(&other.clients).clone(),
+            is_deep: self.is_deep || other.is_deep,
             problem: self.problem.clone().or(other.problem.clone()).or(repeated),
         }
     }
@@ -140,8 +143,9 @@ fn matcher(name: &str, value: &str) -> Alternative {
             found.problem = unusual.filter(|_| !is_host(&found.host) || value.contains('*'));
         }
         "hostregexp" => match wildcard(value) {
-            Some((host, is_equal)) => {
-                (found.host, found.problem) = (host, unusual.filter(|_| !is_equal))
+            Some((host, label)) => {
+                (found.host, found.is_deep) = (host, matches!(label, ".+" | ".*"));
+                found.problem = unusual.filter(|_| !ANY_LABEL.contains(&label));
             }
             None => found.problem = unusual,
         },
@@ -156,15 +160,15 @@ fn matcher(name: &str, value: &str) -> Alternative {
     found
 }
 
-/// Reads `{name:.+}.example.com` of Traefik 2 and `^.+\.example\.com$` of Traefik 3. Also tells whether any label matches.
-fn wildcard(pattern: &str) -> Option<(String, bool)> {
+/// Reads `{name:.+}.example.com` of Traefik 2 and `^.+\.example\.com$` of Traefik 3. Also returns the pattern of the label.
+fn wildcard(pattern: &str) -> Option<(String, &str)> {
     let (label, domain) = match pattern.strip_prefix('{') {
         Some(rest) => {
             let (variable, domain) = rest.split_once("}.")?;
-            (variable.split_once(':').map_or(".+", |it| it.1), domain)
+            (variable.split_once(':').map_or("[^.]+", |it| it.1), domain)
         }
         None => pattern.trim_matches(['^', '$']).split_once(r"\.")?,
     };
     let host = format!("*.{}", domain.replace(r"\.", ".").to_ascii_lowercase());
-    (is_host(&host) && !label.contains('|')).then(|| (host, ANY_LABEL.contains(&label)))
+    (is_host(&host) && !label.contains('|')).then_some((host, label))
 }

@@ -205,3 +205,69 @@ fn other_labels_are_named_unless_the_service_needs_no_translation() {
     assert_eq!(site("traefik.enable=false"), Translation::default());
     assert_eq!(site("starling.route.a=x"), Translation::default());
 }
+
+#[test]
+fn what_traefik_does_differently_is_named() {
+    let redirect = |end: &str, more: &str| {
+        middleware(&format!(
+            "redirectregex.regex=^https://a.org/{end}\nredirectregex.replacement=https://b.org/$1{more}"
+        ))
+    };
+    let (permanent, users) = ("\nredirectregex.permanent=true", "basicauth.users=a:$2y$x");
+    let rule = |rule: &str| format!("R.web.rule={rule}");
+    let scheme = |it: &str| format!("S.web.loadbalancer.server.scheme={it}");
+    let prefix = |it: &str| rule(&format!("Host(`a.org`) && PathPrefix(`{it}`)"));
+    for (differs, is_equal, note) in [
+        (scheme("https"), scheme("h2c"), "accept HTTP/1.1"),
+        (prefix("/api"), prefix("/api/"), "such as /api-docs"),
+        (prefix("/api/"), prefix("/"), "may also get"),
+        (
+            redirect("(.+)", permanent),
+            redirect("(.*)", permanent),
+            "a.org/ itself may be redirected",
+        ),
+        (
+            redirect("(.*)", ""),
+            redirect("(.*)", permanent),
+            "may be permanent",
+        ),
+        (
+            rule(r"HostRegexp(`^.+\.a\.org$`)"),
+            rule("HostRegexp(`{any}.a.org`)"),
+            "such as a.b.a.org",
+        ),
+        (
+            middleware(users),
+            middleware(&format!("{users}\nbasicauth.removeheader=true")),
+            "Authorization",
+        ),
+    ] {
+        for (labels, has_note) in [(differs, true), (is_equal, false)] {
+            let found = site(&labels);
+            assert_eq!(
+                (found.routes.len(), found.text("").contains(note)),
+                (1, has_note),
+                "{labels}"
+            );
+        }
+    }
+}
+
+#[test]
+fn labels_beyond_the_limits_yield_only_a_remark() {
+    let routers = |count: usize, more: &str| {
+        String::from_iter((0..count).map(|router| {
+            let hosts = Vec::from_iter((0..256).map(|host| format!("`h{host}.r{router}.org`")));
+            format!(
+                "R.r{router}.rule=Host({})\nR.r{router}.middlewares={more}\n",
+                hosts.join(",")
+            )
+        }))
+    };
+    let large = format!("M.m.retry.attempts={}\n", "1".repeat(100_000));
+    for labels in [routers(300, ""), large + &routers(1, "m")] {
+        let found = site(&labels);
+        assert!(found.routes.is_empty() && found.text("").contains("more than 4096 routes"));
+    }
+    assert_eq!(site(&routers(2, "")).routes.len(), MAX_ROUTES);
+}
