@@ -29,6 +29,7 @@ impl Console {
     /// Returns a console for the process's stdout and stderr.
     pub fn standard() -> Self {
         let terminal = io::stdout().is_terminal();
+        crate::template::TO_TERMINAL.store(terminal, std::sync::atomic::Ordering::Relaxed);
         Console {
             out: Box::new(io::stdout()),
             err: Rc::new(RefCell::new(Box::new(io::stderr()))),

@@ -1,5 +1,10 @@
 //! Decodes text files, including those saved on Windows, and makes other people's text safe for a terminal.
 
+/// Whether a character controls a terminal, or the layout of what follows it, as by reversing its direction.
+pub fn is_control(letter: char) -> bool {
+    letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Makes text one line that cannot control a terminal: line breaks and tabs become spaces, other control characters `?`.
 pub fn printable(text: &str) -> String {
     printable_lines(text).replace(['\r', '\n', '\t'], " ")
@@ -9,7 +14,7 @@ pub fn printable(text: &str) -> String {
 pub fn printable_lines(text: &str) -> String {
     let shown = |(at, letter): (usize, char)| {
         let is_layout = matches!(letter, '\n' | '\t') || text[at..].starts_with("\r\n");
-        match letter.is_control() && !is_layout {
+        match is_control(letter) && !is_layout {
             true => '?',
             false => letter,
         }
@@ -105,5 +110,6 @@ mod tests {
         let text = "ü\x1b]0;T\x07\u{9b}2K\rfake\r\n\ta\x7f\n";
         assert_eq!(printable_lines(text), "ü?]0;T??2K?fake\r\n\ta?\n");
         assert_eq!(printable(text), "ü?]0;T??2K?fake   a? ");
+        assert_eq!(printable("a\u{202e}b\u{2067}\u{2028}שלום"), "a?b??שלום");
     }
 }

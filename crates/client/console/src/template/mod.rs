@@ -4,8 +4,13 @@ mod empty;
 
 use client::{Error, Result};
 use notation::template::{Dialect, Found, Map, Value, docker};
+use notation::text::printable_lines;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub use notation::template::print;
+
+/// Whether the process's results go to a terminal.
+pub(crate) static TO_TERMINAL: AtomicBool = AtomicBool::new(false);
 
 /// A parsed template.
 #[derive(Debug, Clone)]
@@ -13,10 +18,25 @@ pub struct Template {
     parsed: notation::template::Template,
     /// Whether to follow Docker's client even where scripts may rely on Starling's own output.
     as_docker: bool,
+    to_terminal: bool,
 }
 
 /// What Go prints for an absent key of a map.
 const NO_VALUE: &str = "<no value>";
+
+fn printable(data: &Value) -> Value {
+    match data {
+        Value::String(text) => printable_lines(text).into(),
+        Value::Array(items) => items.iter().map(printable).collect(),
+        Value::Object(fields) => {
+            let fields = fields.iter();
+            fields
+                .map(|(key, value)| (printable_lines(key), printable(value)))
+                .collect()
+        }
+        other => other.clone(),
+    }
+}
 
 /// How a missing field is treated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,10 +54,11 @@ impl Template {
         Ok(Template {
             parsed: parsed.map_err(Error::Template)?,
             as_docker: crate::program::is_docker(),
+            to_terminal: TO_TERMINAL.load(Ordering::Relaxed),
         })
     }
 
-    /// Renders the template.
+    /// Renders the template. On a terminal, only its own control characters take effect, and not those of the data.
     pub fn render(&self, data: &Value, missing: Missing) -> Result<String> {
         let times = missing == Missing::Empty && has_times(data);
         let dialect = Format {
@@ -46,7 +67,13 @@ impl Template {
             times,
             as_docker: self.as_docker,
         };
-        self.parsed.render(data, &dialect).map_err(Error::Template)
+        let render = |data: &Value| self.parsed.render(data, &dialect).map_err(Error::Template);
+        let text = render(data)?;
+        // What `json` has escaped stays exact.
+        match self.to_terminal && printable_lines(&text) != text {
+            true => render(&printable(data)),
+            false => Ok(text),
+        }
     }
 
     /// Renders the headings of a table. Functions that change values leave headings unchanged.

@@ -373,3 +373,24 @@ fn absent_maps_keys_and_pointers_are_treated_as_in_go() {
         assert_eq!(render(text, true).as_deref(), of_docker);
     }
 }
+
+#[test]
+fn on_a_terminal_only_the_template_has_control_characters() {
+    let data = serde_json::json!({"Name": "a\x1b[2J\n", "Labels": {"\u{202e}": "b"}});
+    for (text, to_terminal, expected) in [
+        ("\x1b[1m{{.Name}}", true, "\x1b[1ma?[2J\n"),
+        (
+            "{{range $key, $value := .Labels}}{{$key}}{{end}}",
+            true,
+            "?",
+        ),
+        ("{{json .Name}}", true, r#""a\u001b[2J\n""#),
+        ("{{.Name}}", false, "a\x1b[2J\n"),
+    ] {
+        let template = Template {
+            to_terminal,
+            ..Template::parse(text).unwrap()
+        };
+        assert_eq!(template.render(&data, Missing::Error).unwrap(), expected);
+    }
+}

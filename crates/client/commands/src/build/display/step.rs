@@ -161,7 +161,7 @@ pub(in crate::build) fn printable(bytes: &[u8]) -> String {
                 chars.find(|c| ('@'..='~').contains(c));
             }
             '\t' | '\n' => line.push(' '),
-            c if c.is_control() => {}
+            c if notation::text::is_control(c) => {}
             c => line.push(c),
         }
     }
