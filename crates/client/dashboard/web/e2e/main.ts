@@ -41,7 +41,7 @@ async function firstPage(page: Page) {
   await shows(problems, /picky has 0 of 1.*no suitable node/);
   await shows(problems.filter({ hasText: "broken has 0 of 1" }), HOSTILE);
   await shows(region(page, "Quorum"), "3 of 3");
-  await shows(region(page, "Last backup"), "Never");
+  await shows(region(page, "Last backup of the state"), "Never");
   await inspect(page, "overview");
 }
 

@@ -267,6 +267,7 @@ export interface HttpRoute {
   Stack?: string;
   Options: { Redirect?: string };
   Ready: number;
+  Error?: string;
   Certificate?: { Source: string; ExpiresAt?: string; Problem?: string; RetryAt?: string };
 }
 

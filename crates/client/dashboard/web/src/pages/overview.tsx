@@ -80,14 +80,14 @@ function BackupTile() {
   const { value, error } = useGet<Backups>("/swarm/backup/schedule", useMinutes());
   if (!value)
     return (
-      <Tile title="Last backup" tone="idle" value="…">
+      <Tile title="Last backup of the state" tone="idle" value="…">
         {error?.message}
       </Tile>
     );
   const failure = value.LastRun?.Error;
   return (
     <Tile
-      title="Last backup"
+      title="Last backup of the state"
       tone={failure ? "bad" : value.LastGood ? "good" : "warn"}
       value={value.LastGood ? <Time at={value.LastGood} /> : "Never"}
     >
@@ -102,6 +102,7 @@ function BackupTile() {
       ) : (
         "no schedule is set"
       )}
+      ; <a href="#/volumes">volumes have their own</a>
     </Tile>
   );
 }

@@ -71,6 +71,7 @@ function List({ routes }: { routes: HttpRoute[] }) {
               <>
                 <RouteLink route={it} />
                 {it.Options.Redirect && <div class="reason">Redirects to {it.Options.Redirect}</div>}
+                {it.Error && <div class="reason">It {it.Error}</div>}
               </>
             ),
           },
