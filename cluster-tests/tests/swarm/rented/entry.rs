@@ -8,7 +8,7 @@ use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::service::settled;
 use cluster_tests::hosts::traffic::Traffic;
 use cluster_tests::hosts::web::{Browser, echo, holder, route_ca};
-use cluster_tests::hosts::{Background, Host, eventually};
+use cluster_tests::hosts::{Background, Cluster, Host, eventually};
 use serde_json::json;
 use test_support::{DEADLINE, not_checked};
 
@@ -20,12 +20,25 @@ use crate::pebble::Pebble;
 const SCHEMA: &str = "/usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql";
 const HAPROXY: &str = "/usr/sbin/haproxy";
 
-/// Serves example.com to Pebble, with its API on port 8081.
-fn power_dns(host: &Host) -> Result<Background> {
+/// Serves example.com to Pebble and to the managers, with its API on port 8081.
+fn power_dns(cluster: &Cluster, host: &Host) -> Result<Background> {
+    let address = host.address();
+    for manager in cluster.managers() {
+        sh(
+            manager,
+            &format!(
+                "mkdir /run/etc /run/work
+            mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work /etc
+            rm -f /etc/resolv.conf; echo nameserver {address} >/etc/resolv.conf"
+            ),
+        )?;
+    }
     sh(host, &format!("sqlite3 zones <{SCHEMA}
-            printf '%s\\n' launch=gsqlite3 gsqlite3-database=$PWD/zones socket-dir=/run local-address=127.0.0.1:8053 security-poll-suffix= \
+            printf '%s\\n' launch=gsqlite3 gsqlite3-database=$PWD/zones socket-dir=/run local-address=127.0.0.1:8053,{address}:53 security-poll-suffix= \
+                cache-ttl=0 query-cache-ttl=0 negquery-cache-ttl=0 \
                 api=yes api-key=key-of-the-zone webserver-address=0.0.0.0 webserver-allow-from=203.0.113.0/24 >pdns.conf
-            pdnsutil --config-dir=. create-zone example.com ns.example.com"))?;
+            pdnsutil --config-dir=. create-zone example.com ns.example.com
+            pdnsutil --config-dir=. add-record example.com ns A {address}"))?;
     host.run(
         "dns",
         &[
@@ -35,18 +48,87 @@ fn power_dns(host: &Host) -> Result<Background> {
     )
 }
 
-#[test]
-fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<()> {
-    if !Pebble::is_installed() || !Path::new(SCHEMA).exists() {
+fn lacks_power_dns() -> bool {
+    let lacks = !Pebble::is_installed() || !Path::new(SCHEMA).exists();
+    if lacks {
         not_checked(
             "powerdns",
             "it needs Debian's pebble, pdns-server, pdns-backend-sqlite3 and sqlite3",
         );
+    }
+    lacks
+}
+
+#[test]
+fn a_zone_takes_no_certificate_from_http_and_a_record_that_stays_behind_is_named() -> Result<()> {
+    if lacks_power_dns() {
+        return Ok(());
+    }
+    let cluster = hosts(1, 1)?;
+    let [manager, outside] = ["m1", "w1"].map(|it| cluster.host(it));
+    let pebble = Pebble::beside(&cluster, outside, power_dns(&cluster, outside)?, false)?;
+    let site = manager.address();
+    sh(outside, &format!("pdns() {{ pdnsutil --config-dir=. \"$@\"; }}
+        pdns create-zone eu.example.com ns.example.com; pdns add-record eu.example.com app A {site}
+        pdns add-record example.com eu NS ns.example.com; pdns add-record example.com shop AAAA 2001:db8::7
+        pdns add-record example.com alias A {site}; pdns add-record example.com _acme-challenge.alias CNAME ns.example.com
+        pdns add-record example.com plain A {site}; pdns_control --config-dir=. rediscover"))?;
+    manager.cli_words(&format!("swarm init {PATIENT} {}", pebble.flags()), &[])?;
+    let url = format!("http://{}:8081/api/v1", outside.address());
+    has(
+        &sh(
+            manager,
+            &format!(
+                "echo key-of-the-zone | starling provider set dns --template powerdns --token-file - \
+            --url {url} --dns-wait 0s --zone example.com --record shop.example.com 2>&1"
+            ),
+        )?,
+        "WARNING: shop.example.com also resolves to 2001:db8::7",
+    )?;
+    let certifies = |names: &[&str], count: usize| {
+        let label = |name: &&str| {
+            (
+                format!("starling.route.{}", name.replace('.', "-")),
+                json!(format!("https://{name}.example.com,port=8000")),
+            )
+        };
+        echo(&format!("web{count}"), names.iter().map(label).collect())?.create(&manager.api())?;
+        eventually("the names have certificates", DEADLINE, || {
+            ensure!(
+                pebble.issued() == count,
+                "{}",
+                manager.cli_words("route ls", &[])?
+            );
+            Ok(())
+        })
+    };
+    // `hidden` has no address, so it needs DNS-01.
+    certifies(&["app.eu", "alias", "hidden"], 3)?;
+    eventually("the doctor names the record", DEADLINE, || {
+        has(
+            &sh(manager, "starling swarm doctor 2>&1 || true")?,
+            "shop.example.com also has the address 2001:db8::7",
+        )
+    })?;
+    // The API fails from now on.
+    sh(
+        outside,
+        "nft 'add table ip wall; add chain ip wall in { type filter hook input priority 0; tcp dport 8081 reject with tcp reset; }'",
+    )?;
+    certifies(&["plain"], 4)?;
+    ensure!(!pebble.log().contains("INVALID"), "{}", pebble.log());
+    drop(pebble);
+    cluster.take_down()
+}
+
+#[test]
+fn a_provider_moves_an_address_and_a_name_and_certifies_a_wildcard() -> Result<()> {
+    if lacks_power_dns() {
         return Ok(());
     }
     let cluster = hosts(3, 1)?;
     let [first, second, outside] = ["m1", "m2", "w1"].map(|it| cluster.host(it));
-    let pebble = Pebble::beside(&cluster, outside, power_dns(outside)?, false)?;
+    let pebble = Pebble::beside(&cluster, outside, power_dns(&cluster, outside)?, false)?;
     first.cli_words(&format!("swarm init {}", pebble.flags()), &[])?;
     for host in ["m2", "m3"] {
         join(&cluster, host, "manager")?;

@@ -26,6 +26,7 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let all = cluster.routing.providers.iter().map(|it| {
         let calls = it.calls.iter().map(|it| types::ProviderCall {
             subject: it.goal.subject.clone(),
+            value: it.goal.value.clone(),
             goal: it.goal.to_string(),
             confirmed_at: it
                 .confirmed_at

@@ -16,6 +16,7 @@ pub mod notify;
 pub mod parse;
 pub mod plan;
 pub mod provider;
+mod provider_records;
 pub mod prune;
 pub mod resolver;
 pub mod route;

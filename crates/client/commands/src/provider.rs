@@ -187,6 +187,9 @@ async fn set(session: &mut Session, args: &SetArgs) -> Result<()> {
         .post(&object("/providers", &args.name, "")?, &[], Some(&spec))
         .await?;
     confirm(session, &args.name).await?;
+    if args.record.is_some() {
+        crate::provider_records::warn_of_other_family(session, &args.name).await?;
+    }
     session.console.line(&args.name)
 }
 

@@ -43,6 +43,8 @@ go_json! {
     /// What the leader last asked of a provider about an address or a name.
     pub struct ProviderCall {
         subject: String = "Subject",
+        /// The server, address or text that the subject is to have.
+        value: String = "Value" omitempty,
         /// The request in words.
         goal: String = "Goal",
         /// When the provider first showed the result; absent until then.

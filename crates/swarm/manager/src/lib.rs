@@ -37,6 +37,7 @@ mod machine;
 mod mailboxes;
 mod manager;
 mod membership;
+mod name_servers;
 mod notify;
 pub mod older;
 mod providers;

@@ -320,7 +320,13 @@ impl Issuance {
                     is_requested: site.renew,
                     uses_dns: match is_placed {
                         true => !order.txt.is_empty(),
-                        false => cluster.routing.dns_provider(&site.host).is_some(),
+                        // Only a validation shows which challenge works, so they take turns.
+                        false => {
+                            cluster.routing.dns_provider(&site.host).is_some()
+                                && (site.host.starts_with('*')
+                                    || site.renew
+                                    || limits::failures(site, directory).is_multiple_of(2))
+                        }
                     },
                     replaces: renewed.map(|it| it.chain_pem.clone()),
                 });

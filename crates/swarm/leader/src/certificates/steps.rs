@@ -207,6 +207,34 @@ impl Attempt {
         routes.chain(account).chain(site).max().unwrap_or_default()
     }
 
+    /// Whether HTTP-01 can certify the name.
+    pub fn can_use_http(&self) -> bool {
+        !self.host.starts_with('*')
+    }
+
+    /// Whether what the leader learns from name servers can rule out DNS-01. After a failure it cannot, because the
+    /// ACME server may get other answers, as with split-horizon DNS.
+    pub fn heeds_name_servers(&self, view: &Store) -> bool {
+        let site = view.site_certificate(&self.host);
+        self.is_requested || site.is_none_or(|it| limits::failures(it, &self.order.directory) == 0)
+    }
+
+    /// Changes a placed order to its challenge of HTTP-01, which has this token. Returns the attempt after that change.
+    pub fn by_http(&self, view: &Store, token: String) -> Option<(CertificateChange, Attempt)> {
+        let mut site = self.site(view)?;
+        let order = site.order.as_mut()?;
+        order.txt.clear();
+        if view.has(Feature::OrderDetails) {
+            order.token = token;
+        }
+        let next = Attempt {
+            order: order.clone(),
+            uses_dns: false,
+            ..self.clone()
+        };
+        Some((put(site), next))
+    }
+
     /// Records the order's URL, and the token of its challenge, or with DNS-01 its TXT record.
     pub fn placed(&self, view: &Store, url: String, token: String) -> Option<CertificateChange> {
         let mut site = self.site(view)?;

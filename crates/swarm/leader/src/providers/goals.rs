@@ -2,9 +2,12 @@
 
 use crate::certificates::{Source, pause, sources};
 use model::address::FloatingAddress;
+use model::encryption::is_public;
 use model::node::Away;
 use model::notify::Failure;
-use model::provider::{Call, Goal, PUBLIC_ADDRESS_LABEL, Provider, Purpose, server_name};
+use model::provider::{
+    Call, Goal, PUBLIC_ADDRESS_LABEL, Provider, ProviderSpec, Purpose, server_name,
+};
 use model::{Availability, Node, NodeState};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -145,6 +148,23 @@ pub(crate) fn failed_move<'a>(view: &'a Store, address: &FloatingAddress) -> Opt
         .filter(|_| !address.former_holders.is_empty())
 }
 
+/// Why a provider cannot get these records: a new one would stay without an address, because all are private.
+pub(crate) fn private_record(view: &Store, spec: &ProviderSpec) -> Option<String> {
+    let old = view.cluster()?.routing.provider(&spec.name);
+    let is_new = |name: &&String| old.is_none_or(|it| !it.spec.records.contains(name));
+    let mut names = spec.records.iter().filter(is_new);
+    let name = names.find(|it| model::route::is_public(it))?;
+    let has_address = |node: &std::sync::Arc<Node>| {
+        node.spec.labels.contains_key(PUBLIC_ADDRESS_LABEL)
+            || node.status.addr.parse().is_ok_and(is_public)
+    };
+    (!view.nodes().any(has_address)).then(|| {
+        format!(
+            "the nodes have only private addresses, and {name} may have a public one now: name the address for its clients, even a private one, with 'starling node update --label-add {PUBLIC_ADDRESS_LABEL}=IP NODE'"
+        )
+    })
+}
+
 /// Clients follow a record only after its TTL, so it stays while its node may serve, and while no other does.
 fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
     let (settings, old) = (
@@ -169,6 +189,10 @@ fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
         // A record of the other family would stand beside the old one.
         let fits =
             !address.is_loopback() && present.is_none_or(|it| it.is_ipv4() == address.is_ipv4());
+        // The record that it replaces at first may be that of a working site.
+        let may_be_private =
+            are_labelled || present.map_or(!model::route::is_public(name), |it| !is_public(it));
+        let fits = fits && (may_be_private || is_public(address));
         let is_drained = node.spec.availability == Availability::Drain;
         // Unlike a worker, a manager is known to accept connections.
         let rank = (

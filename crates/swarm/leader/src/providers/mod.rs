@@ -10,7 +10,7 @@
 mod goals;
 pub mod servers;
 
-pub(crate) use goals::{call_of, failed_move, is_pending, provider_of};
+pub(crate) use goals::{call_of, failed_move, is_pending, private_record, provider_of};
 pub use goals::{challenge, goals, matters, of_zone};
 
 use crate::notify::Undelivered;

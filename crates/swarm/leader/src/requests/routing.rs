@@ -115,6 +115,9 @@ fn provider(view: &Store, state: &RoutingState, change: ProviderChange) -> Chang
     let no_longer_moves = match &change {
         ProviderChange::Set(spec) => {
             spec.validate()?;
+            if let Some(why) = crate::providers::private_record(view, spec) {
+                return precondition(why);
+            }
             let mut others = state.providers.iter().map(|it| &it.spec);
             if let Some(other) = others.find(|it| {
                 it.name != spec.name && it.zones.iter().any(|it| spec.zones.contains(it))

@@ -272,3 +272,59 @@ fn a_zone_is_to_be_read_as_soon_as_it_is_set_and_newer_templates_wait_for_all_ma
         "read the zone example.com"
     );
 }
+
+#[test]
+fn a_public_name_gets_a_private_address_only_from_a_label() {
+    use model::provider::{ProviderChange, ProviderSpec};
+    let mut h = newest(&["a"]);
+    let mut status = h.store.node(&"a".into()).unwrap().status.clone();
+    status.addr = "10.0.0.1".into();
+    h.write(vec![Change::SetNodeStatus {
+        id: "a".into(),
+        status,
+    }]);
+    let spec = |name: &str| ProviderSpec {
+        name: "dns".into(),
+        template: "powerdns".into(),
+        url: "http://dns.test".into(),
+        zones: vec![name.into()],
+        records: vec![name.into()],
+        ..ProviderSpec::default()
+    };
+    let value = |h: &Harness, name: &str, present: Option<&str>| {
+        let call = |value: &str| Call {
+            goal: Goal {
+                subject: name.into(),
+                ..to(value)
+            },
+            ..Call::default()
+        };
+        let provider = Provider {
+            spec: spec(name),
+            calls: Vec::from_iter(present.map(call)),
+        };
+        let goal = goals(&h.store, &provider).unwrap().pop();
+        goal.unwrap_or_default().value
+    };
+    let set = |h: &mut Harness| {
+        let set = model::routing::RoutingWrite::Provider(ProviderChange::Set(spec("shop.com")));
+        h.execute(Write::Routing(Box::new(set)))
+    };
+    assert!(
+        set(&mut h)
+            .unwrap_err()
+            .to_string()
+            .contains(PUBLIC_ADDRESS_LABEL)
+    );
+    assert_eq!(value(&h, "shop.com", None), "");
+    assert_eq!(value(&h, "shop.com", Some("192.0.2.9")), "192.0.2.9");
+    assert_eq!(value(&h, "shop.com", Some("10.0.0.9")), "10.0.0.1");
+    assert_eq!(value(&h, "shop.internal", None), "10.0.0.1");
+    edit_node(&mut h, "a", |it| {
+        _ = it
+            .labels
+            .insert(PUBLIC_ADDRESS_LABEL.into(), "10.0.0.2".into())
+    });
+    assert_eq!(value(&h, "shop.com", Some("192.0.2.9")), "10.0.0.2");
+    set(&mut h).unwrap();
+}

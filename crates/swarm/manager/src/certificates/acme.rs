@@ -105,8 +105,23 @@ impl Server {
         let account = self.open(&attempt.account).await?;
         let mut order = self.create(&account, &names, attempt).await?;
         let url = bounded(order.url())?;
+        Ok((url, self.answer(&mut order, attempt).await?))
+    }
+
+    /// The token of a placed order's challenge of HTTP-01; empty if it needs none.
+    pub(super) async fn http_token(self, attempt: &Attempt) -> Result<String, Failure> {
+        let account = self.open(&attempt.account).await?;
+        let mut order = self.read(&account, attempt).await?;
+        let by_http = Attempt {
+            uses_dns: false,
+            ..attempt.clone()
+        };
+        self.answer(&mut order, &by_http).await
+    }
+
+    async fn answer(&self, order: &mut Order, attempt: &Attempt) -> Result<String, Failure> {
         if order.state().status != OrderStatus::Pending {
-            return Ok((url, String::new()));
+            return Ok(String::new());
         }
         let mut authorizations = order.authorizations();
         let first = authorizations.next().await.transpose();
@@ -118,7 +133,7 @@ impl Server {
             true => super::dns::txt(&it.token, &attempt.account.thumbprint),
             false => it.token.clone(),
         });
-        Ok((url, answer.unwrap_or_default()))
+        Ok(answer.unwrap_or_default())
     }
 
     /// Names the certificate that the order replaces, which exempts it from the limits of Let's Encrypt. Servers refuse
@@ -295,7 +310,7 @@ async fn why_invalid(mut order: Order, attempt: &Attempt) -> Failure {
         && let Some(problem) = (authorization.challenges.iter()).find_map(|it| it.error.as_ref())
     {
         let need = match attempt.uses_dns {
-            true => "TXT record all name servers must have within the provider's --dns-wait",
+            true => "TXT record it must get from all name servers",
             false => "challenge a router must get, directly or through a CDN",
         };
         reason = format!(

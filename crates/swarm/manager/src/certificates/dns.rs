@@ -3,13 +3,20 @@
 use super::acme::transient;
 use crate::clock::wall;
 use crate::control::LocalControl;
+use crate::name_servers::Zone;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use leader::certificates::{Attempt, Failure, FailureKind};
+use leader::providers::challenge;
+use model::provider::Goal;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The time for publishing a record, beyond the provider's own delay. It may wait for another order with the same name.
 const PUBLISH_WAIT: Duration = Duration::from_secs(120);
+/// The same for a provider that fails, if HTTP-01 can take over. It allows for four attempts.
+const FAILING_WAIT: Duration = Duration::from_secs(10);
+/// The time for the name servers after `--dns-wait`. PowerDNS by itself tells its secondaries once a minute.
+const SPREAD_WAIT: Duration = Duration::from_secs(120);
 
 /// The TXT record for a challenge (RFC 8555, 8.4).
 pub(super) fn txt(token: &str, thumbprint: &str) -> String {
@@ -20,9 +27,47 @@ pub(super) fn txt(token: &str, thumbprint: &str) -> String {
     ))
 }
 
-/// Waits until the provider has shown the attempt's record, and its name servers have had their time.
-pub(super) async fn published(here: &LocalControl, attempt: &Attempt) -> Result<(), Failure> {
-    let goal = leader::providers::challenge(&attempt.host, &attempt.order.txt);
+/// The zone of the attempt's name at its provider.
+async fn zone(here: &LocalControl, attempt: &Attempt) -> Option<Zone> {
+    let apex = {
+        let view = here.machine.view();
+        let provider = view.cluster()?.routing.dns_provider(&attempt.host)?;
+        provider.spec.zone_of(&attempt.host)?.to_owned()
+    };
+    Some(Zone::find(&apex).await)
+}
+
+/// Why the ACME server would not see a record that the provider publishes, if the name servers say so.
+pub(super) async fn hidden(here: &LocalControl, attempt: &Attempt) -> Option<String> {
+    let name = challenge(&attempt.host, "").subject;
+    zone(here, attempt).await?.hides(&name).await
+}
+
+/// Waits until the provider has the attempt's record, and then until the zone's name servers have it.
+/// Returns why they may not, if the validation is to be tried all the same.
+pub(super) async fn published(
+    here: &LocalControl,
+    attempt: &Attempt,
+) -> Result<Option<String>, Failure> {
+    confirmed(here, attempt).await?;
+    let Some(zone) = zone(here, attempt).await else {
+        return Ok(None);
+    };
+    let Goal { subject, value, .. } = challenge(&attempt.host, &attempt.order.txt);
+    let why = match zone.hides(&subject).await {
+        Some(why) => Some(why),
+        None => (zone.shows(&subject, &value, SPREAD_WAIT).await.err())
+            .map(|why| format!("{why} in time: repair that, or raise the provider's --dns-wait")),
+    };
+    match why {
+        Some(why) if attempt.heeds_name_servers(&here.machine.view()) => Err(transient(why)),
+        why => Ok(why),
+    }
+}
+
+/// Waits until the provider has shown the attempt's record, and its `--dns-wait` has passed.
+async fn confirmed(here: &LocalControl, attempt: &Attempt) -> Result<(), Failure> {
+    let goal = challenge(&attempt.host, &attempt.order.txt);
     let (mut events, began) = (here.machine.events(), Instant::now());
     loop {
         let provider = here
@@ -48,7 +93,11 @@ pub(super) async fn published(here: &LocalControl, attempt: &Attempt) -> Result<
             sleep((at + wait).since(wall()).min(wait)).await;
             return Ok(());
         }
-        let until = began + wait + PUBLISH_WAIT;
+        let fails = call.is_some_and(|it| it.goal == goal && it.failure.is_some());
+        let until = match fails && attempt.can_use_http() {
+            true => began + FAILING_WAIT,
+            false => began + wait + PUBLISH_WAIT,
+        };
         if Instant::now() >= until {
             return Err(transient(format!(
                 "provider {name} did not {goal}: see `starling provider ls`"

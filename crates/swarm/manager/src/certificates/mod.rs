@@ -104,32 +104,71 @@ async fn perform(here: &LocalControl, step: Step) -> Result<Option<News>, StepEr
             let key = PrivateKey(pki::new_key()?);
             Some(decide::begun(*site, directory, key, wall()))
         }
-        Step::Place(attempt) => {
+        Step::Place(mut attempt) => {
+            if attempt.uses_dns
+                && attempt.can_use_http()
+                && attempt.heeds_name_servers(&here.machine.view())
+            {
+                attempt.uses_dns = dns::hidden(here, &attempt).await.is_none();
+            }
             let place = |server: Server| server.place(&attempt);
             match with_server(&attempt.order.directory, &attempt.roots_pem, place).await {
                 Ok((url, token)) => attempt.placed(&here.machine.view(), url, token),
                 Err(failure) => return fail(here, &attempt, &failure).await,
             }
         }
-        Step::Finish(attempt) => {
-            if attempt.uses_dns
-                && let Err(failure) = dns::published(here, &attempt).await
-            {
-                return fail(here, &attempt, &failure).await;
-            }
-            let ready = routers_ready(here, &attempt);
-            let finish = |server: Server| server.finish(&attempt, ready);
-            match with_server(&attempt.order.directory, &attempt.roots_pem, finish).await {
-                Ok(issued) => {
-                    tracing::info!(host = attempt.host, "the ACME server issued a certificate");
-                    attempt.issued(&here.machine.view(), issued, wall())
-                }
-                Err(failure) => return fail(here, &attempt, &failure).await,
-            }
-        }
+        Step::Finish(attempt) => return finish(here, *attempt).await,
     };
     write(here, change).await?;
     Ok(None)
+}
+
+/// Until its validation begins, an order can change from DNS-01 to HTTP-01, which costs no failure.
+async fn finish(here: &LocalControl, mut attempt: Attempt) -> Result<Option<News>, StepError> {
+    let (directory, roots) = (attempt.order.directory.clone(), attempt.roots_pem.clone());
+    let mut of_dns = None;
+    if attempt.uses_dns {
+        match dns::published(here, &attempt).await {
+            Ok(doubt) => of_dns = doubt,
+            Err(failure) if !attempt.can_use_http() => return fail(here, &attempt, &failure).await,
+            Err(failure) => {
+                tracing::info!(
+                    host = attempt.host,
+                    reason = failure.shown(),
+                    "the order changes to HTTP-01"
+                );
+                let read = |server: Server| server.http_token(&attempt);
+                let token = match with_server(&directory, &roots, read).await {
+                    Ok(token) => token,
+                    Err(failure) => return fail(here, &attempt, &failure).await,
+                };
+                let Some((change, next)) = attempt.by_http(&here.machine.view(), token) else {
+                    return Ok(None);
+                };
+                write(here, Some(change)).await?;
+                (attempt, of_dns) = (next, Some(failure.reason));
+            }
+        }
+    }
+    let ready = routers_ready(here, &attempt);
+    let finish = |server: Server| server.finish(&attempt, ready);
+    match with_server(&directory, &roots, finish).await {
+        Ok(issued) => {
+            tracing::info!(host = attempt.host, "the ACME server issued a certificate");
+            let change = attempt.issued(&here.machine.view(), issued, wall());
+            write(here, change).await?;
+            Ok(None)
+        }
+        Err(mut failure) => {
+            if of_dns.is_none() && !attempt.uses_dns {
+                of_dns = dns::hidden(here, &attempt).await;
+            }
+            if let Some(why) = of_dns {
+                failure.reason = format!("for DNS-01, {why}; then {}", failure.reason);
+            }
+            fail(here, &attempt, &failure).await
+        }
+    }
 }
 
 fn sign(here: &LocalControl, host: &str) -> Result<Issued, StepError> {

@@ -3,6 +3,7 @@
 mod findings;
 mod paths;
 mod questions;
+mod records;
 #[cfg(test)]
 mod tests;
 
@@ -117,10 +118,16 @@ impl Doctor {
                 asked += 1;
             }
         }
-        let answers = collect(&plan, asked, answers, deadline).await;
+        let records = records::of_swarm(&self.machine.view());
+        let (answers, of_records) = tokio::join!(
+            collect(&plan, asked, answers, deadline),
+            records::examine(records).boxed()
+        );
         self.lock().open = None;
         let mut diagnosis = diagnose(&plan, &answers);
         diagnosis.checked.extend(listed(&self.machine.view()));
+        diagnosis.findings.extend(of_records.findings);
+        diagnosis.unchecked.extend(of_records.unchecked);
         diagnosis
     }
 

@@ -182,7 +182,10 @@ fn powerdns_changes_records() {
     let mut replace = set("\"v\"");
     replace["changetype"] = json!("REPLACE");
     for sets in [vec![], vec![set("\"w\"")]] {
-        sends(run(SetRecord, &sets), patch, json!({"rrsets": [replace]}));
+        let sent = run(SetRecord, &sets).unwrap();
+        let (change, notify) = sent.split_once('\n').unwrap();
+        sends(Ok(change.into()), patch, json!({"rrsets": [replace]}));
+        assert_eq!(notify, "PUT /servers/localhost/zones/example.com./notify");
         assert_eq!(run(RemoveRecord, &sets).unwrap(), "");
     }
     assert_eq!(run(SetRecord, &[set("\"v\"")]).unwrap(), "");

@@ -265,3 +265,20 @@ fn a_further_certificate_of_one_server_does_not_displace_those_of_another() {
         [1, MAX_WEEKLY_CERTIFICATES]
     );
 }
+
+#[test]
+fn in_a_provider_s_zone_the_challenges_take_turns_except_for_a_wildcard() {
+    use model::provider::Provider;
+    for (host, expected) in [(SHOP, [true, false, true]), ("*.shop.com", [true; 3])] {
+        let (mut w, mut provider) = (World::new(EMAIL), Provider::default());
+        provider.spec.zones = vec![SHOP.into()];
+        w.edit_cluster(|it| it.routing.providers = vec![provider.into()]);
+        w.route(&[host]);
+        w.server.unreachable.insert(host.into());
+        w.run(10 * MINUTE);
+        assert_eq!(w.server.by_dns, expected);
+        w.renew(host);
+        w.run(MOMENT);
+        assert_eq!(w.server.by_dns[3..], [true]);
+    }
+}

@@ -30,6 +30,8 @@ pub(super) struct Server {
     orders: Vec<(String, Status)>,
     pub(super) registrations: usize,
     pub(super) placed: Vec<Timestamp>,
+    /// Whether each of those was for DNS-01.
+    pub(super) by_dns: Vec<bool>,
     pub(super) invalid: Vec<(String, Timestamp)>,
     pub(super) issued: Vec<(String, Timestamp)>,
     /// The names whose validation fails.
@@ -280,6 +282,7 @@ impl World {
         }
         let Ok(number) = attempt.order.url.parse::<usize>() else {
             self.server.placed.push(self.now);
+            self.server.by_dns.push(attempt.uses_dns);
             self.server.replacements += usize::from(attempt.replaces.is_some());
             if let Some(refusal) = &self.server.refusal {
                 return Err(Stop::Failed(refusal.clone()));
