@@ -74,6 +74,7 @@ pub(crate) fn route(status: RouteStatus) -> json::Route {
             ready_seconds: route.ready_seconds,
         },
         ready: status.ready,
+        error: status.error,
         certificate: status.certificate.map(|it| json::RouteCertificate {
             source: match it.source {
                 CertificateSource::Internal => "internal",

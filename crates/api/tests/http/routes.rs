@@ -31,6 +31,7 @@ pub(crate) fn start(role: UserRole) -> (Server, Fake) {
         )
         .unwrap(),
         ready: 2,
+        error: String::new(),
         certificate: Some(CertificateStatus {
             source: CertificateSource::Acme,
             not_after: None,

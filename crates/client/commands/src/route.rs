@@ -141,6 +141,8 @@ fn route_row(route: &Route) -> Row {
         true => route.ready.to_string(),
         false => "redirect".to_owned(),
     };
+    let errors = [route.error.as_str(), &certificate.problem];
+    let error = Vec::from_iter(errors.into_iter().filter(|it| !it.is_empty())).join("; ");
     row([
         ("ID", route.url.clone().into()),
         ("Route", route.url.clone().into()),
@@ -149,7 +151,7 @@ fn route_row(route: &Route) -> Row {
         ("Ready", ready.into()),
         ("Certificate", certificate.source.into()),
         ("Expires", time(certificate.expires_at).into()),
-        ("Error", certificate.problem.into()),
+        ("Error", error.into()),
         ("Retry", time(certificate.retry_at).into()),
     ])
 }

@@ -35,6 +35,8 @@ go_json! {
         ready: u64 = "Ready",
         /// Absent for plain HTTP.
         certificate: Option<RouteCertificate> = "Certificate" omitempty,
+        /// Why it serves nobody, whatever its tasks do.
+        error: String = "Error" omitempty,
     }
 
     /// The options in a route's label.

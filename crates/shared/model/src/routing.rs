@@ -152,6 +152,8 @@ pub struct RouteStatus {
     pub ready: u64,
     /// Absent for plain HTTP.
     pub certificate: Option<CertificateStatus>,
+    /// Why it serves nobody, whatever its tasks do; empty if nothing is wrong.
+    pub error: String,
 }
 
 /// What the leader sends a node about routes and addresses: the full set, or the changes. It is kept in memory only.

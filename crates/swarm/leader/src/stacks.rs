@@ -198,6 +198,12 @@ fn verdict(
             None => return Verdict::Is(StackOutcome::Superseded, None),
         }
     }
+    if open.cause == StackCause::Deploy
+        && open.timeout.is_some()
+        && let Some((service, why)) = without_login(view, stack, open)
+    {
+        return failed(service, why);
+    }
     let (mut outcome, mut wake) = (StackOutcome::Succeeded, deadline);
     let (mut blocked, mut late) = (None, Vec::new());
     for (service, member) in written {
@@ -233,6 +239,31 @@ fn verdict(
         }
         Some(_) => Verdict::Is(StackOutcome::Running, wake),
         None => Verdict::Is(outcome, None),
+    })
+}
+
+/// A service with a route whose server for forward authentication will not exist after this revision. A server in
+/// another stack counts only against the services that the revision has written.
+fn without_login<'a>(
+    view: &'a Store,
+    stack: &Stack,
+    open: &StackRevision,
+) -> Option<(&'a Service, String)> {
+    let pruned = handover::pruned(view, &stack.name, open);
+    open.services.iter().find_map(|member| {
+        let service = &**view.service_in(&stack.name, &member.spec.name)?;
+        service.spec.routes.iter().find_map(|route| {
+            let login = route.forward_auth.as_ref()?;
+            let (home, name) = login.server(&stack.name);
+            let exists = view.service_in(&home, &name).is_some_and(|server| {
+                server.spec.routes.iter().any(|it| it.port == login.port)
+                    && pruned.iter().all(|it| it.id != server.id)
+            });
+            (!exists && (member.is_written || home == stack.name)).then(|| {
+                let why = login.absence(&stack.name);
+                (service, format!("its route {} {why}", route.url()))
+            })
+        })
     })
 }
 

@@ -60,26 +60,18 @@ impl Routing<'_> {
     }
 
     fn of_auth_servers(&self) -> Vec<Problem> {
-        let reached = std::collections::BTreeSet::from_iter(
-            self.routes
-                .iter()
-                .map(|it| (&it.stack, &it.service_name, it.route.port)),
-        );
-        let missing = |it: &RouteStatus| {
-            let server = it.route.forward_auth.as_ref()?;
-            let ((stack, name), port) = (server.server(&it.stack), server.port);
-            let text = format!(
-                "route {} admits nobody, because forward-auth finds no service {name} with a route to port {port}",
-                it.route.url()
-            );
-            let remedy = "give that service a route to this port; write one of another stack as SERVICE@STACK";
-            (!reached.contains(&(&stack, &name, port))).then(|| Problem {
+        let remedy =
+            "give that service a route to this port; write one of another stack as SERVICE@STACK";
+        let describe = |it: &RouteStatus| {
+            let text = format!("route {} {}", it.route.url(), it.error);
+            Problem {
                 stack: it.stack.clone(),
                 service: it.service_name.clone(),
                 ..Kind::RouteAuth.error(&it.route.key(), text, remedy)
-            })
+            }
         };
-        self.routes.iter().filter_map(missing).collect()
+        let broken = self.routes.iter().filter(|it| !it.error.is_empty());
+        broken.map(describe).collect()
     }
 
     fn of_swarm(&self) -> Vec<Problem> {
@@ -199,6 +191,7 @@ mod tests {
             service_name: service.into(),
             stack: String::new(),
             ready: 1,
+            error: String::new(),
             certificate: route.https.then(|| CertificateStatus {
                 not_after: Some(Timestamp(2)),
                 ..CertificateStatus::default()

@@ -108,7 +108,7 @@ impl Parts {
 }
 
 messages! {
-    RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate }
+    RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate, error }
     CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at, ends_soon }
     RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint, acme_tokens, lists_tokens }
     RoutedService = pb::RoutedService { id, name, stack, routes, canaries, targets }

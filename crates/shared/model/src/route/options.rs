@@ -59,6 +59,14 @@ impl ForwardAuth {
         Some(())
     }
 
+    /// What users are told about a route in the stack `own` whose server does not exist.
+    pub fn absence(&self, own: &str) -> String {
+        let (name, port) = (self.server(own).1, self.port);
+        format!(
+            "admits nobody, because forward-auth finds no service {name} with a route to port {port}"
+        )
+    }
+
     /// The server's stack and full name, for a route in the stack `own`. Both must match, because the stacks `a` and
     /// `a_b` can both form the name `a_b_c`.
     pub fn server(&self, own: &str) -> (String, String) {

@@ -3,7 +3,7 @@
 use crate::certificates::Statuses;
 use model::routing::RouteStatus;
 use model::{Service, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
 /// All routes, by host and path.
@@ -30,7 +30,17 @@ pub(super) fn with_counts(
             // A route that is newer than the count is not known to lack tasks.
             ready: ready.get(&route.key()).copied().unwrap_or(1),
             certificate: certificates.of(route),
+            error: String::new(),
         }));
+    }
+    let end = |it: &RouteStatus| ((it.stack.clone(), it.service_name.clone()), it.route.port);
+    let reached = BTreeSet::from_iter(all.iter().map(end));
+    for it in &mut all {
+        if let Some(login) = &it.route.forward_auth
+            && !reached.contains(&(login.server(&it.stack), login.port))
+        {
+            it.error = login.absence(&it.stack);
+        }
     }
     all.sort_by(|a, b| (&a.route.host, &a.route.path).cmp(&(&b.route.host, &b.route.path)));
     all

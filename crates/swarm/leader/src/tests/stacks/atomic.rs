@@ -286,3 +286,33 @@ fn the_network_that_a_return_needs_cannot_be_removed() {
         "an atomic deploy needs it",
     );
 }
+
+#[test]
+fn a_deploy_returns_if_a_route_would_have_no_server_for_its_logins() {
+    let web = |server: &str| {
+        let route = format!("http://shop.test,port=80,forward-auth={server}/");
+        routing(app("web", "v1"), &route)
+    };
+    let login = |port: u16| routing(app("login", "v1"), &format!("http://id.test,port={port}"));
+    let good = [web("login:4180"), login(4180)];
+    for (specs, remove) in [
+        (vec![web("logn:4180"), login(4180)], &[][..]),
+        (vec![web("login:81"), login(4180)], &[]),
+        (vec![web("login@other:4180"), login(4180)], &[]),
+        (vec![web("login:4180"), login(81)], &[]),
+        (vec![web("login:4180")], &["login"]),
+    ] {
+        let mut h = start_current();
+        atomic(&mut h, &good, &[]);
+        h.advance(LONG);
+        atomic(&mut h, &specs, remove);
+        h.advance(LONG);
+        assert_eq!(history(&h), RETURNED, "{:?}", specs[0].labels);
+        let failure = shop(&h).returned().unwrap().failure.as_ref().unwrap();
+        assert!(failure.message.contains("admits nobody"), "{failure:?}");
+        for spec in &good {
+            let now = h.store.service_by_name(&spec.name).unwrap();
+            assert_eq!(now.spec.routes, spec.routes);
+        }
+    }
+}

@@ -291,7 +291,8 @@ pub fn status() -> BoxedStrategy<RouteStatus> {
         stack: text(),
         route: route(),
         ready: any::<u64>(),
-        certificate: of(certificate)
+        certificate: of(certificate),
+        error: text()
     })
 }
 
