@@ -98,7 +98,7 @@ fn one_command_brings_an_application_back_after_all_hosts_are_lost() -> Result<(
         fs::remove_dir_all(m1.dir().join("data"))?;
         m1.start()?;
         has(
-            &bucket.restore(m1, "--clone --volumes", 1)?,
+            &bucket.restore(m1, "--clone --volumes", 0)?,
             "volume release copy",
         )?;
         runs_on_its_data(m1)?;
@@ -120,8 +120,8 @@ fn one_command_brings_an_application_back_after_all_hosts_are_lost() -> Result<(
     })?;
     story.step("one command brings all back that has a backup", || {
         has(
-            &bucket.restore(new, "--hosts-lost", 1)?,
-            "volume release copy",
+            &bucket.restore(new, "--hosts-lost", 0)?,
+            "WARNING: volume copy, which no service mounts, is left out",
         )?;
         runs_on_its_data(new)?;
         has_rows(new, "late")

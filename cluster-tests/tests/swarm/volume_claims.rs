@@ -229,11 +229,8 @@ fn a_host_keeps_claimed_volumes_without_a_manager_and_after_joining_again() -> R
         let refusal = worker.docker_refuses("volume rm data", &[])?;
         ensure!(refusal.contains("no manager answers"), "{refusal}");
         eventually("the doctor names the volume", DEADLINE, || {
-            let findings = manager.api().get("/swarm/doctor")?["Findings"].to_string();
-            ensure!(
-                findings.contains("claimed on w1, which is down"),
-                "{findings}"
-            );
+            let notes = manager.api().get("/swarm/doctor")?["Notes"].to_string();
+            ensure!(notes.contains("that no service mounts: data"), "{notes}");
             Ok(())
         })?;
         worker.heal()?;

@@ -111,6 +111,8 @@ go_json! {
         doubt: String = "Doubt" omitempty,
         /// Whether this host has a volume with that name, which a restore would replace.
         exists_here: bool = "ExistsHere" omitempty,
+        /// Whether no service mounts it.
+        unused: bool = "Unused" omitempty,
         /// Why its backups cannot be listed.
         error: String = "Error" omitempty,
     }

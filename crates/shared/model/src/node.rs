@@ -49,6 +49,18 @@ impl Node {
         self.features().has(feature)
     }
 
+    /// Tells the user that `what` is refused, because it needs all nodes and this one is older.
+    pub fn refusal_as_outdated(&self, what: &str) -> String {
+        let host = self.hostname();
+        match self.status.state {
+            // A host that is lost cannot be upgraded.
+            NodeState::Down => format!(
+                "node {host} is down, and runs a version of starling that does not know {what}: if it is lost, remove it with 'starling node rm {host}'; otherwise upgrade it first"
+            ),
+            _ => crate::feature::Outdated::Node(host).refusal(what),
+        }
+    }
+
     /// The address at which it receives overlay traffic.
     pub fn data_path(&self) -> Option<IpAddr> {
         let own = self.description.as_ref().and_then(|it| it.data_path);

@@ -188,6 +188,8 @@ kinds! {
         "the retired copy is removed";
     VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has neither a standby nor a backup"
         "the volume has a standby, a backup or a schedule";
+    VolumesUnused "volumes-unused" "volumes" "A host that is down or removed has claimed volumes that no service mounts"
+        "the host is back, or the claims are released";
     ReceiverFailing "receiver-failing" "notifications" "A receiver gets no notifications"
         "it accepts a request";
 }

@@ -206,7 +206,7 @@ fn with_service(mode: Mode) -> (Store, Service) {
         name: "db".into(),
         labels,
         mode,
-        ..ServiceSpec::default()
+        ..crate::labels::tests::service("db", 1, "data:ro")
     };
     let (mut store, id, spec) = (swarm(), "s".into(), spec.into());
     set_node(&mut store, NodeState::Ready);
@@ -307,6 +307,43 @@ fn a_stranded_volume_without_copies_leads_to_an_archive() {
     let all = list(&store, &Facts::default(), HOUR);
     let command = "'starling volume import --force --node NODE data FILE'";
     assert!(all.iter().any(|it| it.remedy.contains(command)), "{all:?}");
+}
+
+#[test]
+fn the_volumes_of_a_lost_host_that_no_service_mounts_are_one_note() {
+    for (source, expected) in [
+        ("other", "host-down/n volumes-unused/n"),
+        ("data", "host-down/n volume-stranded/data volumes-unused/n"),
+        (
+            "dat{{.Task.Slot}}",
+            "host-down/n volume-stranded/data volumes-unused/n",
+        ),
+        (
+            "{{.Service.Name}}",
+            "host-down/n volume-stranded/data volumes-unused/n",
+        ),
+    ] {
+        let mut store = swarm();
+        let node = store.node(&"n".into()).unwrap();
+        let old = Claim::with_mark("old".into(), "u".into(), "gone", node, ClaimState::Adopted);
+        let spec = ServiceSpec {
+            mode: Mode::Replicated { replicas: Some(0) },
+            ..crate::labels::tests::service("db", 0, source)
+        };
+        let (id, spec) = ("s".into(), spec.into());
+        apply(
+            &mut store,
+            vec![
+                Change::CreateClaim(Box::new(old)),
+                Change::CreateService { id, spec },
+            ],
+        );
+        set_node(&mut store, NodeState::Down);
+        let mut all = list(&store, &Facts::default(), HOUR);
+        let note = all.pop().unwrap();
+        assert!(!note.counts() && note.text.ends_with("old"), "{note:?}");
+        assert_eq!(format!("{} {}/n", ids(all), note.kind), expected);
+    }
 }
 
 #[test]

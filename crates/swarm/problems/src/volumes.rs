@@ -4,7 +4,7 @@ use crate::{Kind, SWARM, on_host, since, stack_of, standbys};
 use leader::volumes::backups::{check_obstacle, images, obstacle};
 use model::problem::Problem;
 use model::volume::backup::{BACKUP_LABEL, Failure, IMAGES_REPOSITORY, RunError, VolumeBackups};
-use model::volume::claim::LocalVolume;
+use model::volume::claim::{LocalVolume, Mounted};
 use model::volume::copies::Doubt;
 use model::volume::restore::{advice, import_command};
 use model::volume::standby::{STANDBY_LABEL, Status};
@@ -15,6 +15,8 @@ use notation::units::human_duration;
 use std::collections::BTreeMap;
 use store::Store;
 
+/// The volumes that one problem names.
+const MAX_NAMED: usize = 10;
 pub(crate) const SET_TARGET: &str = "run 'starling backup set'";
 pub(crate) const TURN_ON: &str = "'starling swarm update --volume-claims'";
 
@@ -61,8 +63,14 @@ pub(crate) fn of_swarm(
             .iter()
             .flat_map(|it| it.volumes.iter().map(move |name| (name, it))),
     );
+    let mounted = std::cell::LazyCell::new(|| Mounted::by(view.services().map(AsRef::as_ref)));
+    let mut unused = BTreeMap::<_, Vec<&Claim>>::new();
     for claim in view.claims() {
         let lost = stranded(view, claim, now).filter(|_| are_on);
+        if lost.is_some() && !mounted.has(claim) {
+            unused.entry(&claim.node).or_default().push(claim);
+            continue;
+        }
         let mut own = standbys::of_claim(
             claim,
             heard.get(&claim.volume).copied(),
@@ -83,7 +91,22 @@ pub(crate) fn of_swarm(
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
     }
+    all.extend(unused.values().map(|claims| of_unused(claims)));
     all
+}
+
+/// One note for the claims on a lost host that no task waits for. There is at least one.
+fn of_unused(claims: &[&Claim]) -> Problem {
+    let named = claims.iter().take(MAX_NAMED).map(|it| it.volume.as_str());
+    let (names, Claim { node, host, .. }) = (Vec::from_iter(named).join(", "), claims[0]);
+    let more = match claims.len().saturating_sub(MAX_NAMED) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let text =
+        format!("{host} is down or removed, and has volumes that no service mounts: {names}{more}");
+    let remedy = "if you no longer need one, run 'starling volume release VOLUME'";
+    on_host(host, Kind::VolumesUnused.note(node.as_str(), text, remedy))
 }
 
 /// The problem of a swarm without claims, if any of its services needs them.

@@ -97,9 +97,7 @@ async fn admit_change(api: &Api, target: &Target, feature: model::Feature) -> Re
         .iter()
         .find(|it| it.node.description.is_some() && !it.node.has(feature))
     {
-        Some(older) => {
-            refuse(&model::feature::Outdated::Node(older.node.hostname()).refusal(feature.name()))
-        }
+        Some(older) => refuse(&older.node.refusal_as_outdated(feature.name())),
         None => Ok(()),
     }
 }

@@ -19,6 +19,7 @@ use crate::{Labels, Mark, Meta, Mode, Node, NodeId, Service, ServiceId, ServiceS
 use notation::template::{Budget, Value, service};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
 pub const CLAIM_LABEL: &str = "starling.claim";
@@ -284,6 +285,44 @@ impl Service {
     pub fn is_idle(&self) -> bool {
         let is_replicated = matches!(self.spec.mode, Mode::Replicated { .. });
         self.spec.stopped.is_some() || (is_replicated && self.spec.replicas() == 0)
+    }
+}
+
+/// The volumes that some services may mount. Templates are not expanded, so in doubt a volume counts as mounted.
+#[derive(Debug, Default)]
+pub struct Mounted<'a> {
+    names: BTreeSet<&'a str>,
+    /// What precedes the first action of each template.
+    prefixes: BTreeSet<&'a str>,
+    /// The services with a template that has no such text.
+    services: BTreeSet<&'a str>,
+}
+
+impl<'a> Mounted<'a> {
+    /// Includes the services that are stopped.
+    pub fn by(services: impl Iterator<Item = &'a Service>) -> Mounted<'a> {
+        let mut all = Mounted::default();
+        for spec in services.flat_map(Service::specs_in_use) {
+            for mount in &spec.task.container.mounts {
+                match mount.source.split_once("{{") {
+                    None => all.names.insert(&mount.source),
+                    Some((prefix, _)) if prefix.trim().is_empty() => {
+                        all.services.insert(&spec.name)
+                    }
+                    Some((prefix, _)) => all.prefixes.insert(prefix.trim()),
+                };
+            }
+        }
+        all
+    }
+
+    /// Whether the claim's volume is among them.
+    pub fn has(&self, claim: &Claim) -> bool {
+        let volume = claim.volume.as_str();
+        let mut starts = (1..=volume.len()).filter_map(|end| volume.get(..end));
+        self.names.contains(volume)
+            || self.services.contains(claim.service.as_str())
+            || starts.any(|it| self.prefixes.contains(it))
     }
 }
 

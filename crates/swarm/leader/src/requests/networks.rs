@@ -4,7 +4,7 @@ use super::{FOREIGN_SERVICE, Planned, Rejected, RequestContext, invalid, not_fou
 use allocator::NetworkError;
 use model::actor::UserRole;
 use model::control::{ControlError, Written};
-use model::feature::{NeededBy, Outdated};
+use model::feature::NeededBy;
 use model::network::{Port, Protocol, PublishMode};
 use model::{
     Change, Feature, Network, NetworkId, NetworkSpec, NodeState, Service, ServiceId, ServiceSpec,
@@ -246,10 +246,9 @@ pub(super) fn ensure_all_nodes_have(
     context: &RequestContext<'_>,
     feature: Feature,
 ) -> Result<(), Rejected> {
-    let nodes = context.view.nodes();
-    let mut described = nodes.filter_map(|node| node.description.as_ref());
-    match described.find(|description| !description.features.has(feature)) {
-        Some(old) => precondition(Outdated::Node(&old.hostname).refusal(feature.name())),
+    let mut nodes = context.view.nodes();
+    match nodes.find(|node| node.description.is_some() && !node.has(feature)) {
+        Some(old) => precondition(old.refusal_as_outdated(feature.name())),
         None => Ok(()),
     }
 }

@@ -132,7 +132,7 @@ fn users(context: &RequestContext<'_>, data: &[u8]) -> Result<(), String> {
         .any(|it| it.hash.starts_with(htpasswd::APR1));
     let mut nodes = context.view.nodes();
     match nodes.find(|it| has_apr1 && it.has(Feature::Routes) && !it.has(Feature::RouteOptions)) {
-        Some(old) => Err(model::feature::Outdated::Node(old.hostname()).refusal("$apr1$ hashes")),
+        Some(old) => Err(old.refusal_as_outdated("$apr1$ hashes")),
         None => Ok(()),
     }
 }

@@ -123,7 +123,7 @@ impl Swarm {
             hosts_lost: true,
             continued: true,
             has_target: repositories::target(&state).is_some(),
-            volumes: lost::volumes(&lost::open_claims(&state), &newest, &here),
+            volumes: lost::volumes(&state, &lost::open_claims(&state), &newest, &here),
             obstacles,
             ..Restored::default()
         })
@@ -207,7 +207,7 @@ impl Swarm {
             true => saved_claims,
             false => lost::open_claims(&snapshot),
         };
-        restored.volumes = lost::volumes(&claims, &newest, &own_volumes);
+        restored.volumes = lost::volumes(&snapshot, &claims, &newest, &own_volumes);
         if hosts_lost {
             restored.obstacles = images.obstacles;
             restored.obstacles.extend(lost::obstacles(&snapshot));

@@ -80,12 +80,16 @@ fn obstacle(saved: &SavedVolume) -> Option<String> {
     } else {
         return None;
     };
-    Some(format!("the tasks of volume {name} wait, because {why}"))
+    Some(match saved.unused {
+        true => format!("volume {name}, which no service mounts, is left out, because {why}"),
+        false => format!("the tasks of volume {name} wait, because {why}"),
+    })
 }
 
 /// All that is known to keep services from running.
 pub(super) fn obstacles(restored: &Restored) -> Vec<String> {
-    let of_volumes = restored.volumes.iter().filter_map(obstacle);
+    let mounted = restored.volumes.iter().filter(|it| !it.unused);
+    let of_volumes = mounted.filter_map(obstacle);
     of_volumes.chain(restored.obstacles.clone()).collect()
 }
 
@@ -115,6 +119,12 @@ pub(super) async fn restore(session: &mut Session, restored: &Restored) -> Resul
         }
         () = all => {}
     }
+    let unused = restored.volumes.iter().filter(|it| it.unused);
+    let mut of_service = "";
+    for why in unused.filter_map(obstacle) {
+        session.console.line_err(format!("WARNING: {why}"));
+        of_service = " of a service";
+    }
     if !left.is_empty() {
         return Err(Error::Failed(format!(
             "the swarm is restored, but not all of it can run. Repeating this command continues it.\n- {}",
@@ -126,7 +136,7 @@ pub(super) async fn restore(session: &mut Session, restored: &Restored) -> Resul
         false => " of a current revision",
     };
     session.console.line(format!(
-        "No volume or pinned image{which} is missing. 'starling service ls' shows the services as they start."
+        "No volume{of_service} or pinned image{which} is missing. 'starling service ls' shows the services as they start."
     ))
 }
 
@@ -150,5 +160,19 @@ mod tests {
         assert!(obstacle("id", true, "").contains("volume claim db"));
         assert!(obstacle("", false, "").contains("volume release db"));
         assert!(!obstacle("", false, "refused").contains("release"));
+    }
+
+    #[test]
+    fn a_volume_that_no_service_mounts_keeps_nothing_from_running() {
+        let volumes = [true, false].map(|unused| SavedVolume {
+            volume: unused.to_string(),
+            unused,
+            ..SavedVolume::default()
+        });
+        let found = obstacles(&Restored {
+            volumes: volumes.into(),
+            ..Restored::default()
+        });
+        assert!(matches!(&found[..], [it] if it.starts_with("the tasks of volume false wait")));
     }
 }

@@ -8,6 +8,7 @@ use super::repositories::Newest;
 use api_types::backup::SavedVolume;
 use model::assignment::Inventory;
 use model::snapshot::Snapshot;
+use model::volume::claim::Mounted;
 use model::{
     Availability, Claim, ClaimState, IdSource, Mark, Meta, Node, NodeId, NodeState, Proposal,
     Service, ServiceSpec, Timestamp, constraint,
@@ -129,12 +130,19 @@ pub(super) fn open_claims(state: &Snapshot) -> Vec<Arc<Claim>> {
 }
 
 /// What can be done for each of these claims. `here` has the names of this host's volumes.
-pub(super) fn volumes(claims: &[Arc<Claim>], newest: &Newest, here: &[String]) -> Vec<SavedVolume> {
+pub(super) fn volumes(
+    state: &Snapshot,
+    claims: &[Arc<Claim>],
+    newest: &Newest,
+    here: &[String],
+) -> Vec<SavedVolume> {
+    let mounted = Mounted::by(state.services.iter().map(AsRef::as_ref));
     let describe = |claim: &Arc<Claim>| {
         let mut volume = SavedVolume {
             volume: claim.volume.clone(),
             host: claim.host.clone(),
             exists_here: here.contains(&claim.volume),
+            unused: !mounted.has(claim),
             ..SavedVolume::default()
         };
         match newest.of(&claim.volume) {

@@ -110,7 +110,7 @@ fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
     ]);
     let state = without_hosts(false, &newest);
     assert_eq!(open(&state), ["db"]);
-    let plan = volumes(&state.claims, &newest, &[]).remove(0);
+    let plan = volumes(&state, &state.claims, &newest, &[]).remove(0);
     assert_eq!((&*plan.backup_id, plan.warnings.len()), ("own", 1));
     let (backups, damaged) = (Vec::new(), vec!["id".into()]);
     let unread = choose(
@@ -146,7 +146,7 @@ fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
         let newest = Newest(Ok(all.into()));
         let state = without_hosts(false, &newest);
         assert_eq!(open(&state), ["db"]);
-        volumes(&state.claims, &newest, &[]).remove(0)
+        volumes(&state, &state.claims, &newest, &[]).remove(0)
     };
     let in_time = plan(&[until - 1, until, until + 1]);
     assert_eq!((&*in_time.backup_id, &*in_time.doubt), ("10", ""));
@@ -221,7 +221,8 @@ fn volumes_that_may_have_been_claimed_later_wait_for_their_restore() {
         let state = without_hosts(clone, &newest);
         assert_eq!(open(&state), ["db", "late", "newer"]);
         assert_eq!(state.claims[1].mark.as_str(), "mark-late");
-        let plan = volumes(&state.claims, &newest, &["newer".into()]);
+        let plan = volumes(&state, &state.claims, &newest, &["newer".into()]);
+        assert_eq!((plan[1].unused, plan[2].unused), (false, true));
         let plan = plan.iter().map(|it| (&*it.backup_id, it.exists_here));
         let expected = [("", false), ("id-late", false), ("id-newer", true)];
         assert_eq!(Vec::from_iter(plan), expected);
@@ -235,7 +236,7 @@ fn a_target_that_cannot_be_read_lets_no_volume_start_empty() {
     let newest = Newest(Err("refused".into()));
     let state = without_hosts(false, &newest);
     assert_eq!(open(&state), ["db", "fresh", "late"]);
-    let plan = volumes(&state.claims, &newest, &[]);
+    let plan = volumes(&state, &state.claims, &newest, &[]);
     assert!(plan.iter().all(|it| it.error == "refused"));
 }
 
