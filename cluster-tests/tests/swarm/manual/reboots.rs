@@ -1,11 +1,14 @@
 //! Runs the guide on reboots, on a manager and two workers.
 
 use anyhow::{Result, ensure};
-use cluster_tests::hosts::Cluster;
 use cluster_tests::hosts::manual::Page;
 use cluster_tests::hosts::reboots::{ALLOWED, obey_during};
+use cluster_tests::hosts::registries::sh;
+use cluster_tests::hosts::{Cluster, eventually};
+use test_support::DEADLINE;
 
 use super::operations::{reader, until};
+use crate::backup::has;
 
 #[test]
 fn the_guide_on_reboots_shows_what_its_commands_print() -> Result<()> {
@@ -55,5 +58,30 @@ fn the_guide_on_reboots_shows_what_its_commands_print() -> Result<()> {
         until(&reader, "starling service exec db.1 cat /data/kept")
     })?;
     ensure!(rebooted == ["w1", "m1"], "{rebooted:?}");
+    cluster.take_down()
+}
+
+#[test]
+fn a_host_that_the_window_cannot_reboot_is_listed_and_a_problem() -> Result<()> {
+    let cluster = Cluster::builder().without_image().start()?;
+    let manager = cluster.host("m1");
+    let is_listed = |text| {
+        eventually(text, DEADLINE, || {
+            has(&manager.api().get("/swarm/problems")?.to_string(), text)
+        })
+    };
+    sh(
+        manager,
+        "starling node reboot --window '0 3 * * *'; touch /run/reboot-required",
+    )?;
+    let status = manager.cli_words("node reboot --status", &[])?;
+    has(&status, "Asking for a reboot:\n  m1: since 20")?;
+    has(&status, "Z, but its daemon has no reboot-command")?;
+    is_listed("m1 asks for a reboot")?;
+    sh(
+        manager,
+        "rm /run/reboot-required; starling swarm doctor || true",
+    )?;
+    is_listed("the window cannot reboot m1")?;
     cluster.take_down()
 }

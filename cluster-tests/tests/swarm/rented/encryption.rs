@@ -287,3 +287,56 @@ fn hosts_with_only_ipv6_need_no_flags_and_their_tasks_reach_the_outside() -> Res
     )?;
     cluster.take_down()
 }
+
+#[test]
+fn the_doctor_finds_a_small_mtu_with_encryption_and_nothing_in_a_rejoin_or_a_local_port()
+-> Result<()> {
+    let cluster = hosts(1, 1)?;
+    let [manager, worker] = ["m1", "w1"].map(|it| cluster.host(it));
+    manager.cli_words(&format!("swarm init {PATIENT}"), &[])?;
+    join(&cluster, "w1", "worker")?;
+    let port = json!({"TargetPort": 8000, "PublishedPort": 3000, "PublishMode": "host", "HostIP": "127.0.0.1"});
+    echo(
+        "local",
+        json!({"starling.route": "http://local.test,port=8000,forward-auth=logn:4180/"}),
+    )?
+    .with("/EndpointSpec", json!({"Ports": [port]}))
+    .with(
+        "/TaskTemplate/Placement",
+        json!({"Constraints": ["node.role==manager"]}),
+    )
+    .create(&manager.api())?;
+    settled(&manager.api(), "local", 1, DEADLINE)?;
+    has(&manager.cli_words("route ls", &[])?, "admits nobody")?;
+    lists(manager, "route-auth", "finds no service logn")?;
+
+    worker.cli(&["swarm", "leave"])?;
+    let said = join(&cluster, "w1", "worker")?;
+    ensure!(
+        !said.contains(&format!("No answer from {}", worker.address())),
+        "{said}"
+    );
+    let doctor = || anyhow::Ok(manager.api().get("/swarm/doctor")?.to_string());
+    eventually("only the former node is a finding", DEADLINE, || {
+        let said = doctor()?;
+        has(&said, "the path inside them")?;
+        ensure!(
+            !said.contains("is closed")
+                && !said.contains("port 3000")
+                && !said.contains("are lost"),
+            "{said}"
+        );
+        Ok(())
+    })?;
+    on_router(
+        &cluster,
+        "nft 'add table ip small; add chain ip small through { type filter hook forward priority 0; ip protocol udp ip length > 1400 drop; }'",
+    )?;
+    eventually("the doctor names the MTU", DEADLINE, || {
+        has(
+            &doctor()?,
+            "are lost in the tunnels, while small ones arrive",
+        )
+    })?;
+    cluster.take_down()
+}

@@ -5,7 +5,7 @@ use crate::ApiError;
 use crate::body::{Body, empty, json, read_json};
 use crate::router::Call;
 use api_types::reboot::{
-    PlannedReboot, RebootPlan, RebootRequest, RebootRun, RebootStatus, RebootWindow,
+    AskingHost, PlannedReboot, RebootPlan, RebootRequest, RebootRun, RebootStatus, RebootWindow,
 };
 use http::{Response, StatusCode};
 use model::control::{Query, Write};
@@ -30,6 +30,7 @@ fn options(accepts_pause: bool, timeout: Option<i64>) -> Options {
 }
 
 /// Route `swarm.reboots`: Returns the window for reboots, and their current or last run.
+/// - Query `hosts` (`bool`): Also lists the hosts that ask for a reboot, which may take 3 s.
 /// - Response 200 (`reboot::RebootStatus`)
 pub(crate) async fn status(call: Call) -> Result<Response<Body>, ApiError> {
     let state = swarm::cluster(&call.api).await?.reboots.clone();
@@ -53,7 +54,27 @@ pub(crate) async fn status(call: Call) -> Result<Response<Body>, ApiError> {
         since: time(run.since),
         reason: run.reason,
     });
-    Ok(json(&RebootStatus { window, run }))
+    let requests = match call.query.boolean("hosts")? {
+        true => {
+            call.api
+                .swarm
+                .query(Query::RebootRequests)
+                .await?
+                .reboot_requests
+        }
+        false => Vec::new(),
+    };
+    let asking = Vec::from_iter(requests.into_iter().map(|it| AskingHost {
+        node_id: it.host.node.to_string(),
+        host: it.host.name,
+        since: time(it.since),
+        obstacle: it.obstacle,
+    }));
+    Ok(json(&RebootStatus {
+        window,
+        run,
+        asking,
+    }))
 }
 
 fn refusal(forecast: &Forecast, accepts_pause: bool) -> Option<String> {
@@ -141,6 +162,7 @@ pub(crate) async fn set_window(call: Call) -> Result<Response<Body>, ApiError> {
         cron: asked.cron,
         length: duration(asked.length, DEFAULT_LENGTH),
         options: options(asked.accept_pause, asked.timeout),
+        set_at: None,
     };
     call.api
         .write(Write::Reboots(RebootWrite::SetWindow(window)))

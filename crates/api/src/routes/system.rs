@@ -94,7 +94,10 @@ async fn swarm_info(call: &Call) -> swarm::Info {
         starling: local.reach.map(|it| api_types::starling::StarlingTunnels {
             encrypted: it.is_encrypted,
             port: it.port,
-            silent: it.silent.iter().map(|it| it.1.to_string()).collect(),
+            silent: (it.silent.iter())
+                .filter(|(_, address)| Some(*address) != it.own_host)
+                .map(|(_, address)| address.to_string())
+                .collect(),
         }),
         ..Default::default()
     };

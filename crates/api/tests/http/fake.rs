@@ -478,6 +478,7 @@ impl FakeState {
             Query::Audit
             | Query::TestReceiver(_)
             | Query::TestProvider(_)
+            | Query::RebootRequests
             | Query::Reboots(_)
             | Query::WhatIf(_)
             | Query::WorseAfter(..)

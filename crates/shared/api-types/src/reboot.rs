@@ -55,6 +55,17 @@ go_json! {
         window: Option<RebootWindow> = "Window" omitempty,
         /// The current or last run.
         run: Option<RebootRun> = "Run" omitempty,
+        /// Only with the query `hosts`.
+        asking: Vec<AskingHost> = "Asking" omitempty,
+    }
+
+    /// A host that asks for a reboot.
+    pub struct AskingHost {
+        node_id: String = "NodeID",
+        host: String = "Host",
+        since: Timestamp = "Since",
+        /// Why it would not obey the order to reboot.
+        obstacle: String = "Obstacle" omitempty,
     }
 
     /// The reboots of some hosts, one at a time.

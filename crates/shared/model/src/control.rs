@@ -271,6 +271,8 @@ pub enum Query {
     TestProvider(String),
     /// A dry run of reboots, for which the hosts are asked; answers [`Found::reboots`].
     Reboots(crate::reboot::Selection),
+    /// The hosts that ask for a reboot at this moment; answers [`Found::reboot_requests`].
+    RebootRequests,
     /// What the loss of this host would do, or that of each; answers [`Found::what_if`].
     WhatIf(Option<NodeId>),
     /// The effects of losing a host that this write would add or worsen; answers [`Found::what_if`].
@@ -352,6 +354,8 @@ pub struct Found {
     pub plan: Option<WritePlan>,
     /// The hosts to reboot, in the best order.
     pub reboots: Vec<crate::reboot::Forecast>,
+    /// The hosts that ask for a reboot, by name.
+    pub reboot_requests: Vec<crate::reboot::Request>,
     /// What the loss of hosts would do.
     pub what_if: Option<crate::what_if::WhatIf>,
     /// The problems found between hosts.

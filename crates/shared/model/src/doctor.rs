@@ -19,6 +19,8 @@ pub struct Examination {
     pub encrypted: bool,
     /// The addresses to connect to over TCP.
     pub connect: Vec<SocketAddr>,
+    /// The keys of nodes that take no part, and have the address of a host that does, as after it has joined again.
+    pub former_keys: Vec<crate::network::TunnelKey>,
 }
 
 /// The results of one host's probes.
@@ -49,6 +51,8 @@ pub struct Decrypted {
     pub peers: Vec<usize>,
     /// The peers whose probes arrived.
     pub heard: Vec<usize>,
+    /// Those of them whose packets of the maximum size did not.
+    pub lost_large: Vec<usize>,
 }
 
 /// A problem that a daemon knows of on its own host, for `info`, `swarm doctor` and the leader's list.

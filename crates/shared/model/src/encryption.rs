@@ -103,6 +103,8 @@ pub struct Reach {
     pub avoided: BTreeSet<NodeId>,
     /// Those that have been silent for seconds, with their addresses.
     pub silent: Vec<(NodeId, IpAddr)>,
+    /// The address by which the others know this host. A node that it was before may still have it too.
+    pub own_host: Option<IpAddr>,
     /// Whether there are several other hosts, and all are silent.
     pub is_cut_off: bool,
     /// Whether all hosts that answer also do through the spare tunnels.

@@ -164,6 +164,7 @@ features! {
     RebootQueues:     "the hosts that wait in a window",      V0_6, Managers;
     DisposableStacks: "disposable stacks",                    V0_6, Managers | AllNodes;
     ProviderChecks:   "'starling provider test', and this field of templates", V0_6, Managers | OwnNode;
+    RebootRequests:   "the list of hosts that ask for a reboot", V0_6, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -34,6 +34,8 @@ pub struct Window {
     pub length: Duration,
     /// The options of its runs.
     pub options: Options,
+    /// When it was set. Written by the leader, and absent without [`crate::Feature::RebootRequests`].
+    pub set_at: Option<Timestamp>,
 }
 
 /// The options of a run.
@@ -205,6 +207,17 @@ pub struct Forecast {
     pub obstacles: Vec<String>,
 }
 
+/// A host that asks for a reboot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    /// The host.
+    pub host: Host,
+    /// Since when it asks.
+    pub since: Timestamp,
+    /// Why it would not obey the order to reboot; empty if it would.
+    pub obstacle: String,
+}
+
 /// A host's answer to the leader. It is not in the log, because only a fresh one counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostStatus {
@@ -214,6 +227,8 @@ pub struct HostStatus {
     pub is_allowed: bool,
     /// Whether it asks for a reboot.
     pub is_needed: bool,
+    /// Since when it does. Nodes up to 0.5.0 do not tell.
+    pub needed_since: Option<Timestamp>,
     /// Whether its configuration names a source of the unlock key.
     pub unlocks_itself: bool,
     /// Whether it has a floating address, perhaps only until its requests have finished.

@@ -41,6 +41,7 @@ mod name_servers;
 mod notify;
 pub mod older;
 mod providers;
+mod reboot_requests;
 mod reboots;
 mod roles;
 mod router_check;

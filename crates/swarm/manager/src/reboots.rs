@@ -4,7 +4,7 @@ use crate::clock::wall;
 use crate::control::{Allowance, LocalControl, Places};
 use crate::mailboxes;
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use leader::reboots::{self, Action, Facts};
 use leader::starts::Scope;
 use model::control::{ControlError, Found};
@@ -29,7 +29,8 @@ static PLACES: Places = Places::new(2);
 
 /// Runs until the manager stops.
 pub(crate) async fn run(here: LocalControl) {
-    here.while_leading(|| lead(&here).boxed()).await;
+    let both = || join(lead(&here), crate::reboot_requests::watch(&here));
+    here.while_leading(|| both().map(drop).boxed()).await;
 }
 
 async fn lead(here: &LocalControl) {
@@ -105,7 +106,11 @@ async fn act(here: &LocalControl, action: Action, revision: u64) {
     }
 }
 
-async fn ask(here: &LocalControl, node: &NodeId, order: Option<&Order>) -> Option<HostStatus> {
+pub(crate) async fn ask(
+    here: &LocalControl,
+    node: &NodeId,
+    order: Option<&Order>,
+) -> Option<HostStatus> {
     here.machine
         .view()
         .node(node)

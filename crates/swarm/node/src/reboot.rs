@@ -1,6 +1,7 @@
 //! This host's part in a reboot: it tells the leader its state, and runs its own command on the leader's order.
 
 use isolation::lock;
+use model::Timestamp;
 use model::reboot::{HostStatus, Order};
 use std::io;
 use std::path::Path;
@@ -44,6 +45,13 @@ async fn run(command: &str) -> io::Result<()> {
     }
 }
 
+/// Each update writes the file again, so the time of that is only the second choice.
+fn created(path: &Path) -> Option<Timestamp> {
+    let file = path.metadata().ok()?;
+    let at = file.created().or_else(|_| file.modified()).ok()?;
+    Some(Timestamp::default() + at.duration_since(std::time::UNIX_EPOCH).ok()?)
+}
+
 impl Rebooter {
     /// `command` comes from this host's configuration, and never from the swarm.
     pub(crate) fn answer(&self, command: Option<String>, order: Option<Order>) -> HostStatus {
@@ -68,12 +76,13 @@ impl Rebooter {
                 }
             });
         }
+        let request =
+            (REQUESTS.iter().map(Path::new)).find(|it| matches!(disk::exists(it), Ok(true)));
         HostStatus {
             boot_id,
             is_allowed,
-            is_needed: REQUESTS
-                .iter()
-                .any(|path| matches!(disk::exists(Path::new(path)), Ok(true))),
+            is_needed: request.is_some(),
+            needed_since: request.and_then(created),
             obeyed: attempt.run.clone(),
             error: attempt.error.clone(),
             ..HostStatus::default()

@@ -10,12 +10,16 @@ pub(crate) fn of_swarm(view: &Store, voters: &[(u64, bool)]) -> Vec<Problem> {
     let mut all = Vec::from_iter(of_quorum(voters));
     all.extend(of_reboots(view));
     for node in view.nodes() {
-        all.extend(of_node(node, voters).into_iter().map(|it| Problem {
-            // Host names need not be unique.
-            subject: node.id.to_string(),
-            node: node.id.to_string(),
-            ..on_host(node.hostname(), it)
-        }));
+        all.extend(
+            of_node(node, voters, view.has_autolock())
+                .into_iter()
+                .map(|it| Problem {
+                    // Host names need not be unique.
+                    subject: node.id.to_string(),
+                    node: node.id.to_string(),
+                    ..on_host(node.hostname(), it)
+                }),
+        );
     }
     let rebooting = view
         .reboots()
@@ -30,11 +34,15 @@ pub(crate) fn of_swarm(view: &Store, voters: &[(u64, bool)]) -> Vec<Problem> {
             Some(Kind::HostDown | Kind::ManagerUnreachable) => problem.node == node.id.as_str(),
             kind => kind == Some(Kind::QuorumAtRisk) && is_alone,
         };
+        let unlock = match own.is_some() && view.has_autolock() {
+            true => ", and run 'starling swarm unlock' on it unless it unlocks itself",
+            false => "",
+        };
         // If it does not return in time, the run fails, and they count again.
         for problem in all.iter_mut().filter(is_planned) {
             problem.severity = Severity::Note;
             problem.remedy = format!(
-                "wait for the reboot of {}: see 'starling node reboot --status'",
+                "wait for the reboot of {}{unlock}: see 'starling node reboot --status'",
                 node.hostname()
             );
         }
@@ -68,10 +76,10 @@ fn of_quorum(voters: &[(u64, bool)]) -> Option<Problem> {
         .then(|| Kind::QuorumAtRisk.error(SWARM, text, remedy))
 }
 
-fn of_node(node: &Node, voters: &[(u64, bool)]) -> Vec<Problem> {
+fn of_node(node: &Node, voters: &[(u64, bool)], has_autolock: bool) -> Vec<Problem> {
     let (name, state, mut all) = (node.hostname(), node.status.state, Vec::new());
     if matches!(state, NodeState::Down | NodeState::Disconnected) {
-        let mut it = absent(name, state, node.manager.is_some());
+        let mut it = absent(name, state, node.manager.is_some(), has_autolock);
         if node.spec.availability == Availability::Drain && node.manager.is_none() {
             it.severity = Severity::Note;
         }
@@ -97,7 +105,7 @@ fn of_node(node: &Node, voters: &[(u64, bool)]) -> Vec<Problem> {
 }
 
 /// The problem of a node without a session. `is_member` tells whether it is in the Raft group.
-pub fn absent(name: &str, state: NodeState, is_member: bool) -> Problem {
+pub fn absent(name: &str, state: NodeState, is_member: bool, has_autolock: bool) -> Problem {
     let (state, mut removal) = match state {
         NodeState::Ready => (
             "not in contact with the leader",
@@ -108,8 +116,13 @@ pub fn absent(name: &str, state: NodeState, is_member: bool) -> Problem {
     if is_member {
         removal = format!("'starling node demote {name}' and {removal}");
     }
+    // After a reboot, a locked manager has no key with which to say so.
+    let unlock = match is_member && has_autolock {
+        true => "if it has rebooted, run 'starling swarm unlock' on it; otherwise ",
+        false => "",
+    };
     let remedy = format!(
-        "start its daemon, open TCP port 2377 from it to the managers, and see 'starling info' on it; or remove it with {removal}"
+        "{unlock}start its daemon, open TCP port 2377 from it to the managers, and see 'starling info' on it; or remove it with {removal}"
     );
     Kind::HostDown.error(name, format!("{name} is {state}"), remedy)
 }

@@ -54,6 +54,10 @@ kinds! {
         "the swarm can lose another manager, or all are reachable";
     RebootFailed "reboot-failed" "node" "Reboots have stopped at a failure, and the window begins no other"
         "you begin another reboot, or run `node reboot --cancel`";
+    RebootIncomplete "reboot-incomplete" "node" "A host's `reboot-command` has not rebooted it, and no other host is rebooted meanwhile"
+        "the host or its daemon restarts";
+    RebootSkipped "reboot-skipped" "node" "A host still asks for a reboot after a whole window, or the window cannot reboot it"
+        "the host has rebooted or has a `reboot-command`, or the window is removed";
     DiskFull "disk-full" "disk" "A node's disk is nearly full, so it gets no new tasks"
         "the node has space";
     ClockSkew "clock-skew" "clocks" "A node's clock differs from the leader's by over 10 s"

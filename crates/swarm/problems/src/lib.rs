@@ -12,6 +12,7 @@ mod jobs;
 mod kind;
 mod labels;
 mod providers;
+mod reboots;
 mod reports;
 mod route_errors;
 mod routes;
@@ -71,6 +72,8 @@ pub struct Facts {
     pub skews: BTreeMap<NodeId, i64>,
     /// When the root certificate expires.
     pub root_expiry: Option<Timestamp>,
+    /// What the hosts have last said about reboots.
+    pub reboots: Arc<leader::reboots::survey::Survey>,
 }
 
 /// All problems but those of [`of_service`]. Some are missing if the budget of `view` has ended.
@@ -88,6 +91,7 @@ pub fn of_swarm(view: &Store, facts: &Facts, now: Timestamp) -> Vec<Problem> {
         all.extend(view.node(id).into_iter().flat_map(|it| report.listed(it)));
     }
     all.extend(clocks::of_swarm(view, &facts.skews));
+    all.extend(reboots::of_swarm(view, &facts.reboots, now));
     all.extend(facts.root_expiry.and_then(|at| upkeep::of_root(at, now)));
     all.extend(upkeep::of_swarm(view, cluster, now));
     all.extend(stacks::of_swarm(view));

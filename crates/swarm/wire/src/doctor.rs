@@ -21,6 +21,7 @@ impl From<&Examination> for pb::Examine {
             data_port: examination.data_port.into(),
             encrypted: examination.encrypted,
             connect: connect.map(ToString::to_string).collect(),
+            former_keys: (examination.former_keys.iter().map(|it| it.to_vec().into())).collect(),
         }
     }
 }
@@ -42,6 +43,7 @@ impl TryFrom<pb::Examine> for Examination {
             data_port: Wire::from_wire(examine.data_port)?,
             encrypted: examine.encrypted,
             connect: Text("an address with a port").read(examine.connect)?,
+            former_keys: (examine.former_keys.iter().flat_map(|it| it[..].try_into())).collect(),
         })
     }
 }
@@ -96,6 +98,7 @@ pub fn examined(number: u32, symptoms: Symptoms) -> pb::Examined {
             .collect(),
         decrypted_peers: indexes(symptoms.decrypted.peers),
         decrypted_heard: indexes(symptoms.decrypted.heard),
+        decrypted_lost_large: indexes(symptoms.decrypted.lost_large),
     }
 }
 
@@ -137,6 +140,7 @@ pub fn symptoms(examined: pb::Examined) -> Result<Symptoms, DecodeError> {
         decrypted: Decrypted {
             peers: indexes(examined.decrypted_peers),
             heard: indexes(examined.decrypted_heard),
+            lost_large: indexes(examined.decrypted_lost_large),
         },
     })
 }
@@ -163,6 +167,7 @@ mod tests {
             data_port: 4789,
             encrypted: true,
             connect: vec!["[fd00::2]:2377".parse().unwrap()],
+            former_keys: vec![[7; 32]],
         };
         let message = pb::Examine::from(&examination);
         assert_eq!(Examination::try_from(message.clone()), Ok(examination));
@@ -199,6 +204,7 @@ mod tests {
             decrypted: Decrypted {
                 peers: vec![1, 2],
                 heard: vec![2],
+                lost_large: vec![2],
             },
         };
         let poor = Symptoms {

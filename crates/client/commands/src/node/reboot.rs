@@ -44,7 +44,7 @@ pub struct RebootArgs {
     /// How long after each of those times a reboot may begin (default 2h)
     #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration, conflicts_with_all = ["nodes", "all", "status", "cancel"])]
     window_length: Option<i64>,
-    /// Show the window, and the current or last reboots
+    /// Show the window, the hosts that ask for a reboot, and the current or last reboots
     #[arg(long, group = "action")]
     status: bool,
     /// Begin no further reboot, or clear a failure
@@ -60,7 +60,8 @@ pub(super) async fn run(session: &mut Session, args: &RebootArgs) -> Result<()> 
         None if args.status => {}
         None => return reboot(session, args).await,
     }
-    let mut status: RebootStatus = session.client.get(PATH, &[]).await?;
+    let query = Vec::from_iter(args.status.then_some(("hosts", "1")));
+    let mut status: RebootStatus = session.client.get(PATH, &query).await?;
     status.run.take_if(|_| args.window.is_some());
     describe(&status)
         .into_iter()
@@ -216,6 +217,12 @@ fn describe(status: &RebootStatus) -> Vec<String> {
             format!("Window: {}, for {length}{pauses}", window.cron)
         }
     }];
+    lines.extend((!status.asking.is_empty()).then(|| "Asking for a reboot:".to_owned()));
+    for it in &status.asking {
+        let but = if it.obstacle.is_empty() { "" } else { ", but " };
+        let (host, since) = (&it.host, it.since.to_string());
+        lines.push(format!("  {host}: since {since:.19}Z{but}{}", it.obstacle));
+    }
     if let Some(run) = &status.run {
         let cause = if run.scheduled { " by the window" } else { "" };
         let end = if run.canceled { ", and canceled" } else { "" };

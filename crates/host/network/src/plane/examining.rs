@@ -68,13 +68,13 @@ impl DataPlane {
             return Decrypted::default();
         };
         let own = address_of(&key);
-        let inner = |host: &IpAddr| {
-            let mut peers = secure.peers.iter();
+        let inner = |(index, host): (usize, &IpAddr)| {
+            let mut peers = secure.peers.iter().filter(|_| index != examination.place);
             peers
-                .find(|(_, peer)| *peer == host)
+                .find(|(key, peer)| *peer == host && !examination.former_keys.contains(key))
                 .map(|(key, _)| address_of(key))
         };
-        let hosts: Vec<Option<IpAddr>> = examination.hosts.iter().map(inner).collect();
+        let hosts = Vec::from_iter(examination.hosts.iter().enumerate().map(inner));
         let inside = Examination {
             // Probes for a host without a tunnel stay on this host.
             hosts: hosts.iter().map(|host| host.unwrap_or(own)).collect(),
@@ -88,6 +88,7 @@ impl DataPlane {
         let has_come = |index: &usize| heard[*index] != Heard::default();
         Decrypted {
             heard: peers.clone().filter(has_come).collect(),
+            lost_large: (peers.clone().filter(|it| has_come(it) && !heard[*it].large)).collect(),
             peers: peers.collect(),
         }
     }

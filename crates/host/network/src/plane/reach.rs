@@ -32,6 +32,7 @@ pub(super) struct Targets {
     data_port: u16,
     /// The host endpoint's device and address.
     own: Option<(String, Mac)>,
+    own_host: Option<IpAddr>,
     spare_device: Option<String>,
     /// Each node with its address, by the address of its host endpoint.
     hosts: BTreeMap<IpAddr, (NodeId, IpAddr)>,
@@ -54,6 +55,9 @@ impl Targets {
             is_encrypted: segment.encrypted,
             data_port: ingress.data_port,
             own: Mac::of_endpoint(own.as_slice()).map(|mac| (plan::host_endpoint(id), mac)),
+            own_host: (planner.hosts(id))
+                .find(|it| own.is_some_and(|own| it.addresses.contains(&own)))
+                .map(|it| it.host),
             spare_device: segment.spare(id).map(|it| it.0),
             hosts: hosts.collect(),
         })

@@ -17,6 +17,7 @@ async fn probe_responses_carry_the_request_number() {
     // An invalid request is skipped and does not close the session.
     session.send(ToAgent::Examine(Examine::default())).await;
     let examination = Examination {
+        former_keys: Vec::new(),
         number: 7,
         place: 0,
         hosts: vec!["10.0.0.1".parse().unwrap()],

@@ -79,11 +79,11 @@ pub fn forecasts(
             &arrivals.remove(&node.id).unwrap_or_default(),
         );
         let absent = is_any_absent
-            .then(|| health::absent_other(view, facts, &node.id))
+            .then(|| health::absent_other_with_remedy(view, facts, &node.id))
             .flatten();
-        forecast.obstacles.extend(absent.map(|why| {
-            format!("{why}, and only one host may be away: bring it back, or remove it")
-        }));
+        forecast.obstacles.extend(
+            absent.map(|(why, remedy)| format!("{why}, and only one host may be away: {remedy}")),
+        );
         forecast
     };
     nodes.iter().copied().enumerate().map(forecast).collect()

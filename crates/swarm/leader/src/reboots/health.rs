@@ -1,6 +1,7 @@
 //! What a step waits for. Each function says what is missing, in words that stay the same while it is.
 
 use super::Facts;
+use model::reboot::HostStatus;
 use model::replicas::Replicas;
 use model::volume::standby::CopyStatus;
 use model::{
@@ -32,20 +33,43 @@ pub(super) fn absent(facts: &Facts, node: &Node) -> Option<String> {
         .then(|| format!("manager {name} is not reachable"))
 }
 
+/// What the step says of a host that does not answer after its order. A locked manager cannot answer.
+pub(super) fn not_returned(view: &Store, node: &Node) -> String {
+    match view.has_autolock() && node.manager.is_some() {
+        true => "it has not returned, or is locked: run 'starling swarm unlock' on it".into(),
+        false => "it has not returned".into(),
+    }
+}
+
+/// Whether the host may yet reboot. A command may take effect after its run has given up on it.
+pub(super) fn is_due(status: &HostStatus) -> bool {
+    !status.obeyed.is_empty() && status.error.is_empty()
+}
+
 /// Only one host may be away at a time.
 pub(super) fn absent_other(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
+    absent_other_with_remedy(view, facts, node).map(|(why, _)| why)
+}
+
+pub(super) fn absent_other_with_remedy(
+    view: &Store,
+    facts: &Facts,
+    node: &NodeId,
+) -> Option<(String, &'static str)> {
     let mut others = view
         .nodes()
         .filter(|other| other.id != *node && is_in_service(other));
-    others.find_map(|other| {
-        // A command may take effect after its run has given up on it.
-        let is_due = facts
-            .hosts
-            .get(&other.id)
-            .is_some_and(|status| !status.obeyed.is_empty() && status.error.is_empty());
-        absent(facts, other).or_else(|| {
-            is_due.then(|| format!("{} has yet to complete an earlier reboot", other.hostname()))
-        })
+    others.find_map(|other| match absent(facts, other) {
+        Some(why) if view.has_autolock() && other.manager.is_some() => {
+            Some((why, "bring it back and run 'starling swarm unlock' on it, or remove it"))
+        }
+        Some(why) => Some((why, "bring it back, or remove it")),
+        None => facts.hosts.get(&other.id).is_some_and(is_due).then(|| {
+            (
+                format!("{} has yet to complete an earlier reboot", other.hostname()),
+                "its reboot-command has not rebooted it, so reboot it yourself, or correct that command and restart its daemon",
+            )
+        }),
     })
 }
 

@@ -7,6 +7,7 @@ mod forecast;
 mod health;
 mod services;
 mod steps;
+pub mod survey;
 mod targets;
 pub(crate) mod window;
 

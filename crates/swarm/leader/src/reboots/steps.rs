@@ -334,7 +334,7 @@ impl Turn<'_> {
             .hosts
             .get(&node.id)
             .filter(|status| !status.boot_id.is_empty());
-        let status = status.ok_or_else(|| Halt::Waits("it has not returned".into()))?;
+        let status = status.ok_or_else(|| Halt::Waits(health::not_returned(self.view, node)))?;
         if status.boot_id != run.boot_id {
             wait_if(health::absent(facts, node))?;
             return Ok(self.undrain(self.at(Step::Resuming)));

@@ -7,7 +7,7 @@ use crate::reboots::{self, window};
 use model::Feature;
 use model::control::Written;
 use model::reason::Field;
-use model::reboot::{MAX_HOSTS, Options, RebootWrite, Step};
+use model::reboot::{MAX_HOSTS, Options, RebootWrite, Step, Window};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -68,7 +68,8 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: RebootWrite) -> Pla
             if let Err(error) = window::calendar(&new) {
                 return invalid(error.0.replacen(Field::Cron.name(), "--window", 1));
             }
-            state.window = Some(new);
+            let set_at = view.has(Feature::RebootRequests).then_some(context.now);
+            state.window = Some(Window { set_at, ..new });
             // It would keep the new window closed.
             state.run.take_if(|run| run.step == Step::Canceled);
         }

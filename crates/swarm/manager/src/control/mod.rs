@@ -140,6 +140,9 @@ impl LocalControl {
         if let Query::TestProvider(name) = query {
             return Box::pin(crate::providers::test(self, name)).await;
         }
+        if let Query::RebootRequests = query {
+            return Ok(Box::pin(crate::reboot_requests::list(self)).await);
+        }
         if let Query::Reboots(selection) = query {
             return Box::pin(crate::reboots::forecast(self, selection.clone())).await;
         }
@@ -167,7 +170,12 @@ impl LocalControl {
             return Ok(self.list_problems(stacks.as_deref()).await);
         }
         if let Query::Diagnosis = query {
-            let (diagnosis, ()) = tokio::join!(self.doctor.examine(), self.ask_hosts(Scope::All));
+            let (diagnosis, (), ()) = tokio::join!(
+                self.doctor.examine(),
+                // The caller adds the problems, which then have the hosts' present answers.
+                self.ask_hosts(Scope::All),
+                Box::pin(crate::reboot_requests::refresh(self))
+            );
             let ended = || ControlError::Unavailable("this manager is shutting down".into());
             return Ok(Found {
                 diagnosis: Some(diagnosis.ok_or_else(ended)?),

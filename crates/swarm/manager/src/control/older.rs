@@ -55,6 +55,9 @@ pub(super) async fn answer(
         Query::TestProvider(_) if !Feature::ProviderChecks.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::ProviderChecks.name())))
         }
+        Query::RebootRequests if !Feature::RebootRequests.is_in(reads(here, leader).await?) => {
+            Ok(Some(Found::default()))
+        }
         Query::Reboots(_) if !Feature::Reboots.is_in(reads(here, leader).await?) => {
             Err(Failed::Final(unknown(Feature::Reboots.name())))
         }

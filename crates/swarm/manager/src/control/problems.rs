@@ -80,6 +80,7 @@ impl LocalControl {
             failing_routes: self.doctor.failing_routes(),
             silent: self.doctor.silent(),
             skews: self.doctor.skews(),
+            reboots: self.doctor.reboots(),
             root_expiry: self.root_expiry(),
         };
         let is_costly = problems::is_costly(&self.machine.view());

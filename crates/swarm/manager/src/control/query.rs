@@ -77,6 +77,7 @@ pub(crate) fn answer(
         Query::Plan(..)
         | Query::TestReceiver(_)
         | Query::TestProvider(_)
+        | Query::RebootRequests
         | Query::Reboots(_)
         | Query::WhatIf(_)
         | Query::WorseAfter(..)

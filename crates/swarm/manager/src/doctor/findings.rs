@@ -8,6 +8,7 @@ use std::time::Duration;
 
 /// The tolerated clock skew. More than this visibly reorders log lines and may invalidate certificates.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(1);
+const LARGE_PACKETS: &str = "large packets";
 
 /// A host's response.
 #[derive(Clone, Debug)]
@@ -27,7 +28,7 @@ pub(super) fn diagnose(plan: &ProbePlan, answers: &[Option<Answer>]) -> Diagnosi
             ..Diagnosis::default()
         },
     };
-    evaluation.absent(&plan.absent);
+    evaluation.absent(&plan.absent, plan.has_autolock);
     let lacks_networks = evaluation.problems();
     let mut troubled = match plan.is_all_encrypted {
         true => BTreeSet::new(),
@@ -120,9 +121,9 @@ impl Evaluation<'_> {
         }
     }
 
-    fn absent(&mut self, absent: &[Absent]) {
+    fn absent(&mut self, absent: &[Absent], has_autolock: bool) {
         for node in absent {
-            let it = problems::absent(&node.name, node.state, node.is_member);
+            let it = problems::absent(&node.name, node.state, node.is_member, has_autolock);
             self.of_host(true, "node", node.name.clone(), it.text, &it.remedy);
         }
         for (index, answer) in self.answers.iter().enumerate() {
@@ -233,27 +234,7 @@ impl Evaluation<'_> {
             let problem = format!("UDP port {port} {} is closed", fault.path());
             (problem, format!("open it in {}", fault.firewall()))
         });
-        self.of_paths(true, "large packets", &large, |fault| {
-            let mtus = fault.from.iter().chain(fault.to);
-            let mtus: BTreeSet<u32> = mtus.map(|index| ends[index].mtu).collect();
-            let (least, most) = (mtus.first().copied(), mtus.last().copied());
-            let (least, most) = (least.unwrap_or_default(), most.unwrap_or_default());
-            let problem = format!(
-                "packets of {most} bytes {} are lost in the tunnels, while small ones arrive",
-                fault.path()
-            );
-            let remedy = match least == most {
-                true => format!(
-                    "raise the MTU of every device on the path to {most}, or lower the MTU of the hosts' devices ({}) to the path MTU",
-                    fault.devices(&ends)
-                ),
-                false => format!(
-                    "give the hosts' devices ({}) the same MTU, which now ranges from {least} to {most}",
-                    fault.devices(&ends)
-                ),
-            };
-            (problem, remedy)
-        });
+        self.large_packets(&large, &ends);
         self.of_paths(true, "checksum offload", &summed, |fault| {
             let problem = format!(
                 "packets with checksums {} are lost in the tunnels, while others arrive",
@@ -279,6 +260,31 @@ impl Evaluation<'_> {
             "the tunnels between them (UDP port {port}) in both directions, with small packets, packets of {mtu} bytes and TCP"
         ));
         troubled
+    }
+
+    /// `ends` has the hosts of all `lost` paths.
+    fn large_packets(&mut self, lost: &Paths, ends: &BTreeMap<usize, Tunnels>) {
+        self.of_paths(true, LARGE_PACKETS, lost, |fault| {
+            let mtus = fault.from.iter().chain(fault.to);
+            let mtus: BTreeSet<u32> = mtus.map(|index| ends[index].mtu).collect();
+            let (least, most) = (mtus.first().copied(), mtus.last().copied());
+            let (least, most) = (least.unwrap_or_default(), most.unwrap_or_default());
+            let problem = format!(
+                "packets of {most} bytes {} are lost in the tunnels, while small ones arrive",
+                fault.path()
+            );
+            let remedy = match least == most {
+                true => format!(
+                    "raise the MTU of every device on the path to {most}, or lower the MTU of the hosts' devices ({}) to the path MTU",
+                    fault.devices(ends)
+                ),
+                false => format!(
+                    "give the hosts' devices ({}) the same MTU, which now ranges from {least} to {most}",
+                    fault.devices(ends)
+                ),
+            };
+            (problem, remedy)
+        });
     }
 
     /// Only hosts with a task on an encrypted network have such tunnels.
@@ -314,15 +320,25 @@ impl Evaluation<'_> {
                 .as_ref()
                 .is_some_and(|asked| asked.get(from) == Some(&true))
         };
-        let (mut paths, mut is_checked) = (Paths::default(), false);
+        let (mut paths, mut large, mut is_checked) = (Paths::default(), Paths::default(), false);
+        let devices = ends.iter().map(|(index, it)| {
+            let Tunnels { device, mtu, .. } = it.tunnels.as_ref().ok()?;
+            let (device, mtu, heard) = (device.clone(), *mtu, Vec::new());
+            Some((*index, Tunnels { device, mtu, heard }))
+        });
+        let devices = BTreeMap::from_iter(devices.flatten());
         for (to, receiver) in &ends {
-            for from in &receiver.decrypted.peers {
+            for from in receiver.decrypted.peers.iter().filter(|from| *from != to) {
                 let sender = ends
                     .get(from)
                     .filter(|sender| sender.decrypted.peers.contains(to));
                 // A tunnel needs its outer port open in both directions, which is a separate finding.
                 if sender.is_some_and(|sender| is_open(*to, sender) && is_open(*from, receiver)) {
-                    paths.note(*from, *to, receiver.decrypted.heard.contains(from));
+                    let is_heard = receiver.decrypted.heard.contains(from);
+                    paths.note(*from, *to, is_heard);
+                    if is_heard && devices.contains_key(from) && devices.contains_key(to) {
+                        large.note(*from, *to, !receiver.decrypted.lost_large.contains(from));
+                    }
                     is_checked = true;
                 }
             }
@@ -333,6 +349,10 @@ impl Evaluation<'_> {
             let remedy = format!("let the firewall of {hosts} accept incoming IPv6 traffic on the device starling-sec");
             (problem, remedy)
         });
+        // The plain tunnels have the same path, and the same remedy.
+        if (self.found.findings.iter()).all(|it| it.check != LARGE_PACKETS) {
+            self.large_packets(&large, &devices);
+        }
         if is_checked {
             let text = format!("the path inside them (UDP port {port})");
             self.found.checked.push(text);

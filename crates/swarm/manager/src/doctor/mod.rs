@@ -15,8 +15,11 @@ use findings::{Answer, diagnose};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use leader::SessionId;
+use leader::reboots::survey::Survey;
 use model::NodeId;
+use model::Timestamp;
 use model::doctor::Diagnosis;
+use model::reboot::HostStatus;
 use pki::random;
 use problems::HostReport;
 use questions::{ProbePlan, probe_plan};
@@ -58,6 +61,7 @@ struct Inner {
     /// The keys of the routes that the routers of these sessions' nodes keep answering with errors.
     failing_routes: BTreeMap<SessionId, (NodeId, Vec<String>)>,
     silent: BTreeMap<SessionId, (NodeId, [Vec<NodeId>; 2])>,
+    reboots: Arc<Survey>,
 }
 
 impl Doctor {
@@ -190,6 +194,21 @@ impl Doctor {
     /// See [`problems::Facts::silent`].
     pub(crate) fn silent(&self) -> BTreeMap<NodeId, [Vec<NodeId>; 2]> {
         self.lock().silent.values().cloned().collect()
+    }
+
+    /// See [`Survey::note`].
+    pub(crate) fn hear_reboots(
+        &self,
+        revision: u64,
+        answers: Vec<(NodeId, Option<HostStatus>)>,
+        now: Timestamp,
+    ) {
+        Arc::make_mut(&mut self.lock().reboots).note(revision, answers, now);
+    }
+
+    /// See [`problems::Facts::reboots`].
+    pub(crate) fn reboots(&self) -> Arc<Survey> {
+        Arc::clone(&self.lock().reboots)
     }
 
     /// See [`problems::Facts::failing_routes`].

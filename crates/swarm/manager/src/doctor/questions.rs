@@ -3,7 +3,7 @@
 use crate::dispatcher::Capabilities;
 use model::doctor::Examination;
 use model::encryption::Encryption;
-use model::network::{Protocol, PublishMode};
+use model::network::{Protocol, PublishMode, TunnelKey};
 use model::{Node, NodeId, NodeState, Service, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -71,6 +71,9 @@ pub(super) struct ProbePlan {
     pub(super) encrypted: bool,
     /// Whether no network uses the plain tunnels, so that their port may be closed.
     pub(super) is_all_encrypted: bool,
+    /// See [`Examination::former_keys`].
+    pub(super) former_keys: Vec<TunnelKey>,
+    pub(super) has_autolock: bool,
     /// The connections that each host tries, by host index.
     pub(super) paths: Vec<Vec<Connection>>,
     /// The unreachable nodes.
@@ -93,6 +96,7 @@ impl ProbePlan {
             data_port: self.data_port,
             encrypted: self.encrypted,
             connect: self.paths[place].iter().map(|path| path.addr).collect(),
+            former_keys: self.former_keys.clone(),
         }
     }
 }
@@ -107,6 +111,7 @@ pub(super) fn probe_plan(
     let mut plan = ProbePlan {
         data_port: networks.unwrap_or_default().data_port(),
         is_all_encrypted: view.encryption() == Encryption::On,
+        has_autolock: view.has_autolock(),
         encrypted: view.encryption() != Encryption::Off
             || view.networks().any(|network| network.spec.is_encrypted()),
         ..ProbePlan::default()
@@ -145,9 +150,19 @@ pub(super) fn probe_plan(
     }
     plan.hosts.sort_by(|a, b| a.name.cmp(&b.name));
     plan.paths = vec![Vec::new(); plan.hosts.len()];
+    plan.former_keys = former_keys(view, &plan.hosts);
     add_nodes(&mut plan);
     add_published(&mut plan, view);
     plan
+}
+
+fn former_keys(view: &Store, hosts: &[Host]) -> Vec<TunnelKey> {
+    let key = |node: &Arc<Node>| node.description.as_ref()?.tunnel_key;
+    let addresses = BTreeSet::from_iter(hosts.iter().map(|it| it.data_path.unwrap_or(it.addr)));
+    let present = BTreeSet::from_iter(hosts.iter().filter_map(|it| key(view.node(&it.node)?)));
+    let alike = |node: &&Arc<Node>| node.data_path().is_some_and(|it| addresses.contains(&it));
+    let keys = view.nodes().filter(alike).filter_map(key);
+    keys.filter(|it| !present.contains(it)).collect()
 }
 
 /// Where the node's manager listens. A locked one does not, and reports that itself.
@@ -252,14 +267,22 @@ fn published(view: &Store, service: &Service) -> Vec<Published> {
     }
     let (nodes, ports) = (Arc::new(nodes), service.endpoint.ports.iter());
     let ports = ports.filter(|port| port.protocol == Protocol::Tcp && port.published != 0);
+    // A port at another address than the node's, such as 127.0.0.1, is not meant for the other hosts.
+    let is_at = |id: &NodeId, address: IpAddr| {
+        (view.node(id)).is_some_and(|it| it.status.addr.parse() == Ok(address))
+    };
     let published = ports.map(|port| Published {
         service: service.spec.name.clone(),
         port: port.published,
         target: port.target,
-        nodes: match port.mode {
-            PublishMode::Ingress => None,
-            PublishMode::Host => Some(Arc::clone(&nodes)),
-        },
+        nodes: (port.mode == PublishMode::Host).then(|| match port.address {
+            None => Arc::clone(&nodes),
+            Some(address) => {
+                let open = nodes.iter().filter(|id| is_at(id, address));
+                Arc::new(open.cloned().collect())
+            }
+        }),
     });
+    let published = published.filter(|it| it.nodes.as_ref().is_none_or(|it| !it.is_empty()));
     published.collect()
 }

@@ -377,7 +377,11 @@ fn a_port_that_is_closed_inside_of_encrypted_tunnels_is_found() {
     for (index, (peers, heard)) in probes.into_iter().enumerate() {
         let symptoms = symptoms(&mut answers, index);
         symptoms.encrypted = Some(vec![true; 4]);
-        symptoms.decrypted = Decrypted { peers, heard };
+        symptoms.decrypted = Decrypted {
+            peers,
+            heard,
+            ..Decrypted::default()
+        };
     }
     assert_eq!(descriptions(&diagnose(&plan, &answers)), [""; 0]);
     symptoms(&mut answers, 1).decrypted.heard.clear();
@@ -396,4 +400,35 @@ fn tunnels_are_probed_at_the_data_path_address() {
         format!("{:?}", plan.of(1, 0).hosts),
         "[10.0.0.0, 192.168.50.1]"
     );
+}
+
+#[test]
+fn a_small_path_mtu_is_found_in_encrypted_tunnels_and_no_host_is_its_own_peer() {
+    let (mut plan, mut answers) = healthy(2);
+    (plan.encrypted, plan.is_all_encrypted) = (true, true);
+    for index in 0..2 {
+        let symptoms = symptoms(&mut answers, index);
+        symptoms.encrypted = Some(vec![true; 2]);
+        // An older host that has joined again has a tunnel to its former node.
+        (symptoms.decrypted.peers, symptoms.decrypted.heard) = (vec![0, 1], vec![1 - index]);
+    }
+    assert_eq!(descriptions(&diagnose(&plan, &answers)), [""; 0]);
+    symptoms(&mut answers, 1).decrypted.lost_large = vec![0];
+    let lost = descriptions(&diagnose(&plan, &answers));
+    let start = "packets of 1500 bytes from h0 to h1 are lost in the tunnels";
+    assert!(
+        matches!(&lost[..], [it] if it.starts_with(start)),
+        "{lost:?}"
+    );
+    plan.is_all_encrypted = false;
+    set_received(
+        &mut answers,
+        0,
+        1,
+        Heard {
+            large: false,
+            ..ALL
+        },
+    );
+    assert_eq!(descriptions(&diagnose(&plan, &answers)), lost);
 }

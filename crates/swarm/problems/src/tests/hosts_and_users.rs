@@ -193,3 +193,22 @@ fn a_host_that_is_rebooting_counts_as_a_problem_only_once_its_run_has_failed() {
         assert_eq!(ids(all), expected);
     }
 }
+
+#[test]
+fn a_manager_that_is_down_may_be_locked_only_with_autolock() {
+    for (is_member, has_autolock) in [(true, true), (true, false), (false, true)] {
+        let remedy = absent("m1", NodeState::Down, is_member, has_autolock).remedy;
+        let unlocks = remedy.starts_with("if it has rebooted, run 'starling swarm unlock'");
+        assert_eq!(unlocks, is_member && has_autolock, "{remedy}");
+    }
+}
+
+#[test]
+fn an_older_node_that_is_down_may_be_removed_instead_of_upgraded() {
+    let mut node = Node::clone(swarm().node(&"n".into()).unwrap());
+    for state in [NodeState::Ready, NodeState::Down] {
+        node.status.state = state;
+        let removes = node.refusal_as_outdated("it").contains("starling node rm");
+        assert_eq!(removes, state == NodeState::Down);
+    }
+}

@@ -17,6 +17,12 @@ impl Store {
         self.cluster().map_or(&NONE, |cluster| &cluster.reboots)
     }
 
+    /// Whether a manager that reboots needs the unlock key.
+    pub fn has_autolock(&self) -> bool {
+        self.cluster()
+            .is_some_and(|it| it.spec.unlock_key.is_some())
+    }
+
     /// Whether it is this node's turn in a run of reboots.
     pub fn is_being_rebooted(&self, node: &NodeId) -> bool {
         self.reboots()

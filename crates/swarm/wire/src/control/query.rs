@@ -31,6 +31,7 @@ impl From<&Query> for pb::QueryRequest {
             Query::Audit => Kind::Audit(pb::All {}),
             Query::TestProvider(name) => Kind::TestProvider(name.clone()),
             Query::TestReceiver(name) => Kind::TestReceiver(name.clone()),
+            Query::RebootRequests => Kind::RebootRequests(pb::All {}),
             Query::Reboots(selection) => Kind::Reboots(selection.to_wire()),
             Query::SecretsAndConfigs(kind, selector) => {
                 Kind::SecretsAndConfigs(pb::SecretOrConfigQuery {
@@ -78,6 +79,7 @@ impl TryFrom<pb::QueryRequest> for Query {
             Kind::Audit(pb::All {}) => Query::Audit,
             Kind::TestProvider(name) => Query::TestProvider(name),
             Kind::TestReceiver(name) => Query::TestReceiver(name),
+            Kind::RebootRequests(pb::All {}) => Query::RebootRequests,
             Kind::Reboots(selection) => Query::Reboots(Wire::from_wire(selection)?),
             Kind::SecretsAndConfigs(query) => Query::SecretsAndConfigs(
                 Wire::from_wire(query.kind)?,

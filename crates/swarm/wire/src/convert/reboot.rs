@@ -3,24 +3,25 @@
 use super::rules::{OrDefault, Required};
 use crate::pb::{control, dispatcher, objects as pb};
 use model::reboot::{
-    Forecast, Host, HostStatus, Options, Order, RebootWrite, Reboots, Run, Selection, Undrained,
-    Window,
+    Forecast, Host, HostStatus, Options, Order, RebootWrite, Reboots, Request, Run, Selection,
+    Undrained, Window,
 };
 
 messages! {
     Reboots = pb::Reboots { revision, window, run }
-    Window = pb::RebootWindow { cron, length: OrDefault, options: OrDefault }
+    Window = pb::RebootWindow { cron, length: OrDefault, options: OrDefault, set_at }
     Options = pb::RebootOptions { accepts_pause, timeout: OrDefault }
     Run = pb::RebootRun {
         id, options: OrDefault, is_scheduled, is_canceled, began_at, done, queue, step, since, reason, moving, before,
         services, boot_id, asking,
     }
     Host = pb::RebootHost { node, name }
+    Request = control::RebootRequest { host: Required("the host that asks for a reboot"), since, obstacle }
     Undrained = pb::Undrained { availability, drain }
     Selection = control::RebootSelection { nodes, if_needed }
     Forecast = control::RebootForecast { host: Required("the host of a reboot"), actions, pauses, obstacles }
     Order = dispatcher::RebootOrder { run, boot_id }
-    HostStatus = dispatcher::RebootStatus { boot_id, is_allowed, is_needed, unlocks_itself, has_address, obeyed, error }
+    HostStatus = dispatcher::RebootStatus { boot_id, is_allowed, is_needed, unlocks_itself, has_address, obeyed, error, needed_since }
 }
 
 wrappers! {

@@ -74,6 +74,7 @@ fn evidence(feature: Feature) -> &'static str {
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",
+        RebootRequests => "RebootWindow.set_at ",
         BackupGuards => "ClaimBackups.checks ",
         NewPassphrase => "BackupTarget.wrapping_key ",
         LastRounds => "MoveLeftover.is_handed_over ",

@@ -534,6 +534,7 @@ pub(crate) fn found() -> BoxedStrategy<Found> {
                     tasks,
                     secrets_and_configs,
                     stack: None,
+                    reboot_requests: Vec::new(),
                     reboots: Vec::new(),
                     what_if: None,
                     plan: plan.0,

@@ -128,6 +128,7 @@ impl Verdicts {
                 .collect(),
             is_cut_off: silent.len() > 1 && silent.len() == self.records.len(),
             silent,
+            own_host: self.targets.own_host,
             blocked: self
                 .hosts(|it| it.answers() && it.spare_misses >= SILENT_AFTER)
                 .map(|it| it.0.clone())

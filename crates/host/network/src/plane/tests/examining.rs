@@ -19,6 +19,7 @@ async fn probe_all(planes: &[DataPlane]) -> Vec<Vec<Heard>> {
     let hosts: Vec<_> = (1..=count).map(address_of_host).collect();
     let each = planes.iter().enumerate().map(async |(place, plane)| {
         let examination = Examination {
+            former_keys: Vec::new(),
             number: 7,
             place,
             hosts: hosts.clone(),

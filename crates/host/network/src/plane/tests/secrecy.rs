@@ -126,6 +126,7 @@ fn kernel_and_userspace_tunnels_interoperate() {
         send_secret(&a, &b).await;
         // `swarm doctor` probes the port in both directions.
         let examination = Examination {
+            former_keys: Vec::new(),
             number: 1,
             place: 0,
             hosts: vec![address_of_host(1), address_of_host(2)],
@@ -229,6 +230,7 @@ fn a_firewall_that_drops_decrypted_packets_is_detected() {
         hosts[1].run("nft add table inet f { chain i { type filter hook input priority 0 ; policy drop ; udp dport { 4789, 4790 } accept ; } ; }").await;
         let each = planes.iter().enumerate().map(async |(place, plane)| {
             let examination = Examination {
+                former_keys: Vec::new(),
                 number: 1,
                 place,
                 hosts: [1, 2, 3].map(address_of_host).into(),

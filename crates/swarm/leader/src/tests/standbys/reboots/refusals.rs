@@ -266,6 +266,11 @@ fn a_paused_node_and_a_manager_that_may_yet_reboot_rule_it_out() {
     site.s.h.set_availability("c", Availability::Pause);
     site.refuses("c", "it is paused");
     site.host("c").obeyed = "earlier".into();
+    let obstacles = site.forecasts(&["b"], false).remove(0).obstacles;
+    assert!(
+        obstacles[0].ends_with("restart its daemon"),
+        "{obstacles:?}"
+    );
     site.refuses("b", "host-c has yet to complete an earlier reboot");
 }
 

@@ -1,6 +1,7 @@
 //! The window.
 
 use super::*;
+use crate::reboots::survey::{Survey, Trouble};
 use model::reboot::Window;
 
 fn window(cron: &str, seconds: u32) -> RebootWrite {
@@ -8,6 +9,7 @@ fn window(cron: &str, seconds: u32) -> RebootWrite {
         cron: cron.into(),
         length: SECOND * seconds,
         options: OPTIONS,
+        set_at: None,
     })
 }
 
@@ -144,4 +146,48 @@ fn data_in_a_bind_stops_the_window_after_the_other_hosts() {
         ("c", Step::Failed)
     );
     assert!(site.run().reason.contains("leave its files in /srv/db"));
+}
+
+#[test]
+fn a_host_that_cannot_be_rebooted_or_still_asks_after_a_whole_window_needs_a_person() {
+    let (mut site, mut survey) = (Site::new(), Survey::default());
+    let format = Feature::RebootRequests.format();
+    site.s.h.write(vec![Change::RaiseFormat { format }]);
+    let (since, hour) = (site.s.h.now, SECOND * 3600);
+    let mut troubles = |site: &Site, after: Duration| {
+        let (view, now) = (&site.s.h.store, site.s.h.now + after);
+        let answers = site
+            .hosts
+            .clone()
+            .into_iter()
+            .map(|(id, it)| (id, Some(it)));
+        survey.note(view.reboots().revision, answers.collect(), now);
+        assert_eq!(survey.requests(view).len(), 2);
+        let all = survey.troubles(view, now).into_iter();
+        Vec::from_iter(all.map(|(node, it)| (node.id.to_string(), it)))
+    };
+    for node in ["a", "b"] {
+        site.host(node).is_needed = true;
+    }
+    site.host("a").is_allowed = false;
+    assert_eq!(troubles(&site, Duration::ZERO), []);
+    // The windows before it was set do not count.
+    site.s.h.now = since + hour * 5;
+    assert_eq!(site.ask(window("0 * * * *", 600)), "");
+    let why = "its daemon has no reboot-command";
+    let unfit = (
+        "a".to_owned(),
+        Trouble::Unfit {
+            why,
+            since: Some(since),
+        },
+    );
+    assert_eq!(troubles(&site, SECOND * 599), std::slice::from_ref(&unfit));
+    let passed_over = ("b".to_owned(), Trouble::PassedOver(since));
+    assert_eq!(troubles(&site, hour * 2), [unfit.clone(), passed_over]);
+    site.host("c").obeyed = "earlier".into();
+    assert_eq!(
+        troubles(&site, SECOND),
+        [unfit, ("c".to_owned(), Trouble::NotRebooted)]
+    );
 }
