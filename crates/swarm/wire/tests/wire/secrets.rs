@@ -38,6 +38,7 @@ const CARRIERS: [(&str, &str); 26] = [
 /// Fields with such a name or type that are not secret: they are public, or visible to any reader of logs.
 const OPEN: &[(&str, &str)] = &[
     ("control", "WriteRequest.remove_token"),
+    ("dispatcher", "Examine.former_keys"),
     ("dispatcher", "FactBatches.chunks"),
     ("dispatcher", "LogFrame.data"),
     ("dispatcher", "MemberFact.tunnel_key"),
