@@ -406,7 +406,10 @@ fn what_if_leaves_out_a_disposable_stack_even_before_its_first_deploy() {
         effects.filter(|it| it.name == "pr-1_data").count()
     };
     assert_eq!(effects(&h), 0);
-    let warn = |after: &Store| vec![after.is_disposable_stack("pr-2").to_string()];
+    let warn = |_: &Store, after: &mut Store, plan: &mut model::plan::WritePlan| {
+        plan.notes
+            .push(after.is_disposable_stack("pr-2").to_string())
+    };
     let (own, write) = (grant(&["pr-*"], true), deployment(&h, db("pr-2"), None));
     let limits = Limits::default();
     let plan = crate::plan::plan_as(

@@ -294,6 +294,7 @@ fn a_public_name_gets_a_private_address_only_from_a_label() {
     let value = |h: &Harness, name: &str, present: Option<&str>| {
         let call = |value: &str| Call {
             goal: Goal {
+                purpose: model::provider::Purpose::Record,
                 subject: name.into(),
                 ..to(value)
             },
@@ -302,8 +303,10 @@ fn a_public_name_gets_a_private_address_only_from_a_label() {
         let provider = Provider {
             spec: spec(name),
             calls: Vec::from_iter(present.map(call)),
+            servers: Vec::new(),
         };
-        let goal = goals(&h.store, &provider).unwrap().pop();
+        let mut all = goals(&h.store, &provider).unwrap().into_iter();
+        let goal = all.find(|it| it.purpose == model::provider::Purpose::Record);
         goal.unwrap_or_default().value
     };
     let set = |h: &mut Harness| {

@@ -67,6 +67,7 @@ fn a_volume_counts_for_its_deployer_after_its_first_service_is_gone() {
         name,
         stack,
         is_empty: false,
+        stamp: String::new(),
     }]
     .into();
     let copies = Copies {
