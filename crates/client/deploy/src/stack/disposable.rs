@@ -5,6 +5,10 @@ use client::{Error, Result};
 use commands::user::stacks::summaries;
 use console::session::Session;
 use console::wait::poll;
+use std::time::{Duration, Instant};
+
+/// How long to wait for the next deletion. A volume whose copies are in doubt is never deleted.
+const DELETION_LIMIT: Duration = Duration::from_secs(120);
 
 /// Those of the stacks that are disposable.
 pub(super) async fn among(session: &Session, stacks: &[String]) -> Result<Vec<String>> {
@@ -39,10 +43,21 @@ pub(super) async fn wait(session: &mut Session, stacks: &[String]) -> Result<()>
     if stacks.is_empty() {
         return Ok(());
     }
+    let mut progress = (usize::MAX, Instant::now());
     let gone = poll(session, async |session: &mut Session| {
-        let left = volumes(session, stacks).await?;
-        let is_done = left.iter().all(|it| it.host_is_down || !it.is_due);
-        Ok(is_done.then_some(()))
+        let mut left = volumes(session, stacks).await?;
+        left.retain(|it| it.is_due && !it.host_is_down);
+        if left.len() < progress.0 {
+            progress = (left.len(), Instant::now());
+        }
+        match left.first() {
+            Some(DisposableVolume { name, host, .. }) if progress.1.elapsed() > DELETION_LIMIT => {
+                Err(Error::Failed(format!(
+                    "volume {name} is still on {host}: see 'starling volume copies {name}'"
+                )))
+            }
+            first => Ok(first.is_none().then_some(())),
+        }
     });
     gone.await?.ok_or(Error::Detached)
 }
