@@ -17,6 +17,8 @@ const MAX_FORMER_HOLDERS: usize = 8;
 /// How long a call must fail before the next node is tried: three attempts. It grows with each node, because the cause
 /// is then likely the provider itself.
 const PATIENCE: Duration = Duration::from_secs(6);
+/// The same before an address returns to a node that serves well. A failed move may have taken it from that node too.
+const RETURN_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The former holders once the address has moved on.
 pub(super) fn former_holders(
@@ -93,25 +95,33 @@ pub fn obstacle(view: &Store, address: &FloatingAddress) -> Option<(&'static str
 }
 
 impl Leader {
-    /// Whether the provider keeps refusing the holder. A move away from a node that serves well can wait for it.
+    /// Whether the provider keeps refusing the holder.
     pub(super) fn is_unassigned(
         &self,
         view: &Store,
         address: &FloatingAddress,
         now: Timestamp,
     ) -> bool {
-        let patience = PATIENCE * address.former_holders.len() as u32;
+        let patience = match self.serving_origin(view, address) {
+            Some(origin) if address.holder.as_ref() == Some(origin) => return false,
+            Some(_) => RETURN_PATIENCE,
+            None => PATIENCE * address.former_holders.len() as u32,
+        };
         // A rate limit is the same for every node.
-        let has_failed = failed_move(view, address)
-            .is_some_and(|it| it.not_before.is_none() && it.since + patience <= now);
-        let first = address.former_holders.first().and_then(|id| view.node(id));
-        let serves = first.is_some_and(|node| {
-            let said = self
-                .said(address, &node.id)
-                .filter(|_| self.hears(&node.id));
-            may_hold(address, node)
-                && said.is_some_and(|said| rank::grade(view, address, node, said) <= Grade::Paused)
-        });
-        has_failed && !serves
+        failed_move(view, address)
+            .is_some_and(|it| it.not_before.is_none() && it.since + patience <= now)
+    }
+
+    /// The node at which the provider has last shown the address, if it could serve it.
+    pub(super) fn serving_origin<'a>(
+        &self,
+        view: &Store,
+        address: &'a FloatingAddress,
+    ) -> Option<&'a NodeId> {
+        let first = address.former_holders.first()?;
+        let node = view.node(first)?;
+        let said = self.said(address, first).filter(|_| self.hears(first))?;
+        (may_hold(address, node) && rank::grade(view, address, node, said) <= Grade::Paused)
+            .then_some(first)
     }
 }

@@ -85,7 +85,7 @@ enum Cause {
     Lost(&'static str),
     /// It moves only to a node with a better grade.
     Lesser(Grade, &'static str),
-    /// The provider keeps refusing it, so the other nodes are tried in turn.
+    /// The provider keeps refusing it, so it returns, or the other nodes are tried in turn.
     Unassigned,
 }
 
@@ -305,7 +305,11 @@ impl Leader {
                 said(id).filter(|_| !skipped.contains(id))
             })
         };
+        let origin = self.serving_origin(view, address);
         let next = match cause {
+            Some(Cause::Unassigned) if origin.is_some() => rank::best(view, address, load, |id| {
+                said(id).filter(|_| origin == Some(id))
+            }),
             // The address would leave a drained node again at once.
             Some(Cause::Unassigned) => assignment::tried(address)
                 .filter_map(|it| best(&it))

@@ -290,7 +290,10 @@ impl Loss<'_> {
         });
         let held = before
             .zip(after)
-            .filter(|(old, _)| old.holder.as_ref() == Some(&self.node.id));
+            // Until the provider shows a move, it sends clients to the first former holder.
+            .filter(|(old, _)| {
+                [old.holder.as_ref(), old.former_holders.first()].contains(&Some(&self.node.id))
+            });
         Vec::from_iter(held.map(|(old, address)| {
             let holder = address
                 .holder

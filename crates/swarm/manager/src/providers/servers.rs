@@ -9,7 +9,7 @@ use leader::notify::Undelivered;
 use leader::providers::servers::{Lookups, possible_holders, to_record};
 use model::control::Write;
 use model::provider::{
-    PUBLIC_ADDRESS_LABEL, Provider, ProviderChange, ProviderSpec, Server, server_name,
+    PUBLIC_ADDRESS_LABEL, Provider, ProviderChange, ProviderSpec, SERVER_LABEL, Server, server_name,
 };
 use model::routing::RoutingWrite;
 use model::{Feature, Node};
@@ -124,7 +124,9 @@ pub(super) async fn look_up(
     };
     let mut own = BTreeSet::from([node.status.addr.clone()]);
     own.extend(node.spec.labels.get(PUBLIC_ADDRESS_LABEL).cloned());
-    own.retain(|it| template.has(Action::FindServer) && it.parse::<IpAddr>().is_ok());
+    // A private address proves little, so it never overrules a name that the user gave.
+    let searches = template.has(Action::FindServer) && !node.spec.labels.contains_key(SERVER_LABEL);
+    own.retain(|it| searches && it.parse::<IpAddr>().is_ok());
     for address in own {
         let values = [("token", &*spec.token.text), ("node_address", &*address)];
         let mut run = Run::new(template, Action::FindServer, &values);

@@ -23,6 +23,9 @@ fn change_provider(state: &mut RoutingState, change: &ProviderChange) -> Result<
         ProviderChange::Set(spec) => match find(&spec.name) {
             Ok(at) => {
                 let provider = Arc::make_mut(&mut all[at]);
+                if provider.spec.template != spec.template {
+                    provider.servers.clear();
+                }
                 provider.spec = spec.clone();
                 // No call has been tried with these settings.
                 provider

@@ -28,18 +28,27 @@ fn refused_holders(h: &mut Harness, seconds: u32) -> String {
 fn the_former_holder_keeps_it_until_the_provider_shows_the_move() {
     let mut h = rented();
     move_to(&mut h, "b");
-    assert_eq!(refused_holders(&mut h, 120), "b");
+    assert_eq!(refused_holders(&mut h, 20), "b");
     elect(&mut h);
     for node in ["a", "b", "c", "d"] {
         h.connect(&node.into());
     }
-    h.advance(60 * SECOND);
+    h.advance(35 * SECOND);
     assert_eq!((holder(&h), told(&h)), ("b".into(), vec!["a", "b"]));
     // Neither gives way to the other's announcements.
     let key = RoutingKey::Address(address(&h).spec.address.addr());
     assert_eq!(h.agents["a"].items[&key], h.agents["b"].items[&key]);
     calls_end(&mut h, None);
     assert_eq!(told(&h), ["b"]);
+}
+
+#[test]
+fn a_planned_move_that_the_provider_keeps_refusing_is_undone_once() {
+    let mut h = rented();
+    move_to(&mut h, "c");
+    assert_eq!(refused_holders(&mut h, 400), "ca");
+    calls_end(&mut h, None);
+    assert_eq!(told(&h), ["a"]);
 }
 
 #[test]

@@ -325,6 +325,12 @@ fn no_failover_is_promised_that_the_provider_would_not_make() {
                 .remedy
                 .contains("starling.server")
     );
+    looked_up(&mut s.h, "b", "host-b");
+    let (address, to) = ([192, 0, 2, 10].into(), Some("b".into()));
+    let write = model::routing::RoutingWrite::MoveAddress { address, to };
+    s.h.execute(Write::Routing(Box::new(write))).unwrap();
+    calls_end(&mut s.h, Some("status 401"));
+    assert!(brief(&s.what_if()).contains("c address 192.0.2.10 !"));
 }
 
 #[test]
