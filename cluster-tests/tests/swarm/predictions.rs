@@ -62,6 +62,15 @@ fn hosts_are_asked_before_a_promise_and_a_move_that_fails_is_undone() -> Result<
         &format!("-p mode=host,published={PORT},target=80 {IMAGE}"),
         ":",
     )?;
+    sh(
+        w1,
+        "starling volume create site; echo a >data/volumes/site/_data/index",
+    )?;
+    create(
+        "site",
+        &format!("--mount src=site,dst=/site,ro {IMAGE}"),
+        ":",
+    )?;
     create("uploads", &format!("{} {IMAGE}", bind("uploads")), ":")?;
     create(
         "db",
@@ -85,6 +94,7 @@ fn hosts_are_asked_before_a_promise_and_a_move_that_fails_is_undone() -> Result<
                 "service file cannot start on w2: bind source path does not exist",
                 "service image cannot start on w2: it lacks image",
                 "service port cannot start on w2: another program has port 7070",
+                "service site cannot start on w2: site is empty there",
                 "/uploads",
             ];
             for command in [
@@ -111,7 +121,7 @@ fn hosts_are_asked_before_a_promise_and_a_move_that_fails_is_undone() -> Result<
     )?;
 
     story.step("a reboot moves a database back that does not start, with what was written meanwhile", || {
-        sh(m1, "starling service rm file image port; starling service update -d --label-add starling.mounts.disposable=/uploads uploads")?;
+        sh(m1, "starling service rm file image port site; starling service update -d --label-add starling.mounts.disposable=/uploads uploads")?;
         eventually("the standby", DEADLINE, || says(m1, "starling volume copies data", "w2:standby"))?;
         eventually("the plan", DEADLINE, || says(m1, "starling node reboot --dry-run w1", "service log pauses while its volume moves"))?;
         let rebooted = obey_during(&cluster, || {

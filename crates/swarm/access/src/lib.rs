@@ -34,7 +34,7 @@ use std::collections::BTreeSet;
 use store::Store;
 
 pub use routes::resolve_routes;
-pub use service::{back_to, code_of, same_registry};
+pub use service::{back_to, code_of, registry_auth};
 pub use stacks::{may_lend, may_return, rollback_steps};
 
 const ONLY_STACKS: &str = "a deployer changes only the services, secrets, configs and networks of its stacks: ask an admin";

@@ -244,8 +244,15 @@ fn port(grant: &Grant, port: &Port) -> Verdict {
 }
 
 /// Whether the images of two templates come from one registry.
-pub fn same_registry(a: &TaskSpec, b: &TaskSpec) -> bool {
+pub(crate) fn same_registry(a: &TaskSpec, b: &TaskSpec) -> bool {
     split_domain(&a.container.image).0 == split_domain(&b.container.image).0
+}
+
+/// The service's credentials for a task's image. An older spec may name another registry, which must not get the newest.
+pub fn registry_auth(service: &Service, task: &TaskSpec) -> Option<model::service::RegistryAuth> {
+    let mut specs = service.specs_in_use();
+    let spec = specs.find(|spec| same_registry(&spec.task, task))?;
+    spec.registry_auth.clone()
 }
 
 /// The spec after a requested rollback to a revision. The current credentials stay only if the registry does.

@@ -50,7 +50,7 @@ async fn lead(here: &LocalControl) {
         };
         let is_checking = checked.is_some();
         if let Some(node) = checked {
-            here.ask_hosts(Scope::Host(node)).await;
+            here.ask_hosts_for_step(Scope::Host(node)).await;
         }
         let facts = gather(here, asked, took_office.elapsed()).await;
         // The answers are those that this revision needs.

@@ -31,8 +31,9 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 /// The characters of each text in an answer, which may get into the log.
 const MAX_TEXT: usize = 300;
 
-/// The rounds that users wait for at a time.
-static TURNS: Semaphore = Semaphore::const_new(4);
+/// The rounds at a time for reads, and for steps that change something, which must not wait behind reads.
+static READ_TURNS: Semaphore = Semaphore::const_new(4);
+static STEP_TURNS: Semaphore = Semaphore::const_new(4);
 
 /// What the hosts have said in one round.
 struct Heard {
@@ -106,17 +107,26 @@ fn bounded(mut answer: Answer, question: &Question) -> Answer {
 impl LocalControl {
     /// Gets fresh answers into the store. The caller must not hold a view of the state.
     pub(crate) fn ask_hosts(&self, scope: Scope) -> BoxFuture<'_, ()> {
+        self.ask_in_turn(&READ_TURNS, scope)
+    }
+
+    /// The same before a step that changes something.
+    pub(crate) fn ask_hosts_for_step(&self, scope: Scope) -> BoxFuture<'_, ()> {
+        self.ask_in_turn(&STEP_TURNS, scope)
+    }
+
+    fn ask_in_turn(&self, turns: &'static Semaphore, scope: Scope) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let _turn = TURNS.acquire().await;
+            let _turn = turns.acquire().await;
             let inquiries = starts::inquiries(&self.machine.view(), &self.node, &scope);
             self.record(inquiries).await;
         })
     }
 
-    /// The same for the answers by which a write is decided.
+    /// Gets the answers by which a write is decided.
     pub(crate) async fn ask_hosts_about(&self, write: &Write) {
         if let Write::MoveVolume { volume, .. } | Write::FailOver { volume, .. } = write {
-            self.ask_hosts(Scope::Volume(volume.clone())).await;
+            self.ask_hosts_for_step(Scope::Volume(volume.clone())).await;
         }
     }
 

@@ -152,9 +152,17 @@ impl Store {
         let declared = Declared::of(&spec.labels);
         let mut needed = Vec::from_iter(&spec.task.container.mounts);
         needed.retain(|mount| {
-            let storage = declared.storage(mount, spec.mode.is_global());
-            mount.host_path().is_some()
-                && (storage == Storage::Shared || (storage == Storage::Host && mount.read_only))
+            match declared.storage(mount, spec.mode.is_global()) {
+                Storage::Shared => mount.host_path().is_some(),
+                Storage::Host => mount.host_path().is_some() && mount.read_only,
+                // Only a writer gets a claim, which its readers then follow.
+                Storage::Claimable => {
+                    mount.read_only
+                        && !mount.source.contains("{{")
+                        && self.claim(&mount.source).is_none()
+                }
+                _ => false,
+            }
         });
         let mut filled = BTreeMap::new();
         let answers = survey.hosts.iter().filter_map(|(id, answer)| {

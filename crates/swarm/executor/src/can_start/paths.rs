@@ -1,7 +1,7 @@
 //! The paths, devices and volumes that a task needs.
 
 use crate::{NodeContext, container_config, stack_volumes};
-use engine::{Engine, MountKind};
+use engine::{Engine, MountKind, VolumeError};
 use model::DesiredState;
 use model::assignment::AssignedTask;
 use model::start::{Answer, Question};
@@ -124,6 +124,11 @@ fn source(
                         ))
                     }
                     found => Ok(found),
+                },
+                None if asked.read_only && options.is_empty() => match engine.volume(name) {
+                    Ok(found) => look(&found.volume.mountpoint),
+                    Err(VolumeError::NotFound(_)) => Ok(Found::EmptyDirectory),
+                    Err(why) => Err(format!("volume {name}: {why}")),
                 },
                 None => Ok(Found::Files),
             }

@@ -10,8 +10,10 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How long any reply but a yes is reused. Somebody may be pushing the image.
-const FAILURE_AGE: Duration = Duration::from_secs(300);
+/// How long a refusal is reused. Somebody may be pushing the image.
+const REFUSAL_AGE: Duration = Duration::from_secs(300);
+/// The same for an outage, whose end a failover may be waiting for.
+const OUTAGE_AGE: Duration = Duration::from_secs(30);
 /// When a registry that has not replied counts as out. The request outlasts its question, and answers the next.
 const SILENCE: Duration = Duration::from_secs(10);
 /// The requests at a time, and the replies that are kept: more than one round has questions.
@@ -94,7 +96,8 @@ impl Replies {
         {
             (None, _) | (Some((Registry::Has, _)), None) => true,
             (Some((Registry::Has, _)), Some(age)) => began.elapsed() < age,
-            (Some(_), age) => began.elapsed() < age.map_or(FAILURE_AGE, |it| it.min(FAILURE_AGE)),
+            (Some((Registry::Fails, _)), Some(age)) => began.elapsed() < age.min(OUTAGE_AGE),
+            (Some(_), age) => began.elapsed() < age.map_or(REFUSAL_AGE, |it| it.min(REFUSAL_AGE)),
         };
         if let Some((_, reply)) = requests.get(&key).filter(is_recent) {
             return Some(reply.clone());

@@ -300,12 +300,7 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
         spec: task.spec.clone(),
         desired,
         generic: task.generic.clone(),
-        // An older task may have its image from another registry, which must not get these credentials.
-        registry_auth: service
-            .into_iter()
-            .flat_map(|service| service.specs_in_use())
-            .find(|spec| access::same_registry(&spec.task, &task.spec))
-            .and_then(|spec| spec.registry_auth.clone()),
+        registry_auth: service.and_then(|it| access::registry_auth(it, &task.spec)),
         attachments: task.attachments.clone(),
         ports: task.own_ports().collect(),
         claims: (view.claims_held_by(task).into_iter())

@@ -4,7 +4,7 @@ use super::forecast::{Prediction, nowhere_else};
 use super::health;
 use crate::starts::data_left;
 use model::service::UpdateState;
-use model::{Node, Service, Task, TaskState};
+use model::{Node, Service, ServiceId, Task, TaskState};
 use std::collections::BTreeSet;
 use store::Store;
 
@@ -20,6 +20,27 @@ pub(super) struct Departure<'a> {
 
 pub(super) fn pauses_for_move(service: &str) -> String {
     format!("service {service} pauses while its volume moves")
+}
+
+/// Why a drain would part a task from its data, among the services that the check has not found healthy on the host.
+pub(super) fn unchecked_data(view: &Store, node: &Node, checked: &[ServiceId]) -> Option<String> {
+    let departure = Departure {
+        view,
+        node,
+        drained: None,
+        moved: &BTreeSet::new(),
+    };
+    health::tasks_on(view, &node.id).find_map(|task| {
+        let service = view.service(&task.service)?;
+        let is_new = !checked.contains(&service.id)
+            && !service.spec.mode.is_job()
+            && !view.is_disposable(&service.id);
+        let leaves = is_new
+            && task.is_wanted()
+            && view.claims_held_by(task).is_empty()
+            && departure.leaves(service, task);
+        leaves.then(|| data_left(view, service, task))?
+    })
 }
 
 impl Departure<'_> {
@@ -40,7 +61,6 @@ impl Departure<'_> {
             .filter(|task| task.service == service.id && task.is_wanted());
         let (claimed, mut free): (Vec<_>, Vec<_>) =
             tasks.partition(|task| !view.claims_held_by(task).is_empty());
-        free.retain(|task| task.status.state == TaskState::Running);
         let follows = |task: &&Task| {
             view.claims_held_by(task)
                 .iter()
@@ -53,6 +73,7 @@ impl Departure<'_> {
         if let Some(why) = leaving.find_map(|task| data_left(view, service, task)) {
             return prediction.forecast.obstacles.push(why);
         }
+        free.retain(|task| task.status.state == TaskState::Running);
         prediction
             .forecast
             .actions

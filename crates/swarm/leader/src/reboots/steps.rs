@@ -226,6 +226,9 @@ impl Turn<'_> {
                 .map(|claim| format!("volume {} is being backed up", claim.volume)),
         )?;
         // A service may have come since the check.
+        if let Some(why) = super::services::unchecked_data(view, node, &run.services) {
+            return Err(Halt::Fails(why));
+        }
         let mut writers = claims()
             .flat_map(|claim| view.tasks_using(claim))
             .filter(|task| task.is_wanted() && !view.is_disposable(&task.service));

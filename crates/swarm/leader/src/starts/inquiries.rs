@@ -134,11 +134,8 @@ impl<'a> Round<'a> {
                 .map(|(id, _)| id)
                 .take(MAX_EXAMPLES),
         );
-        let registry_auth = service
-            .spec
-            .registry_auth
-            .clone()
-            .filter(|it| !it.0.is_empty());
+        let registry_auth =
+            access::registry_auth(service, &spec.task).filter(|it| !it.0.is_empty());
         let login = registry_auth.as_ref().map(|_| self.own.clone());
         let holders = self
             .managers

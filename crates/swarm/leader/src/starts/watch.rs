@@ -56,3 +56,22 @@ pub(crate) fn failure(
         format!("service {} does not start: {error}", task.service_name)
     })
 }
+
+/// The same for a step that goes on after its tasks have run. A task that outlived its limit gives its successor a new one.
+pub(crate) fn failure_since_run(
+    view: &Store,
+    task: &Task,
+    since: Timestamp,
+    now: Timestamp,
+) -> Option<String> {
+    let (limit, slot) = (
+        limit(task),
+        view.tasks_in_slot(&task.service, &task.slot_key()),
+    );
+    let crashed = slot.iter().filter(|it| {
+        it.status.state == TaskState::Failed
+            && it.meta.created_at.max(since) + limit <= it.status.applied_at
+    });
+    let last = crashed.map(|it| it.status.applied_at).max();
+    failure(view, task, (last.unwrap_or(since), limit), now)
+}

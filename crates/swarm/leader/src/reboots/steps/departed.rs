@@ -77,7 +77,7 @@ impl Turn<'_> {
     }
 
     fn failure_after(&self, task: &Task, since: Timestamp) -> Option<String> {
-        watch::failure(self.view, task, (since, watch::limit(task)), self.facts.now)
+        watch::failure_since_run(self.view, task, since, self.facts.now)
     }
 
     /// A move ends when its tasks have run once, or are slow. The host stays in service until they run, and gets the volume

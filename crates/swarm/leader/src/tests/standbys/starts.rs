@@ -189,6 +189,51 @@ fn only_the_leaders_host_gets_the_credentials_and_its_reply_counts_for_all() {
 }
 
 #[test]
+fn during_a_canary_each_registry_gets_only_its_own_credentials() {
+    let mut s = Swarm::with(AUTO);
+    let from = |registry: &str| ServiceSpec {
+        registry_auth: Some(RegistryAuth(registry.into())),
+        update_canary: 1,
+        ..changed(&replicated("web", 3), |task| {
+            task.container.image = format!("{registry}/web")
+        })
+    };
+    let web = s.h.start(from("old.test"));
+    s.h.update(&web, from("new.test")).unwrap();
+    s.pass(10);
+    let inquiries = starts::inquiries(&s.h.store, &"c".into(), &Scope::All);
+    let questions = inquiries.iter().flat_map(|it| it.questions());
+    let sent = questions.filter_map(|(_, it)| {
+        Some(format!(
+            "{} {}",
+            it.registry_auth?.0, it.spec.container.image
+        ))
+    });
+    assert_eq!(
+        Vec::from_iter(sent),
+        ["old.test old.test/web", "new.test new.test/web"]
+    );
+}
+
+#[test]
+fn a_volume_that_is_only_read_must_have_its_files_elsewhere_unless_it_has_a_claim() {
+    let empty = Answer {
+        empty: vec!["/0".into()],
+        ..complete()
+    };
+    for (volume, counts) in [("site", true), ("data", false)] {
+        let mut s = Swarm::with(AUTO);
+        let web =
+            s.h.start_on(mounting(&replicated("web", 1), volume, true), "a");
+        s.h.answer("b", "web", &empty);
+        assert_eq!(
+            matches!(s.h.verdict(&web, "b"), Verdict::No(Lack::Files, _)),
+            counts
+        );
+    }
+}
+
+#[test]
 fn a_directory_that_is_read_or_shared_must_not_be_empty_elsewhere() {
     let empty = Answer {
         empty: vec!["/0".into()],

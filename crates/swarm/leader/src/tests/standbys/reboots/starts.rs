@@ -49,6 +49,73 @@ fn a_bind_with_data_rules_it_out_whatever_else_the_service_mounts() {
 }
 
 #[test]
+fn data_counts_also_if_its_task_does_not_run_or_comes_after_the_check() {
+    let files = binding(&replicated("files", 1), "/srv/db", false);
+    let why = "service files would leave its files in /srv/db";
+    let mut site = Site::new();
+    let id = site.s.h.start_on(files.clone(), "c");
+    site.s.h.agents.get_mut("c").unwrap().is_unhealthy = true;
+    crash(&mut site, &id);
+    site.pass(10);
+    assert!(site.forecasts(&["c"], false)[0].obstacles[0].contains(why));
+
+    let mut site = Site::new();
+    site.begin("c", OPTIONS);
+    site.reach(Step::Moving);
+    site.s.h.start_on(files, "c");
+    site.fails(why);
+}
+
+/// Ends the service's running task with an error, and keeps its successor on that node.
+fn crash(site: &mut Site, service: &ServiceId) {
+    let h = &mut site.s.h;
+    let mut tasks = h.store.tasks_of_service(service);
+    let task = tasks
+        .find(|it| it.status.state == TaskState::Running)
+        .unwrap()
+        .clone();
+    drop(tasks);
+    let node = task.placed_on().unwrap();
+    let others = NODES.into_iter().filter(|it| *it != node.as_str());
+    others
+        .clone()
+        .for_each(|it| h.set_availability(it, Availability::Pause));
+    let agent = h.agents.get_mut(node).unwrap();
+    agent.states.insert(task.id.clone(), TaskState::Failed);
+    let status = TaskStatus::new(TaskState::Failed, h.now, "failed");
+    agent.sequence += 1;
+    let input = Input::Report {
+        node: node.clone(),
+        session: agent.session.unwrap(),
+        sequence: agent.sequence,
+        updates: vec![(task.id.clone(), status)],
+    };
+    h.step(input);
+    h.settle();
+    h.advance(SECOND * 10);
+    others.for_each(|it| h.set_availability(it, Availability::Active));
+}
+
+#[test]
+fn a_task_that_has_run_for_long_gets_a_new_limit_after_a_crash() {
+    let mut site = Site::new();
+    let (id, since) = (site.web.clone(), site.s.h.now);
+    site.pass(120);
+    for agent in site.s.h.agents.values_mut() {
+        agent.is_unhealthy = true;
+    }
+    crash(&mut site, &id);
+    let (view, now) = (&site.s.h.store, site.s.h.now);
+    let task = view
+        .tasks_of_service(&id)
+        .find(|it| crate::starts::watch::is_awaited(it))
+        .unwrap();
+    let failure = |now| crate::starts::watch::failure_since_run(view, task, since, now);
+    assert_eq!(failure(now), None);
+    assert!(failure(now + SECOND * 60).is_some());
+}
+
+#[test]
 fn no_task_stops_for_a_host_without_its_image() {
     let mut site = Site::new();
     let mut spec = binding(&replicated("cached", 1), "/srv/cache", false);
