@@ -186,7 +186,7 @@ fn a_host_sees_only_itself(host: &Host) -> Result<()> {
     ensure!(stdout_of(host, "hostname")? == host.name());
     ensure!(stdout_of(host, "cat /proc/1/comm")? == "starling-hosts");
     ensure!(
-        stdout_of(host, "ls /run")? == "lock",
+        stdout_of(host, "ls /run")? == "host-directory\nlock",
         "/run is not private to the host"
     );
     let commands = stdout_of(host, "cat /proc/[0-9]*/comm | sort -u")?;
@@ -267,6 +267,6 @@ fn a_crashed_host_keeps_only_its_disk(host: &Host) -> Result<()> {
     );
     host.start()?;
     ensure!(init_process(host)?.id != first.id);
-    ensure!(on_disk.exists() && stdout_of(host, "ls /run")? == "lock");
+    ensure!(on_disk.exists() && stdout_of(host, "ls /run")? == "host-directory\nlock");
     Ok(())
 }
