@@ -6,6 +6,7 @@ use super::world::World;
 use super::{HOSTS, MANAGERS};
 use leader::what_if::{Facts, answer};
 use model::routing::RoutingKey;
+use model::service::UpdateState;
 use model::what_if::{Effect, EffectKind};
 use model::{NodeId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,20 @@ pub(super) struct Rehearsal {
 /// A copy of the state in which each host has said that it can start each task, as simulated hosts can.
 pub(crate) fn answered(view: &store::Store) -> store::Store {
     let mut copy = view.clone();
+    let changes = view.nodes().filter_map(|node| {
+        let mut description = Box::new(node.description.clone()?);
+        description.features = description.features.with(model::Feature::StartChecks, true);
+        Some(model::Change::SetNodeDescription {
+            id: node.id.clone(),
+            description,
+        })
+    });
+    let proposal = model::Proposal {
+        request: None,
+        at: Timestamp::default(),
+        changes: changes.collect(),
+    };
+    copy.apply(view.index() + 1, &[proposal]);
     let yes = model::start::Answer {
         has_image: true,
         ..Default::default()
@@ -161,6 +176,24 @@ impl World {
         // The simulation of volumes checks the lost writes.
         effects.retain(|effect| effect.kind != EffectKind::Volume);
         let key = |effect: &Effect| (effect.kind, effect.name.clone());
+        // What-if does not count on the spec of a paused update, which may run all the same.
+        let is_paused = |effect: &Effect| {
+            let service = view.service_by_name(&effect.name);
+            let update = service.and_then(|it| it.update_status.as_ref());
+            effect.needs_person
+                && update.is_some_and(|it| {
+                    matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused)
+                })
+        };
+        let doubts_routes = effects
+            .iter()
+            .any(|it| it.kind == EffectKind::Service && is_paused(it));
+        let is_doubt = |it: &mut Effect| {
+            is_paused(it) || (doubts_routes && it.kind == EffectKind::Route && it.needs_person)
+        };
+        for doubt in effects.extract_if(.., is_doubt) {
+            outages.retain(|(_, name), _| *name != doubt.name);
+        }
         let is_true = |effect: &Effect| {
             effect
                 .bound
