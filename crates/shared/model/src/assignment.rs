@@ -44,6 +44,10 @@ pub struct AssignedTask {
 
 /// One change of a node's assignments.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "the most frequent change is the large one"
+)]
 pub enum AssignmentChange {
     /// A new task, or a full replacement of a known one.
     Put(AssignedTask),

@@ -30,7 +30,13 @@ fn a_drain_waits_until_the_tasks_are_gone() {
         cmd.out,
         "w1\nw1: 1 tasks left\nweb.2: its successor is pending: no suitable node\nw1: drained\nweb.2: left\n"
     );
-    assert_eq!(daemon.request_lines()[1], "POST /nodes/n1/update?version=9");
+    assert_eq!(
+        daemon.request_lines()[1..3],
+        [
+            "POST /nodes/n1/update?dryRun=1&version=9",
+            "POST /nodes/n1/update?version=9"
+        ]
+    );
     assert_eq!(
         daemon.last_body("POST"),
         r#"{"Labels":{},"Role":"worker","Availability":"drain","Starling":{"Drain":{"Parallelism":1,"Order":"start-first"}}}"#
