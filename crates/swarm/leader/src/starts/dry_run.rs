@@ -97,6 +97,30 @@ pub fn inquiries_of_plan(
     round.inquiries
 }
 
+/// The state before a move, with the answers that name an empty directory, if any do. The hosts that have tasks show
+/// which files those need, and after the move these are the new hosts.
+fn before_move<'a>(
+    before: &Store,
+    after: &Store,
+    specs: impl Iterator<Item = &'a (&'a ServiceId, u64)>,
+) -> Option<Store> {
+    let surveys = Vec::from_iter(specs.filter_map(|&(id, version)| {
+        let survey = after.survey(id, version)?;
+        let has_empty = survey
+            .hosts
+            .values()
+            .flatten()
+            .any(|it| !it.empty.is_empty());
+        has_empty.then(|| ((id.clone(), version), survey.clone()))
+    }));
+    (!surveys.is_empty()).then(|| {
+        let mut state = before.clone();
+        state.forget_surveys();
+        state.record_surveys(surveys);
+        state
+    })
+}
+
 /// Adds warnings to a plan, once `after` has the answers. `before` is the state without the write.
 pub fn check_plan(
     before: &Store,
@@ -104,15 +128,22 @@ pub fn check_plan(
     (grant, write): (&Grant, &Write),
     plan: &mut WritePlan,
 ) {
-    let mut warnings = BTreeSet::new();
-    for ((id, version), hosts) in placements(after, write, plan) {
+    let (mut warnings, placements) = (BTreeSet::new(), placements(after, write, plan));
+    let unmoved = before_move(before, after, placements.keys().filter(|_| is_move(write)));
+    for ((id, version), hosts) in placements {
         let is_visible =
             |it: &&Arc<Service>| grant.role != UserRole::Deployer || grant.owns(&it.spec.labels);
         let Some(service) = after.service(id).filter(is_visible) else {
             continue;
         };
         for node in hosts.into_iter().filter_map(|id| after.node(id)) {
-            let verdict = after.can_start(service, version, node);
+            let verdict = match unmoved
+                .as_ref()
+                .map(|it| it.can_start(service, version, node))
+            {
+                Some(verdict @ Verdict::No(Lack::Files, _)) => verdict,
+                _ => after.can_start(service, version, node),
+            };
             // A pipeline may try its file before it builds the image.
             plan.fails |=
                 matches!(verdict, Verdict::No(lack, _) if is_move(write) || lack == Lack::Other);
