@@ -9,6 +9,7 @@ mod document;
 mod mounts;
 mod networks;
 mod plan;
+pub mod protect;
 mod schedule;
 mod secrets_and_configs;
 mod service;
