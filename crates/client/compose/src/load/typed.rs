@@ -97,11 +97,35 @@ impl Loader<'_> {
         Ok(())
     }
 
+    /// `--env-file` replaces `.env` only for interpolation, so staging's tasks would get the passwords of production.
+    fn warn_of_other_variables(&mut self, path: &str, files: &[EnvFile]) {
+        let given = self.given_or(&self.options.env_files, "COMPOSE_ENV_FILES", ",");
+        let files = Vec::from_iter(
+            files
+                .iter()
+                .map(|it| join(&self.project.directory, &it.path)),
+        );
+        let reads_given = files.iter().any(|it| self.project.env_files.contains(it));
+        if !self.options.is_stack || given.is_empty() || reads_given {
+            return;
+        }
+        for file in &files {
+            let name = file.rsplit('/').next().unwrap_or_default();
+            if name.starts_with(".env") && matches!(self.files.read(file), Ok(Some(_))) {
+                let given = given.join(", ");
+                Remarks::new(path, &mut self.warnings).warn("env_file", format!(
+                    "its tasks still get the variables of {name}, not those of {given}: write `env_file: ${{ENV_FILE:-{name}}}`, and set ENV_FILE in {given}"
+                ));
+            }
+        }
+    }
+
     /// Reads a service's env and label files. Those of a disabled service need not exist.
     fn read_files_of(&mut self, name: &str, node: &Node) -> Result<(), Error> {
         let path = format!("services.{name}");
         let env_files: Vec<EnvFile> = read_key(node, &path, "env_file", Plain)?;
         let label_files: Vec<String> = read_key(node, &path, "label_file", Plain)?;
+        self.warn_of_other_variables(&path, &env_files);
         let Some(service) = self.project.services.get_mut(name) else {
             return Ok(());
         };

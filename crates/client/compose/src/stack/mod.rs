@@ -7,6 +7,7 @@ mod container;
 mod deploy;
 mod document;
 mod mounts;
+mod names;
 mod networks;
 mod plan;
 pub mod protect;

@@ -185,18 +185,9 @@ pub(super) fn attachments(
     project: &Project,
     name: &str,
     service: &Service,
+    implied: &[String],
     remarks: &mut Remarks,
 ) -> Vec<NetworkAttachmentConfig> {
-    let has_alias = service
-        .links
-        .iter()
-        .filter_map(|it| it.split_once(':'))
-        .any(|(other, alias)| other != alias);
-    remarks.ignore(
-        "links",
-        &has_alias,
-        "the alias of a link: put it into the other service's `aliases`",
-    );
     let on = |target: &str, aliases| NetworkAttachmentConfig {
         target: target.to_owned(),
         aliases,
@@ -232,6 +223,9 @@ pub(super) fn attachments(
             aliases.clear();
         } else {
             aliases.push(name.to_owned());
+            if super::names::is_private(project, key) {
+                aliases.extend_from_slice(implied);
+            }
         }
         all.push(on(target, aliases));
     }

@@ -7,7 +7,7 @@ use api_types::service::{PortConfig, Service, ServiceSpec};
 use api_types::starling::{Change, Difference, StarlingServiceSpec};
 use api_types::swarm::Platform;
 
-use super::{Kind, PLATFORM, Stack, compare};
+use super::{Kind, PLATFORM, Stack, compare, names};
 use crate::{Error, Texts, Warning, routes};
 
 /// The current state of a stack in the cluster and the registries.
@@ -27,6 +27,8 @@ pub struct Found {
     pub rebuilt: BTreeSet<String>,
     /// The services whose image was built on the manager and is in no registry.
     pub built: BTreeSet<String>,
+    /// Whether the user is a deployer, whose aliases the daemon compares with the services of other stacks.
+    pub is_deployer: bool,
 }
 
 /// A service's image.
@@ -142,8 +144,15 @@ pub fn plan(stack: &Stack, found: &Found, prunes: bool) -> Result<DeployPlan, Er
             plan.needs_revision.get_or_insert(why);
         }
         let mut spec = resolved(wanted.clone(), found);
+        if found.is_deployer {
+            let old = found.service(name).map(|it| &it.spec);
+            plan.warnings.extend(names::confine(old, &mut spec));
+        }
         let action = match found.service(name) {
             Some(current) => {
+                let is_rebuilt = found.rebuilt.contains(name);
+                plan.warnings
+                    .extend(names::postpone(&current.spec, &mut spec, is_rebuilt));
                 warn_of_volumes(&current.spec, &spec, &mut plan.warnings);
                 let action = action(current, &mut spec, found)?;
                 // The answer to an update has the warning, if it still applies.

@@ -30,6 +30,7 @@ pub(super) fn convert(
     warnings: &mut Vec<Warning>,
 ) -> Result<ServiceSpec, Error> {
     let service = project.service(name)?;
+    let implied = super::names::implied(project, name, service, warnings);
     let remarks = &mut Remarks::new(format!("services.{name}"), warnings);
     #[rustfmt::skip]
     let Service {
@@ -38,7 +39,7 @@ pub(super) fn convert(
         secrets, security_opt, stdin_open, stop_grace_period, stop_signal, sysctls, tty, ulimits, user, working_dir,
         extensions,
         // Ignored or refused.
-        annotations, attach, blkio_config, build, cgroup, cgroup_parent, container_name, cpu_count, cpu_percent,
+        annotations, attach, blkio_config, build, cgroup, cgroup_parent, cpu_count, cpu_percent,
         cpu_rt_period, cpu_rt_runtime, cpu_shares, cpuset, credential_spec, develop, device_cgroup_rules, domainname,
         external_links, ipc, mac_address, mem_swappiness, memswap_limit, models, oom_kill_disable, pid, post_start,
         pre_start, pre_stop, provider, pull_policy, pull_refresh_after, runtime, storage_opt, use_api_socket, userns_mode,
@@ -46,8 +47,8 @@ pub(super) fn convert(
         // In `deploy`.
         cpu_period: _, cpu_quota: _, cpus: _, depends_on: _, deploy: _, mem_limit: _, mem_reservation: _, pids_limit: _,
         gpus: _, platform: _, restart: _, scale: _,
-        // In `mounts` and `networks`.
-        shm_size: _, tmpfs: _, volumes: _, links: _, network_mode: _, networks: _,
+        // In `mounts`, `networks` and `names`.
+        shm_size: _, tmpfs: _, volumes: _, container_name: _, links: _, network_mode: _, networks: _,
         // Handled by the project.
         image: _, profiles: _,
         // All ports are open within a network.
@@ -71,7 +72,6 @@ pub(super) fn convert(
     ignore!("it applies only to `compose`": attach develop);
     ignore!("tasks have no hooks: put the command into the entrypoint": post_start pre_stop);
     ignore!("nodes pull what --resolve-image has found": pull_policy pull_refresh_after);
-    ignore!("the cluster names containers; others reach the service by its name or an alias": container_name);
     ignore!("join an external network instead": external_links);
     let image = project.image_of(name);
     if build.is_some() {
@@ -96,7 +96,7 @@ pub(super) fn convert(
     });
     spec.endpoint_spec.get_or_insert_default().ports = networks::ports(ports, remarks)?;
     let task = &mut spec.task_template;
-    task.networks = networks::attachments(project, name, service, remarks);
+    task.networks = networks::attachments(project, name, service, &implied, remarks);
     task.log_driver = logging.map(
         |Logging {
              driver: name,

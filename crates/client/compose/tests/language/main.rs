@@ -4,6 +4,7 @@ mod containers;
 mod devices;
 mod fuzz;
 mod keys;
+mod names;
 mod own_keys;
 mod properties;
 mod routes;

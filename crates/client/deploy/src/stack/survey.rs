@@ -3,6 +3,7 @@
 use api_types::network::{CreateRequest, Network};
 use api_types::service::Service;
 use api_types::system::VersionInfo;
+use api_types::user::Caller;
 use compose::stack::{Found, Stack, is_predefined};
 
 use super::builds::Builds;
@@ -43,6 +44,15 @@ pub(super) async fn survey(
         services: services(session, &stack.name, args.dry_run).await?,
         ..Found::default()
     };
+    // Only an alias beside the service's own name can depend on it.
+    let mut attachments = stack
+        .services
+        .iter()
+        .flat_map(|it| &it.task_template.networks);
+    if attachments.any(|it| it.aliases.len() > 1) {
+        let caller: Result<Caller> = session.client.get("/whoami", &[]).await;
+        found.is_deployer = caller.is_ok_and(|it| it.spec.role == "deployer");
+    }
     for service in &found.services {
         if let Some(why) = stalled(session, service).await? {
             found.stalled.insert(service.spec.name.clone(), why);

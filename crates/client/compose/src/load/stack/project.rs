@@ -171,7 +171,7 @@ fn waits_for(project: &Project, first: &str, last: &str) -> bool {
     false
 }
 
-/// The project without `container_name`, which the conversion ignores with a warning.
+/// The project without `container_name`, which is only an alias in a stack.
 pub(in crate::load) fn for_checks(project: &Project) -> Project {
     let mut project = project.clone();
     for service in project.services.values_mut() {
