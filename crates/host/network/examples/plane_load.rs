@@ -242,6 +242,7 @@ fn backend(number: u32, service: u32, host: usize) -> Fact {
         sends_from_host: true,
         tunnel_key: None,
         serves: true,
+        starts: false,
     }))
 }
 

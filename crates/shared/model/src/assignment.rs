@@ -40,6 +40,8 @@ pub struct AssignedTask {
     pub default_log_driver: Option<Box<Driver>>,
     /// The stamp of its stack, if that is [disposable](crate::stack::disposable); otherwise empty.
     pub stamp: String,
+    /// Whether it may be [initializing its data](crate::Task::initializes), which its health check must not interrupt.
+    pub initializes: bool,
 }
 
 /// One change of a node's assignments.

@@ -309,6 +309,9 @@ pub struct MemberFact {
     pub tunnel_key: Option<TunnelKey>,
     /// Whether it may receive new connections: it is running, healthy, and not about to stop.
     pub serves: bool,
+    /// Whether its process has started, but has yet to pass its checks. It gets the connections to its service's names
+    /// while no task serves, because its health check, or one that it waits for, may use those names.
+    pub starts: bool,
 }
 
 impl MemberFact {

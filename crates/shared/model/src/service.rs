@@ -1,5 +1,6 @@
 //! Services: what should run, and how it is replaced.
 
+mod phases;
 mod spec;
 
 pub(crate) use spec::validate_additions;

@@ -386,6 +386,7 @@ pub(crate) mod tests {
             claims: Vec::new(),
             default_log_driver: None,
             stamp: String::new(),
+            initializes: false,
         }
     }
 

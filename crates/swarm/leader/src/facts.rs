@@ -302,6 +302,7 @@ impl FactSource<'_> {
             sends_from_host: sends_from_host(node),
             tunnel_key: tunnel_key(self.view, self.view.network(network)?, node),
             serves: serves(task, node) && !self.quiet.contains(&node.id),
+            starts: task.awaits_checks() && can_be_reached(node) && !self.quiet.contains(&node.id),
         })))
     }
 }
@@ -343,6 +344,7 @@ fn shown(task: &Task) -> impl PartialEq + '_ {
         task.is_wanted(),
         status.container.as_ref().map(|container| &container.id),
         is_well(task),
+        task.awaits_checks(),
     )
 }
 
@@ -483,6 +485,7 @@ fn host(view: &Store, network: &Network, host_endpoint: &HostEndpoint) -> Option
         sends_from_host: sends_from_host(node),
         tunnel_key: tunnel_key(view, network, node),
         serves: false,
+        starts: false,
     })))
 }
 
@@ -532,6 +535,7 @@ fn standalone_container(
         sends_from_host: sends_from_host(node),
         tunnel_key: tunnel_key(view, network, node),
         serves: false,
+        starts: false,
     })))
 }
 

@@ -8,8 +8,8 @@ use crate::{Leader, Step, handover};
 use model::actor::{Grant, UserRole};
 use model::handover::Handover;
 use model::stack::{self, Stack, StackCause, StackFailure, StackOutcome, StackRevision, StackStep};
-use model::{Change, Service, TaskState, Timestamp};
-use orchestrator::{Readiness, failed_tasks, readiness};
+use model::{Change, Service, Task, TaskState, Timestamp};
+use orchestrator::{Readiness, failed_tasks, initializes, readiness};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use store::{Event, Store};
@@ -177,8 +177,23 @@ fn verdict(
     open: &StackRevision,
     deadline: Option<Timestamp>,
 ) -> Verdict {
-    let failed = |service: &Service, message: String| {
+    let failed = |service: &Service, mut message: String| {
         let task = failed_tasks(view, service, open.index).max_by_key(|it| it.meta.version);
+        let task = task.or_else(|| {
+            let tasks = view.tasks_of_service(&service.id).map(|it| &**it);
+            let started =
+                tasks.filter(|it| it.spec_version >= open.index && it.status.had_process());
+            started.max_by_key(|it| it.meta.version)
+        });
+        let is_returned = open.cause == StackCause::Deploy && open.timeout.is_some();
+        if let Some(it) =
+            first_tasks(view, stack, open).find(|it| is_returned && it.awaits_checks())
+        {
+            message += &format!(
+                "; {} is stopped before it has been healthy: if it was creating its data, that may be incomplete",
+                it.service_name
+            );
+        }
         let (service, task) = (service.spec.name.clone(), task.map(|it| it.id.clone()));
         Verdict::Failed(StackFailure {
             service,
@@ -204,6 +219,12 @@ fn verdict(
     {
         return failed(service, why);
     }
+    // Applications exit until their database answers, and a return would interrupt its initialization.
+    let initialized = first_tasks(view, stack, open).filter_map(|it| match it.awaits_checks() {
+        true => Some(Timestamp(i64::MAX)),
+        false => it.running_at,
+    });
+    let since = initialized.max().unwrap_or_default();
     let (mut outcome, mut wake) = (StackOutcome::Succeeded, deadline);
     let (mut blocked, mut late) = (None, Vec::new());
     for (service, member) in written {
@@ -213,7 +234,7 @@ fn verdict(
         {
             return failed(service, status.message.clone());
         }
-        match readiness(now, view, service) {
+        match readiness(now, view, service, since) {
             // The longer watch fails no deploy by itself, so it ends at the deadline.
             Readiness::Ready if deadline.is_some_and(|at| at > now) => {
                 if let Some(until) = watched_until(view, service).filter(|at| *at > now) {
@@ -239,6 +260,25 @@ fn verdict(
         }
         Some(_) => Verdict::Is(StackOutcome::Running, wake),
         None => Verdict::Is(outcome, None),
+    })
+}
+
+/// The first tasks of the revision that initialize data. A later one follows a failure, which may repeat for ever.
+fn first_tasks<'a>(
+    view: &'a Store,
+    stack: &'a Stack,
+    open: &'a StackRevision,
+) -> impl Iterator<Item = &'a Task> {
+    let written = open.services.iter().filter(|it| it.is_written);
+    let services = written.filter_map(|it| view.service_in(&stack.name, &it.spec.name));
+    let tasks = services
+        .flat_map(|it| view.tasks_of_service(&it.id))
+        .map(|it| &**it);
+    tasks.filter(|it| {
+        it.spec_version >= open.index
+            && it.restarts.is_empty()
+            && !it.is_out_of_reach()
+            && initializes(view, it)
     })
 }
 

@@ -40,7 +40,7 @@ pub use calendar::Calendar;
 pub use claims::claims_to_adopt;
 pub use dependencies::circular;
 pub use drain::exclusive_mounts;
-pub use readiness::{Readiness, failed_tasks, readiness};
+pub use readiness::{Readiness, failed_tasks, initializes, readiness};
 pub use reason::waits_for;
 pub use restart::waiting_reason;
 pub use silence::silence_reason;

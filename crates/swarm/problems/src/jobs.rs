@@ -22,7 +22,10 @@ pub(crate) fn of_job(
         Some(state @ (RunState::Failed | RunState::TimedOut)) => Some(state),
         Some(RunState::Running) if service.schedule_status.has_failed => Some(RunState::Failed),
         None if cause.is_some()
-            && matches!(readiness(now, view, service), Readiness::Failed(_)) =>
+            && matches!(
+                readiness(now, view, service, Timestamp(0)),
+                Readiness::Failed(_)
+            ) =>
         {
             Some(RunState::Failed)
         }

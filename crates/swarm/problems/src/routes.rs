@@ -42,9 +42,23 @@ pub(crate) fn of_swarm(
     };
     let mut all = routing.problems();
     all.extend(crate::addresses::of_holders(view, &cluster.routing));
-    let is_idle = |name: &str| view.service_by_name(name).is_some_and(|it| it.is_idle());
-    all.retain(|it| Kind::of(it) != Some(Kind::RouteWithoutTasks) || !is_idle(&it.service));
+    let is_expected = |name: &str| {
+        let service = view.service_by_name(name);
+        service.is_some_and(|it| it.is_idle() || awaits_first_task(view, it))
+    };
+    all.retain(|it| Kind::of(it) != Some(Kind::RouteWithoutTasks) || !is_expected(&it.service));
     all
+}
+
+/// Whether a deploy that is under way has created the service, and none of its tasks has run. A task that fails or is
+/// late is a problem of the service.
+fn awaits_first_task(view: &Store, service: &model::Service) -> bool {
+    let stack = model::stack::of(&service.spec.labels).and_then(|name| view.stack(name));
+    let open = stack.and_then(|it| it.open());
+    open.is_some_and(|it| service.meta.created_at >= it.created_at)
+        && view
+            .tasks_of_service(&service.id)
+            .all(|it| it.running_at.is_none())
 }
 
 impl Routing<'_> {

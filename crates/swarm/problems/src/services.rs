@@ -46,7 +46,15 @@ fn of_replicas(
     if healthy >= desired && !is_global {
         return None;
     }
+    let finished = service.finished_slots(tasks);
+    if !is_global {
+        desired = desired.saturating_sub(finished.len() as u64);
+    }
     let mut open = slots::open(view, service, tasks);
+    open.retain(|it| {
+        it.ended
+            .is_none_or(|task| !finished.contains(&task.slot_key()))
+    });
     if is_global {
         desired += open
             .iter()
@@ -61,7 +69,7 @@ fn of_replicas(
         .iter()
         .filter_map(|it| Some(it.wanted?.meta.created_at));
     let is_late = now.since(created.min().unwrap_or(service.meta.updated_at)) > GRACE;
-    if desired == 0 && is_late {
+    if desired == 0 && is_late && finished.is_empty() {
         let text = format!("global service {name} has a task on no node");
         return Some(Kind::ServiceWithoutNode.warning(
             name,

@@ -20,7 +20,7 @@ pub(crate) struct OpenSlot<'a> {
     /// The task that should run.
     pub(crate) wanted: Option<&'a Task>,
     /// The newest task that has ended.
-    ended: Option<&'a Task>,
+    pub(crate) ended: Option<&'a Task>,
 }
 
 pub(crate) fn open<'a>(

@@ -45,6 +45,7 @@ fn write<'a>(change: &'a AssignmentChange, templates: &mut Writer<'a>) -> pb::As
             claims: task.claims.to_wire(),
             default_log_driver: task.default_log_driver.to_wire(),
             stamp: task.stamp.clone(),
+            initializes: task.initializes,
         }),
         AssignmentChange::SetDesired(id, desired) => Kind::SetDesired(pb::SetDesired {
             id: id.as_str().into(),
@@ -95,6 +96,7 @@ fn read(change: pb::AssignmentChange, templates: &Reader) -> Result<AssignmentCh
                 claims: Wire::from_wire(task.claims)?,
                 default_log_driver: Wire::from_wire(task.default_log_driver)?,
                 stamp: task.stamp,
+                initializes: task.initializes,
             })
         }
         Kind::SetDesired(set) => {

@@ -104,7 +104,7 @@ fn read_key(key: pb::FactKey) -> Option<FactKey> {
 messages! {
     ServiceFact = pb::ServiceFact { service, network, names, addresses: ADDRESS, mode, ports, routed_ports }
     MemberFact = pb::MemberFact {
-        task, network, service, names, addresses: ADDRESS, node, host: ADDRESS, sends_from_host, serves, tunnel_key,
+        task, network, service, names, addresses: ADDRESS, node, host: ADDRESS, sends_from_host, serves, starts, tunnel_key,
     }
 }
 
@@ -153,6 +153,7 @@ mod tests {
             host: "10.9.0.1".parse().unwrap(),
             sends_from_host: true,
             serves: true,
+            starts: true,
             tunnel_key: Some([7; 32]),
         };
         let facts = Facts {

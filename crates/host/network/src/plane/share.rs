@@ -7,9 +7,9 @@ use crate::dns::Listener;
 use crate::kernel::Mac;
 use crate::secure::address_of;
 use crate::{Bag, Shards};
-use model::NodeId;
 use model::network::{MemberFact, Network, ServiceFact, TunnelKey};
 use model::service::EndpointMode;
+use model::{NodeId, ServiceId, TaskId};
 use std::collections::BTreeMap;
 use std::hash::Hash;
 use std::net::IpAddr;
@@ -31,6 +31,10 @@ pub(super) struct RefCounts {
     /// A name exists as long as it has a user, with or without addresses.
     names: BTreeMap<String, u32>,
     listeners: BTreeMap<String, u32>,
+    /// The tasks of each service that serve.
+    serving: BTreeMap<ServiceId, u32>,
+    /// The addresses of those that are starting. They count only while none serves.
+    starting: BTreeMap<ServiceId, BTreeMap<TaskId, Vec<IpAddr>>>,
     /// Other hosts on an encrypted network.
     pub(super) peers: BTreeMap<(TunnelKey, IpAddr), u32>,
     /// Whether two shares have the same address, because the new owner was reported first. Shares cannot be removed
@@ -97,9 +101,12 @@ impl Shares<'_> {
         self.reverse(change, &service.names, &service.addresses);
     }
 
-    /// Applies the share that a serving task contributes to its service.
+    /// Applies the share that a serving or a starting task contributes to its service.
     pub(super) fn backend(&mut self, change: Change, service: &ServiceFact, task: &MemberFact) {
         if !task.serves {
+            if task.starts && !self.network.spec.ingress {
+                self.starting(change, service, task);
+            }
             return;
         }
         if self.network.spec.ingress {
@@ -116,24 +123,60 @@ impl Shares<'_> {
             }
             return;
         }
+        let was_served = self.users.serving.contains_key(&service.service);
+        let is_served = change.count(&mut self.users.serving, &service.service);
+        if was_served != is_served {
+            let starting = self.users.starting.get(&service.service).into_iter();
+            let addresses = Vec::from_iter(starting.flat_map(BTreeMap::values).flatten().copied());
+            let change = if is_served {
+                Change::Remove
+            } else {
+                Change::Add
+            };
+            self.destinations(change, service, &addresses);
+        }
+        self.destinations(change, service, &task.addresses);
+        for name in &service.names {
+            self.name(change, &format!("{TASKS}{name}"), &task.addresses);
+        }
+        for (name, port) in names_of_ports(service) {
+            let host = task.names.last().map(|name| self.qualified(name));
+            self.listener(change, name, host.map(|host| Listener { host, port }));
+        }
+    }
+
+    fn starting(&mut self, change: Change, service: &ServiceFact, task: &MemberFact) {
+        let id = &service.service;
+        let tasks = self.users.starting.entry(id.clone()).or_default();
+        match change {
+            Change::Add => tasks.insert(task.task.clone(), task.addresses.clone()),
+            Change::Remove => tasks.remove(&task.task),
+        };
+        if tasks.is_empty() {
+            self.users.starting.remove(id);
+        }
+        if !self.users.serving.contains_key(id) {
+            self.destinations(change, service, &task.addresses);
+        }
+    }
+
+    /// Changes where the service's names lead. Each address is a user of a name, so they may come and go in any groups.
+    fn destinations(&mut self, change: Change, service: &ServiceFact, addresses: &[IpAddr]) {
         for address in &service.addresses {
             let mut members = self.segment.services.take(address).unwrap_or_default();
-            let own = task.addresses.iter().copied();
+            let own = addresses.iter().copied();
             change.all(
                 &mut members,
                 own.filter(|own| own.is_ipv4() == address.is_ipv4()),
             );
             self.segment.services.insert(*address, members);
         }
-        for name in &service.names {
-            if service.mode == EndpointMode::DnsRr {
-                self.name(change, name, &task.addresses);
+        if service.mode == EndpointMode::DnsRr {
+            for name in &service.names {
+                for address in addresses {
+                    self.name(change, name, &[*address]);
+                }
             }
-            self.name(change, &format!("{TASKS}{name}"), &task.addresses);
-        }
-        for (name, port) in names_of_ports(service) {
-            let host = task.names.last().map(|name| self.qualified(name));
-            self.listener(change, name, host.map(|host| Listener { host, port }));
         }
     }
 

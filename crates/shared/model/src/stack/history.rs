@@ -82,7 +82,7 @@ pub struct StackMember {
 pub struct StackFailure {
     /// The name of the service.
     pub service: String,
-    /// Its last task that failed.
+    /// Its last task that failed, or else its last one with a container. A return keeps the log of this task.
     pub task: Option<TaskId>,
     /// The reason, for the user.
     pub message: String,

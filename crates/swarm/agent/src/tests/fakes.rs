@@ -36,6 +36,7 @@ pub(super) fn task(id: &str, desired: DesiredState) -> AssignedTask {
         claims: Vec::new(),
         default_log_driver: None,
         stamp: String::new(),
+        initializes: false,
     }
 }
 

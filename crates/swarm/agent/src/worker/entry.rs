@@ -33,6 +33,9 @@ const REACHING: &str = "starting: waiting until routers can reach it";
 const MAX_TRANSIENT_ERRORS: u32 = 8;
 /// Docker's exit cause for a task whose container became unhealthy.
 const UNHEALTHY_CAUSE: &str = "dockerexec: unhealthy container";
+/// Precedes the probe's result while a failing health check does not stop the task.
+const INITIALIZING: &str =
+    "not healthy yet, and left running because it may be initializing its data";
 /// Exit code of a container that was stopped as unhealthy and whose exit was not observed.
 const KILLED: i64 = 137;
 
@@ -310,8 +313,8 @@ impl Entry {
 
     fn exited(&mut self, mut exit: Exit) {
         self.container = Container::Ended;
-        if self.unhealthy && exit.error.is_empty() {
-            exit.error = UNHEALTHY_CAUSE.into();
+        if self.unhealthy && !exit.stopped {
+            exit.error = self.unhealthy_cause(&exit.error);
         }
         if self.status.state.is_terminal() {
             return;
@@ -330,6 +333,16 @@ impl Entry {
         } else {
             self.fail(TaskState::Failed, exit.at, exit_error(&exit));
         }
+    }
+
+    /// Why an unhealthy container has exited: the `known` cause or Docker's, and the last result of its probe.
+    fn unhealthy_cause(&self, known: &str) -> String {
+        let cause = if known.is_empty() {
+            UNHEALTHY_CAUSE
+        } else {
+            known
+        };
+        format!("{cause}: {}", self.status.message)
     }
 
     /// Applies an outcome from the executor.
@@ -416,6 +429,12 @@ impl Entry {
                 let container = self.status.container.clone().unwrap_or_default();
                 self.passed(container, now);
             }
+            // A task whose routes are being checked has been healthy.
+            Health::Unhealthy(why)
+                if starting && self.task.initializes && self.reach == Reach::NotYet =>
+            {
+                self.set_error(format!("{INITIALIZING}: {why}"));
+            }
             Health::Unhealthy(why) => {
                 let why = match why.as_str() {
                     "" => "unhealthy".into(),
@@ -478,7 +497,7 @@ impl Entry {
         if self.unhealthy && !self.given_up() {
             let exit = Exit {
                 code: KILLED,
-                error: UNHEALTHY_CAUSE.into(),
+                error: self.unhealthy_cause(""),
                 ..Exit::default()
             };
             self.fail(TaskState::Failed, now, exit_error(&exit));

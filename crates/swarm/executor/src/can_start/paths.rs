@@ -55,6 +55,7 @@ pub(super) fn check(
         claims: Vec::new(),
         default_log_driver: None,
         stamp: String::new(),
+        initializes: false,
     };
     for slot in question.slots.min(1)..=question.slots {
         task.slot = slot;

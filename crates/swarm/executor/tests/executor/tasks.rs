@@ -41,6 +41,7 @@ pub(crate) fn task(id: &str, image: &str, script: &str) -> AssignedTask {
         claims: Vec::new(),
         default_log_driver: None,
         stamp: String::new(),
+        initializes: false,
     }
 }
 

@@ -311,5 +311,6 @@ fn assigned(view: &Store, task: &Task, desired: DesiredState) -> AssignedTask {
             .filter(|_| task.spec.log_driver.is_none())
             .and_then(|cluster| cluster.spec.log_driver.clone().map(Box::new)),
         stamp: view.stamp_of(&task.service).cloned().unwrap_or_default(),
+        initializes: orchestrator::initializes(view, task),
     }
 }

@@ -179,7 +179,12 @@ pub(super) fn is_healthy(view: &Store, service: &Service) -> bool {
     let count = Replicas::of(service, &tasks, |id| {
         view.node(id).map(|node| node.status.state)
     });
-    count.healthy >= count.desired
+    // Those of a global service are not among the desired ones.
+    let finished = match service.spec.mode.is_global() {
+        true => 0,
+        false => service.finished_slots(&tasks).len() as u64,
+    };
+    count.healthy + finished >= count.desired
 }
 
 /// Concerns these services, once `node` is back.
@@ -194,6 +199,12 @@ pub(super) fn unhealthy_service(
             && service.spec.stopped.is_none()
             && node.spec.availability == Availability::Active
             && view.active_on(&service.id, &node.id) == 0
+            && {
+                let slot = model::SlotKey::Node(node.id.clone());
+                service
+                    .finished_slots(view.tasks_in_slot(&service.id, &slot))
+                    .is_empty()
+            }
     };
     let mut services = services.iter().filter_map(|id| view.service(id));
     let service = services.find(|service| !is_healthy(view, service) || lacks_task(service))?;

@@ -311,8 +311,9 @@ impl Turn<'_> {
                 && view
                     .tasks_of_service(&service.id)
                     .any(|task| fits_nowhere(task));
-            let is_down =
-                service.spec.replicas() > 0 && !health::runs_elsewhere(view, &service.id, &node.id);
+            let is_down = service.spec.replicas() > 0
+                && !health::runs_elsewhere(view, &service.id, &node.id)
+                && !service.has_finished(view.tasks_of_service(&service.id));
             wait_if(
                 (is_down && !is_paused)
                     .then(|| format!("service {} does not run on another node", service.spec.name)),

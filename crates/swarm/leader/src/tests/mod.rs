@@ -117,6 +117,8 @@ struct Agent {
     fails: bool,
     /// Whether the tasks that it starts have yet to pass their health checks.
     is_unhealthy: bool,
+    /// An image whose containers start, but do not pass their health checks yet.
+    slow_image: Option<&'static str>,
     /// An image that it cannot pull.
     missing_image: Option<&'static str>,
     /// What it answers about these services. It has all that the others need.
@@ -232,6 +234,7 @@ impl Agent {
         for (id, task) in &self.tasks {
             let mut labels = task.service_labels.values();
             let is_out_of_reach = labels.any(|it| it.ends_with("ready=/never"));
+            let is_slow = self.slow_image == Some(task.spec.container.image.as_str());
             let state = self.states.get(id).copied().unwrap_or(TaskState::Assigned);
             if state.is_terminal() {
                 continue;
@@ -249,7 +252,7 @@ impl Agent {
                 {
                     TaskState::Complete
                 }
-                DesiredState::Running if is_out_of_reach || self.is_unhealthy => {
+                DesiredState::Running if is_out_of_reach || self.is_unhealthy || is_slow => {
                     TaskState::Starting
                 }
                 DesiredState::Running if self.fails => TaskState::Failed,
@@ -260,6 +263,9 @@ impl Agent {
             };
             if next > state {
                 let mut status = TaskStatus::new(next, now, next.name());
+                if is_slow && next == TaskState::Starting {
+                    status.container = Some(Default::default());
+                }
                 if next == TaskState::Starting && is_out_of_reach {
                     (status.unready, status.error) = (true, "/never answers 404".into());
                 }

@@ -30,6 +30,7 @@ pub(super) fn inventory(store: &Store, node: &NodeId) -> Inventory {
             claims: store.claims_held_by(task).into_iter().cloned().collect(),
             default_log_driver: None,
             stamp: String::new(),
+            initializes: false,
         };
         (task.id.clone(), (has, task.status.clone()))
     });

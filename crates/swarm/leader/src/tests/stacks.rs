@@ -2,6 +2,7 @@
 
 mod atomic;
 mod code;
+mod first_starts;
 mod handovers;
 mod returns;
 mod rights;

@@ -437,7 +437,11 @@ pub(super) fn notes(view: &Store, mounted: &BTreeMap<String, &Service>) -> Vec<S
     );
     add(
         "these services serve nothing now, and are left out",
-        services(&|it| !it.spec.mode.is_job() && serving(view, it).next().is_none()),
+        services(&|it| {
+            let has_finished =
+                it.spec.may_finish() && it.has_finished(view.tasks_of_service(&it.id));
+            !it.spec.mode.is_job() && !has_finished && serving(view, it).next().is_none()
+        }),
     );
     add(
         "these services write to anonymous volumes, which each new task gets empty",

@@ -90,6 +90,14 @@ impl Loss<'_> {
             return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
         }
         let (cause, remedy) = match state {
+            // A standby copies a mistake at once.
+            None if claim.backups.iter().all(|it| it.policy.every.is_none()) => (
+                "it has no standby".into(),
+                format!(
+                    "{}, and {BACKUP_LABEL}=every=1h for backups",
+                    ask_for_failovers(service)
+                ),
+            ),
             None => ("it has no standby".into(), ask_for_failovers(service)),
             Some(state) if !state.policy.is_automatic => (
                 "its failover is manual".into(),

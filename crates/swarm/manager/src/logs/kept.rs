@@ -5,7 +5,7 @@ use crate::dispatcher::Sessions;
 use leader::SessionId;
 use model::control::FoundTask;
 use model::logs::KeptLog;
-use model::{DesiredState, NodeId, Task, TaskState, TaskStatus};
+use model::{DesiredState, NodeId, ServiceSpec, Task, TaskState, TaskStatus};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -76,35 +76,61 @@ impl KeptLogs {
         inner.read.push_back((Instant::now(), node, log));
     }
 
-    /// Describes the one removed task whose ID begins with `prefix` and whose lines were sent recently. Others are not
-    /// found, because clients wait for that after a removal. The task has the labels of its service, which decide who
-    /// may see it.
+    /// Describes the one removed task whose ID begins with `prefix` and whose lines were sent recently, or which has
+    /// failed a deploy. Others are not found, because clients wait for that after a removal.
     pub(crate) fn task(&self, view: &Store, prefix: &str) -> Option<FoundTask> {
+        if prefix.is_empty() {
+            return None;
+        }
+        self.recently_read(view, prefix)
+            .or_else(|| self.returned(view, prefix))
+    }
+
+    fn recently_read(&self, view: &Store, prefix: &str) -> Option<FoundTask> {
         let inner = isolation::lock(&self.0);
         let read = inner.read.iter().filter(|it| it.0.elapsed() < READ_FOR);
         let known = read.map(|(_, node, log)| (node, log));
         let mut found = known.filter(|(_, log)| log.task.as_str().starts_with(prefix));
-        let (node, log) = found.next().filter(|_| !prefix.is_empty())?;
+        let (node, log) = found.next()?;
         if found.any(|(_, other)| other.task != log.task) {
             return None;
         }
-        let service = view.service(&log.service)?;
-        let message = "removed; only its log is kept";
-        let status = TaskStatus::new(TaskState::Shutdown, log.removed_at, message);
-        let task = Task {
-            slot: log.slot,
-            service_name: service.spec.name.as_str().into(),
-            service_labels: Arc::new(service.spec.labels.to_map()),
-            node: Some(node.clone()),
-            // The run is not known, but clients number the slots of a job differently.
-            job_iteration: service.spec.mode.is_job().then_some(0),
-            desired: DesiredState::Remove,
-            ..Task::new(log.task.clone(), log.service.clone(), status)
-        };
-        Some(FoundTask {
-            task: Arc::new(task),
-            up_to_date: false,
-            reason: None,
-        })
+        Some(describe(node, log, &view.service(&log.service)?.spec))
+    }
+
+    /// The name of a service that the return has removed also stands for its last such task.
+    fn returned(&self, view: &Store, reference: &str) -> Option<FoundTask> {
+        let named = super::returned::failed_tasks(view).filter(|(task, spec)| {
+            task.as_str().starts_with(reference)
+                || (spec.name == reference && view.service_by_name(reference).is_none())
+        });
+        let (task, spec) = named.last()?;
+        let inner = isolation::lock(&self.0);
+        let (node, log) = inner.all().find(|(_, log)| log.task == *task)?;
+        let mut found = describe(node, log, spec);
+        // It tells whether the log is that of a terminal.
+        Arc::make_mut(&mut found.task).spec = Arc::clone(&spec.task);
+        Some(found)
+    }
+}
+
+/// The task has the labels of its service, which decide who may see it.
+fn describe(node: &NodeId, log: &KeptLog, service: &ServiceSpec) -> FoundTask {
+    let message = "removed; only its log is kept";
+    let status = TaskStatus::new(TaskState::Shutdown, log.removed_at, message);
+    let task = Task {
+        slot: log.slot,
+        service_name: service.name.as_str().into(),
+        service_labels: Arc::new(service.labels.to_map()),
+        node: Some(node.clone()),
+        // The run is not known, but clients number the slots of a job differently.
+        job_iteration: service.mode.is_job().then_some(0),
+        desired: DesiredState::Remove,
+        ..Task::new(log.task.clone(), log.service.clone(), status)
+    };
+    FoundTask {
+        task: Arc::new(task),
+        up_to_date: false,
+        reason: None,
     }
 }

@@ -6,6 +6,7 @@ mod order;
 mod progress;
 mod reader;
 mod resume;
+pub(crate) mod returned;
 mod service;
 
 pub(crate) use broker::LogBroker;

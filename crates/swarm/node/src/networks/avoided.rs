@@ -91,6 +91,7 @@ mod tests {
                 sends_from_host: true,
                 tunnel_key: None,
                 serves,
+                starts: false,
             }))
         };
         let known = BTreeMap::from(

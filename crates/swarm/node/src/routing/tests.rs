@@ -39,6 +39,7 @@ fn member(network: &str, service: &str, number: u8, serves: bool) -> Fact {
         sends_from_host: true,
         tunnel_key: None,
         serves,
+        starts: false,
     }))
 }
 

@@ -34,6 +34,45 @@ fn a_new_leader_keeps_the_restart_delay() {
 }
 
 #[test]
+fn a_task_that_is_not_restarted_is_still_replaced_when_its_host_goes() {
+    let leaves: [fn(&mut World, &str); 3] = [
+        |world, node| world.node(node, NodeState::Down, Availability::Active),
+        |world, node| world.node(node, NodeState::Ready, Availability::Drain),
+        // Its host has stopped it for a reboot, whatever its exit code.
+        |world, _| world.end(1, TaskState::Shutdown),
+    ];
+    for condition in [RestartCondition::OnFailure, RestartCondition::None] {
+        for leave in leaves {
+            let mut world = World::with_nodes(&["a", "b"]);
+            world.create(1, |s| restart(s, condition, 0));
+            let old = Arc::clone(world.live(1));
+            leave(&mut world, old.node.as_ref().unwrap().as_str());
+            world.advance(60 * SECOND);
+            let new = world.live(1);
+            assert!(
+                new.id != old.id && new.status.state == TaskState::Running,
+                "{}",
+                world.show()
+            );
+        }
+    }
+}
+
+#[test]
+fn an_exit_with_zero_fails_an_update_only_if_the_earlier_task_did_not_exit() {
+    use model::service::UpdateState::{Completed, Paused};
+    for (earlier, state) in [(Some(TaskState::Complete), Completed), (None, Paused)] {
+        let mut world = World::new();
+        world.create(1, |s| restart(s, RestartCondition::OnFailure, 0));
+        earlier.into_iter().for_each(|end| world.end(1, end));
+        world.update(force);
+        world.end(1, TaskState::Complete);
+        world.advance(60 * SECOND);
+        assert_eq!(world.update_state(), Some(state), "{}", world.show());
+    }
+}
+
+#[test]
 fn conditions_and_attempts_of_the_restart_policy() {
     for (condition, end, restarted) in [
         (RestartCondition::None, TaskState::Failed, false),

@@ -88,10 +88,15 @@ fn count_failures(
     let version = plan.service.spec_version;
     let monitor = config.monitor();
     let mut failed = Vec::new();
+    let may_finish = plan.service.spec.may_finish();
     for (slot, members) in &mut plan.slots {
+        let is_one_shot = may_finish && !replaces_server(members);
         let is_canary = plan.canaries.as_ref().is_some_and(|it| it.contains(slot));
         for member in members {
             let Some(task) = &member.task else { continue };
+            if is_one_shot && !is_canary && task.status.state == TaskState::Complete {
+                continue;
+            }
             // A canary is monitored until it is promoted, and outlives the spec version when the service is scaled.
             let has_failed = (task.spec_version == version && ended_early(task, monitor))
                 || (is_canary
@@ -112,6 +117,21 @@ fn count_failures(
         .extend(counted.map(|(id, _)| Change::SetFailureCounted { id }));
     let ratio = status.failures as f64 / status.total_slots.max(1) as f64;
     (ratio > f64::from(config.max_failure_ratio)).then_some(last)
+}
+
+/// Whether the slot's earlier spec ran until it was stopped, or may have. A successor that exits with 0 has then failed.
+fn replaces_server(members: &[Member]) -> bool {
+    let earlier = || {
+        members
+            .iter()
+            .filter(|it| it.dirty)
+            .filter_map(|it| it.task.as_ref())
+    };
+    let has_exited = |it: &Task| matches!(it.status.state, TaskState::Complete | TaskState::Failed);
+    match earlier().rfind(|it| it.running_at.is_some() || has_exited(it)) {
+        Some(last) => !has_exited(last),
+        None => earlier().next().is_none(),
+    }
 }
 
 /// Excludes tasks that ended before an update starts from its failure count. They may have the same spec, because a

@@ -85,3 +85,30 @@ fn a_global_service_without_a_task_is_a_problem_after_a_while() {
     apply(&mut store, vec![set_task("a", TaskState::Running, "")]);
     assert_eq!(found(&store, HOUR), "");
 }
+
+#[test]
+fn a_route_may_lack_a_task_until_its_first_deploy_ends() {
+    let (mut store, _) = with_service(Mode::default());
+    let routes = vec![RouteStatus {
+        service: "s".into(),
+        service_name: "db".into(),
+        stack: "shop".into(),
+        route: model::route::Route::parse("", "http://a.test,port=80").unwrap(),
+        ready: 0,
+        certificate: None,
+        error: String::new(),
+    }];
+    let facts = Facts {
+        routes,
+        ..Facts::default()
+    };
+    let is_listed = |store: &Store| ids(list(store, &facts, GRACE)).contains("route-without-tasks");
+    apply(&mut store, vec![record(0, StackCause::Deploy)]);
+    assert!(!is_listed(&store));
+    let (outcome, failure) = (StackOutcome::Failed, None);
+    apply(
+        &mut store,
+        vec![step(1, StackStep::Judge { outcome, failure })],
+    );
+    assert!(is_listed(&store));
+}

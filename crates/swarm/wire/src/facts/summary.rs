@@ -89,6 +89,7 @@ mod tests {
                 host: [192, 0, 2, 1].into(),
                 tunnel_key: None,
                 serves: task != idle,
+                starts: false,
             }))
         };
         Facts {

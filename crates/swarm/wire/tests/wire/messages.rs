@@ -580,6 +580,7 @@ pub(crate) fn assignments() -> BoxedStrategy<Assignments> {
                 ports: task.endpoint.map(|e| e.ports).unwrap_or_default(),
                 claims,
                 default_log_driver,
+                initializes: task.slot % 2 == 0,
             })
         });
     let change = prop_oneof![

@@ -129,6 +129,7 @@ impl Facts {
             sends_from_host: true,
             tunnel_key: self.keys.get(&host).copied(),
             serves: !service.is_empty(),
+            starts: false,
         };
         self.add(Fact::Member(member.into()))
     }
@@ -174,6 +175,15 @@ impl Facts {
             Arc::make_mut(member).serves = false;
         }
         self
+    }
+
+    /// Makes a task one that has yet to pass its checks.
+    pub(super) fn starting(mut self, task: &str) -> Facts {
+        let key = FactKey::Member(self.network.as_str().into(), task.into());
+        if let Some(Fact::Member(member)) = self.facts.get_mut(&key) {
+            Arc::make_mut(member).starts = true;
+        }
+        self.stopping(task)
     }
 
     /// Adds a second subnet to the network.

@@ -100,6 +100,7 @@ fn any_fact(rng: &mut Rng) -> Fact {
                 sends_from_host: true,
                 tunnel_key: (rng.below(2) == 0).then_some([u8::try_from(host).unwrap(); 32]),
                 serves: !is_host && rng.below(2) == 0,
+                starts: !is_host && rng.below(2) == 0,
             }))
         }
     }
@@ -175,4 +176,34 @@ fn a_reassigned_address_survives_the_removal_of_its_old_owner() {
         ..Facts::default()
     });
     assert_eq!(*planner.plan(), second.plan(1));
+}
+
+#[test]
+fn starting_tasks_get_connections_only_while_none_serves() {
+    let both = super::Facts::network("net1", "10.0.1.0/24")
+        .service("10.0.1.9")
+        .member("a", "10.0.1.2", 1)
+        .member("b", "10.0.1.3", 2);
+    let mut planner = Planner::new(LOCAL_NODE.into());
+    let mut reached = |facts: super::Facts| {
+        let [all] = facts.all();
+        planner.learn(all);
+        let segment = &planner.plan().networks[&NetworkId::from("net1")];
+        let sorted = |bag: Option<&crate::Bag<IpAddr>>| {
+            let mut all = Vec::from_iter(bag.unwrap().iter().copied());
+            all.sort();
+            all
+        };
+        (
+            sorted(segment.services.get(&address(1, 9))),
+            sorted(segment.names.addresses.get("tasks.web")),
+        )
+    };
+    let [a, b] = [address(1, 2), address(1, 3)];
+    let starting = both.clone().starting("a").starting("b");
+    assert_eq!(reached(starting), (vec![a, b], vec![]));
+    assert_eq!(reached(both.clone().starting("a")), (vec![b], vec![b]));
+    let replaced = both.clone().starting("a").stopping("b");
+    assert_eq!(reached(replaced), (vec![a], vec![]));
+    assert_eq!(reached(both.stopping("a").stopping("b")), (vec![], vec![]));
 }

@@ -1,11 +1,13 @@
 //! Tasks with a health check, and jobs.
 
-use super::fixture::{Fixture, running};
+use super::fixture::{Fixture, running, task};
 use crate::worker::{Existing, Exit, Health, Outcome};
 use model::TaskState::{Complete, Failed, Running, Shutdown, Starting};
+use model::assignment::{AssignmentChange, digest};
 use std::time::Duration;
 
-const UNHEALTHY: &str = "task: non-zero exit (137): dockerexec: unhealthy container";
+const UNHEALTHY: &str =
+    "task: non-zero exit (137): dockerexec: unhealthy container: health check 3/3 failed: no";
 
 fn starting() -> Fixture {
     let mut fixture = Fixture::new();
@@ -89,6 +91,30 @@ fn a_container_that_is_never_healthy_fails() {
 }
 
 #[test]
+fn a_task_that_initializes_its_data_is_stopped_only_after_it_has_been_healthy() {
+    let mut task = task("a", model::DesiredState::Running);
+    task.initializes = true;
+    let digest = digest([(&task.id, task.desired)].into_iter(), [].iter());
+    let mut fixture = Fixture::new();
+    fixture.raw(5, true, vec![AssignmentChange::Put(task)], digest);
+    fixture.apply_outcome("a", Outcome::Prepared);
+    fixture.apply_outcome("a", Outcome::Checked(running("a")));
+    assert!(!set_health(&mut fixture, unhealthy()).contains("stop a"));
+    let (state, _, error) = fixture.status("a");
+    assert_eq!(state, Starting);
+    assert!(
+        error.ends_with("initializing its data: health check 3/3 failed: no"),
+        "{error}"
+    );
+    let mut fixture = fixture.crash();
+    let found = vec![("a", Existing::Checked(running("a"), unhealthy()))];
+    assert!(!fixture.found(found).contains("stop a"));
+    set_health(&mut fixture, Health::Healthy);
+    assert_eq!(fixture.status("a").0, Running);
+    assert!(set_health(&mut fixture, unhealthy()).contains("stop a"));
+}
+
+#[test]
 fn a_container_that_gets_unhealthy_is_stopped_and_has_failed() {
     let mut fixture = starting();
     set_health(&mut fixture, Health::Healthy);
@@ -108,7 +134,10 @@ fn an_unhealthy_container_fails_even_with_exit_code_zero() {
     fixture.exits("a", 0);
     let (state, _, error) = fixture.status("a");
     assert_eq!(state, Failed);
-    assert_eq!(error, "task: dockerexec: unhealthy container");
+    assert_eq!(
+        error,
+        "task: dockerexec: unhealthy container: health check 3/3 failed: no"
+    );
 }
 
 #[test]
@@ -170,7 +199,10 @@ fn health_tracking_resumes_after_a_restart_in_each_state() {
         ..Exit::default()
     };
     fixture.found(vec![("a", Existing::Exited(running("a"), exit))]);
-    assert_eq!(fixture.status("a").2, UNHEALTHY);
+    assert_eq!(
+        fixture.status("a").2,
+        "task: non-zero exit (137): dockerexec: unhealthy container"
+    );
 }
 
 #[test]

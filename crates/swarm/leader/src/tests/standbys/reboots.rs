@@ -481,3 +481,28 @@ fn a_former_primary_without_room_for_a_copy_is_replaced_as_the_standby() {
     site.pass(10);
     assert_eq!(site.s.nodes(), "bc");
 }
+
+#[test]
+fn a_service_that_completes_during_a_reboot_holds_up_nothing() {
+    use model::task::{RestartCondition, RestartPolicy};
+    let mut site = Site::new();
+    let spec = changed(&replicated("init", 1), |it| {
+        it.restart = Some(RestartPolicy {
+            condition: RestartCondition::OnFailure,
+            ..RestartPolicy::default()
+        })
+    });
+    let init = site.s.h.start(spec);
+    let wanted = |site: &Site| {
+        let mut tasks = site.s.h.store.tasks_of_service(&init);
+        Arc::clone(tasks.find(|it| it.is_wanted()).unwrap())
+    };
+    let first = wanted(&site);
+    site.begin(first.node.as_ref().unwrap().as_str(), OPTIONS);
+    site.reach(Step::Stopping);
+    let id = wanted(&site).id.clone();
+    assert_ne!(id, first.id);
+    let status = TaskStatus::new(TaskState::Complete, site.s.h.now, "finished");
+    site.s.h.write(vec![Change::SetTaskStatus { id, status }]);
+    site.reach(Step::Done);
+}

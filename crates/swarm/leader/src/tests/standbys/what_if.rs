@@ -343,7 +343,7 @@ fn the_advice_names_the_service_that_writes_to_a_volume_now() {
     s.h.start(mounting(&replicated("reader", 1), "files", true));
     assert_eq!(
         s.first_effect("files").remedy,
-        "label service writer starling.standby=failover=auto"
+        "label service writer starling.standby=failover=auto, and starling.backup=every=1h for backups"
     );
 }
 
@@ -503,4 +503,30 @@ fn a_route_stops_with_its_login_server() {
     s.pass(2);
     let effect = s.first_effect(&s.h.service(&web).routes_in_force()[0].key());
     assert!(effect.needs_person && effect.reason == "it needs service login");
+}
+
+#[test]
+fn a_service_that_is_not_restarted_is_replaced_while_it_runs_and_needs_nothing_once_it_has_completed()
+ {
+    use model::task::{RestartCondition, RestartPolicy};
+    for condition in [RestartCondition::OnFailure, RestartCondition::None] {
+        let mut s = Swarm::with(AUTO);
+        for name in ["exits", "serves"] {
+            s.h.create(changed(&replicated(name, 1), |it| {
+                it.container.image = name.into();
+                it.restart = Some(RestartPolicy {
+                    condition,
+                    ..RestartPolicy::default()
+                });
+            }));
+        }
+        s.pass(3);
+        let answer = s.what_if();
+        let said = brief(&answer);
+        assert!(
+            said.contains("service serves") && !said.contains('!'),
+            "{said}"
+        );
+        assert!(!format!("{answer:?}").contains("exits"), "{answer:?}");
+    }
 }

@@ -1,0 +1,68 @@
+//! The first start of a task with new data, and the end of a service that is meant to exit.
+
+use crate::container::{Mount, MountKind};
+use crate::task::RestartCondition;
+use crate::{Service, ServiceSpec, SlotKey, Task, TaskState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Task {
+    /// Whether its process has started, but has yet to pass its checks.
+    pub fn awaits_checks(&self) -> bool {
+        self.is_wanted()
+            && self.status.state == TaskState::Starting
+            && self.status.container.is_some()
+    }
+
+    /// Whether it writes to data with which no other task of its `slot` has been healthy. An entrypoint that is stopped
+    /// while it creates a database takes the remains for a complete one.
+    pub fn initializes(&self, slot: &[Arc<Task>]) -> bool {
+        let mounts = &self.spec.container.mounts;
+        let mut written = mounts.iter().filter(|it| has_data(it)).peekable();
+        if written.peek().is_none() {
+            return false;
+        }
+        // The slot is in the order of creation.
+        let earlier = slot.iter().take_while(|it| it.id != self.id);
+        let Some(last) = earlier.filter(|it| it.running_at.is_some()).last() else {
+            return true;
+        };
+        if Arc::ptr_eq(&last.spec, &self.spec) {
+            return false;
+        }
+        // Another path of a bind is often another release, whose failure must end its update.
+        let used = last.spec.container.mounts.iter();
+        let used = BTreeSet::from_iter(used.map(|it| &it.source));
+        written.any(|it| matches!(it.kind, MountKind::Volume(_)) && !used.contains(&it.source))
+    }
+}
+
+/// Whether the next task finds what this one writes there.
+fn has_data(mount: &Mount) -> bool {
+    !mount.read_only && !mount.source.is_empty() && !mount.source.ends_with(".sock")
+}
+
+impl ServiceSpec {
+    /// Whether a task that exits with 0 has done its work. One with ports or routes is a server that has stopped.
+    pub fn may_finish(&self) -> bool {
+        !self.mode.is_job()
+            && self.task.restart_policy().condition != RestartCondition::Any
+            && self.routes.is_empty()
+            && self.endpoint.iter().all(|it| it.ports.is_empty())
+    }
+}
+
+impl Service {
+    /// The slots that [have done their work](ServiceSpec::may_finish), and need no task. `tasks` are all its own.
+    pub fn finished_slots(&self, tasks: &[Arc<Task>]) -> BTreeSet<SlotKey> {
+        let mut newest = BTreeMap::<SlotKey, &Task>::new();
+        for task in tasks.iter().filter(|_| self.spec.may_finish()) {
+            let last = newest.entry(task.slot_key()).or_insert(task);
+            if task.meta.created_at >= last.meta.created_at {
+                *last = task;
+            }
+        }
+        newest.retain(|_, it| it.status.state == TaskState::Complete);
+        newest.into_keys().collect()
+    }
+}
