@@ -23,6 +23,15 @@ test("a service that lacks tasks says why", () => {
   assert.equal(health(service("web", 1), ...crashes, delayed), "Down 0/1 web.1 failed: exit 2; restart in 10s");
 });
 
+test("a service that exits with 0 has completed, unless it is restarted or has a route", () => {
+  const exited = task("init", 1, "w1", "complete/shutdown");
+  const once = { TaskTemplate: { RestartPolicy: { Condition: "on-failure" } } };
+  const down = "Down 0/1 init.1 exited with status 0";
+  assert.equal(health(service("init", 1, {}, once), exited), "Completed 0/1");
+  assert.equal(health(service("init", 1), exited), down);
+  assert.equal(health(service("init", 1, {}, { ...once, Labels: { "starling.route": "http://a" } }), exited), down);
+});
+
 test("an old failure in a slot that runs explains nothing", () => {
   const tasks = [task("web", 1, "w1", "failed/shutdown", "exit 1"), task("web", 1, "w1"), task("web", 2, "w1", "starting/running")];
   assert.equal(health(service("web", 2), ...tasks), "Starting 1/2");

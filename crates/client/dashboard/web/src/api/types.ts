@@ -24,6 +24,7 @@ export interface TaskSpec {
   Resources?: { Limits?: Resources; Reservations?: Resources };
   Placement?: { Constraints?: string[]; Platforms?: { Architecture?: string; OS?: string }[] };
   Networks?: { Target: string }[];
+  RestartPolicy?: { Condition?: string };
   ForceUpdate?: number;
 }
 

@@ -85,6 +85,14 @@ function globalSlots(tasks: ShownTask[], couldRun: (task: Task) => boolean): num
   return slots([...tasks.filter(isWanted), ...[...last.values()].filter((task) => hasFailed(task) && couldRun(task))]).size;
 }
 
+/** The slots whose last task has exited with 0 and is not restarted. A service with ports or routes has stopped instead. */
+function finishedSlots({ Spec, Endpoint }: Service, tasks: ShownTask[]): number {
+  const isServer = Boolean(Endpoint?.Ports?.length) || Object.keys(Spec.Labels ?? {}).some((key) => key.startsWith("starling.route"));
+  if (isServer || !["none", "on-failure"].includes(Spec.TaskTemplate.RestartPolicy?.Condition ?? "")) return 0;
+  const last = new Map(tasks.toSorted((a, b) => a.created - b.created).map((task) => [slotOf(task), task]));
+  return [...last.values()].filter((task) => task.state === "complete").length;
+}
+
 export function healthOf(service: Service, tasks: ShownTask[], couldRun: (task: Task) => boolean): Health {
   if (isJob(service)) return jobHealth(service, tasks);
   const served = slots(tasks.filter((task) => task.phase === "running" || task.phase === "outdated"));
@@ -111,6 +119,8 @@ export function healthOf(service: Service, tasks: ShownTask[], couldRun: (task: 
     const why = reason || (stuck ? `${stuck.name}: ${stuck.error}` : "");
     return health(state === "updating" ? "Updating" : "Rolling back", why ? "warn" : "busy", why);
   }
+  const finished = finishedSlots(service, tasks);
+  if (ready === 0 && finished >= Math.max(desired, 1)) return health("Completed", "good", "");
   if (desired === 0) return health("No tasks", "idle");
   if (ready >= desired) return health("Healthy", "good");
   if (!reason) return health("Starting", "busy");
