@@ -7,6 +7,7 @@ mod backup;
 mod bad_input;
 mod canary;
 mod command_lines;
+mod compose_habits;
 mod contexts;
 mod dashboard;
 mod deployer_builds;

@@ -99,7 +99,7 @@ fn a_release_is_one_unit() -> Result<()> {
         .cli_words("swarm update --dispatcher-heartbeat 20s", &[])?;
     story.step("a first deploy that fails leaves its last lines", || {
         let said = shop.says(&shop.release("bad0", "--atomic")?, 1, &["has no services"])?;
-        ensure!(said.ends_with("| serving bad0"));
+        ensure!(said.contains("| serving bad0 Its whole log"));
         shop.says("stack rm shop", 0, &["Removing secret shop_key"])?;
         shop.says(
             "stack deploy --atomic --timeout 25h shop",

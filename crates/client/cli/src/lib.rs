@@ -47,6 +47,7 @@ Swarm:
   route       List HTTP routes, and manage their certificates
   address     Manage floating addresses
   provider    Manage the APIs of hosting providers
+  volume      Manage volumes, with their backups, standbys and moves
   backup      Back up the swarm's state and its volumes
   notify      Send notifications about problems
   secret      Manage swarm secrets
@@ -73,7 +74,6 @@ This host:
               import, tag, history)
   manifest    Manage image manifests and manifest lists
   network     Manage networks
-  volume      Manage volumes
   system      Show disk usage (df) and remove unused data (prune)
   events      Get real time events from the daemon
   audit       Show who changed what, and who entered a container

@@ -29,6 +29,15 @@ impl Resolver {
         }
     }
 
+    /// Names a service that no longer exists.
+    pub(crate) fn remember(&mut self, id: &str, name: &str) {
+        let known = KnownService {
+            name: name.to_owned(),
+            replicated_job: false,
+        };
+        self.services.insert(id.to_owned(), known);
+    }
+
     /// The name of a service.
     pub async fn service(&mut self, session: &Session, id: &str) -> Result<String> {
         if self.off || id.is_empty() {

@@ -6,12 +6,12 @@ use api_types::service::Service;
 use api_types::task::Task;
 use bytes::Bytes;
 use clap::Args;
-use client::{Download, Error, FrameDecoder, Result, Stream};
+use client::{Download, Error, Frame, FrameDecoder, Result, Stream};
 use console::session::{Session, object};
 use console::table::short_id;
 use console::while_read;
 use http::Method;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Flags of `service logs`.
 #[derive(Debug, Clone, Default, Args)]
@@ -73,12 +73,23 @@ fn tail(text: &str) -> std::result::Result<String, String> {
 
 pub(super) struct Target {
     path: String,
-    tty: bool,
+    pub(super) tty: bool,
     /// The number of digits in the largest slot.
     pub(super) width: usize,
+    /// The ID and the name of a task's service, if a failed deploy has removed that.
+    removed: Option<(String, String)>,
 }
 
 impl Target {
+    fn of_task(task: &Task, service: Option<&str>) -> Result<Target> {
+        Ok(Target {
+            path: object("/tasks", &task.id, "/logs")?,
+            tty: task.spec.container_spec.as_ref().is_some_and(|it| it.tty),
+            width: task.slot.to_string().len(),
+            removed: service.map(|name| (task.service_id.clone(), name.to_owned())),
+        })
+    }
+
     pub(super) fn of_service(name: &str, service: &Service) -> Result<Target> {
         let replicated = service.spec.mode.replicated.as_ref();
         let replicas = replicated.and_then(|mode| mode.replicas).unwrap_or(1);
@@ -87,6 +98,7 @@ impl Target {
             path: object("/services", name, "/logs")?,
             tty: container.is_some_and(|container| container.tty),
             width: replicas.to_string().len(),
+            removed: None,
         })
     }
 }
@@ -96,12 +108,35 @@ pub(super) async fn logs(session: &mut Session, args: &LogsArgs) -> Result<()> {
     if target.tty && !args.flags.raw {
         return Err(Error::usage("tty service logs only supported with --raw"));
     }
-    let mut log = open(session, &target, &args.flags).await?;
+    print(session, &target, &args.flags).await
+}
+
+/// Prints the kept log of the task that failed a deploy, whose return has removed `service`.
+pub fn logs_of_removed<'a>(
+    session: &'a mut Session,
+    service: &'a str,
+    task: &'a str,
+    flags: &'a LogFlags,
+) -> client::BoxedFuture<'a, ()> {
+    Box::pin(async move {
+        let found: Result<Task> = session.client.get(&object("/tasks", task, "")?, &[]).await;
+        let found = found.map_err(|err| match err.is_not_found() {
+            true => Error::Failed(format!(
+                "no node has the log of task {task} now: the task has only just been removed, its node is down, or the log has expired"
+            )),
+            false => err,
+        })?;
+        print(session, &Target::of_task(&found, Some(service))?, flags).await
+    })
+}
+
+async fn print(session: &mut Session, target: &Target, flags: &LogFlags) -> Result<()> {
+    let mut log = open(session, target, flags).await?;
     let reader_gone = session.console.reader_gone();
     tokio::pin!(reader_gone);
     loop {
         let chunk = while_read(&mut reader_gone, log.stream.next()).await;
-        if !log.print(session, chunk, &args.flags).await? {
+        if !log.print(session, chunk, flags).await? {
             return Ok(());
         }
     }
@@ -130,14 +165,20 @@ pub(super) async fn open(session: &Session, target: &Target, args: &LogFlags) ->
         .client
         .stream(Method::GET, &target.path, &query)
         .await?;
+    let mut resolver = Resolver::new(args.no_resolve);
+    if let Some((id, name)) = &target.removed {
+        resolver.remember(id, name);
+    }
     Ok(Log {
         stream,
         tty: target.tty,
         decoder: FrameDecoder::default(),
+        unread: VecDeque::new(),
         names: TaskNames {
-            resolver: Resolver::new(args.no_resolve),
+            resolver,
             width: target.width,
             known: BTreeMap::new(),
+            replicas: BTreeMap::new(),
         },
     })
 }
@@ -158,15 +199,9 @@ async fn find(session: &Session, name: &str) -> Result<Target> {
                     err
                 }
             })?;
-            let tty = task
-                .spec
-                .container_spec
-                .is_some_and(|container| container.tty);
-            Ok(Target {
-                path: object("/tasks", name, "/logs")?,
-                tty,
-                width: task.slot.to_string().len(),
-            })
+            // The daemon also finds a task by the name of a service that a failed deploy has removed.
+            let is_of_service = !task.id.starts_with(name) && !name.contains('.');
+            Target::of_task(&task, is_of_service.then_some(name))
         }
         Err(err) => Err(err),
     }
@@ -177,6 +212,8 @@ pub(super) struct Log {
     pub(super) stream: Download,
     tty: bool,
     decoder: FrameDecoder,
+    /// The frames that [`Log::next_line`] has yet to return.
+    unread: VecDeque<Frame>,
     names: TaskNames,
 }
 
@@ -191,20 +228,10 @@ impl Log {
         let bytes = match chunk? {
             Some(bytes) if self.tty => return session.console.write(&bytes).map(|()| true),
             Some(bytes) => bytes,
-            None if self.decoder.has_partial_frame() => {
-                return Err(Error::Transport(
-                    "the log stream ended in the middle of a line".to_owned(),
-                ));
-            }
-            None => return Ok(false),
+            None => return self.end().map(|()| false),
         };
         for frame in self.decoder.push(&bytes)? {
-            if frame.stream == Stream::System {
-                return Err(Error::Failed(format!(
-                    "error from daemon in stream: {}",
-                    String::from_utf8_lossy(&frame.bytes).trim_end()
-                )));
-            }
+            check(&frame)?;
             let text = if args.raw {
                 frame.bytes
             } else {
@@ -216,6 +243,79 @@ impl Log {
             }
         }
         Ok(true)
+    }
+
+    fn end(&self) -> Result<()> {
+        match self.decoder.has_partial_frame() {
+            true => Err(Error::Transport(
+                "the log stream ended in the middle of a line".to_owned(),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// The next line as `args` ask for it. The log must have been opened with timestamps and details.
+    pub(super) async fn next_line(
+        &mut self,
+        session: &Session,
+        args: &LogFlags,
+    ) -> Result<Option<TimedLine>> {
+        let frame = loop {
+            if let Some(frame) = self.unread.pop_front() {
+                break frame;
+            }
+            match self.stream.next().await? {
+                Some(bytes) => self.unread.extend(self.decoder.push(&bytes)?),
+                None => return self.end().map(|()| None),
+            }
+        };
+        check(&frame)?;
+        let mut parts = frame.bytes.splitn(2, |it| *it == b' ');
+        let (time, rest) = (
+            parts.next().unwrap_or_default(),
+            parts.next().unwrap_or_default(),
+        );
+        let sent = if args.timestamps {
+            &frame.bytes[..]
+        } else {
+            rest
+        };
+        // This also looks the task up.
+        let prefixed = line(session, &mut self.names, sent, args).await?;
+        let (task, bare) = task_and_text(rest).unwrap_or_default();
+        let text = match (args.raw, args.details, args.timestamps) {
+            (false, _, _) => prefixed,
+            (true, true, _) => sent.to_vec(),
+            (true, false, true) => [time, b" ", bare].concat(),
+            (true, false, false) => bare.to_vec(),
+        };
+        Ok(Some(TimedLine {
+            time: time.to_vec(),
+            replica: self.names.replicas.get(&task).cloned().unwrap_or_default(),
+            is_error: frame.stream == Stream::Err,
+            text,
+        }))
+    }
+}
+
+/// A line that is ready to be printed.
+pub(super) struct TimedLine {
+    /// In UTC and of a fixed width, so that it sorts as text.
+    pub(super) time: Vec<u8>,
+    /// The same for the tasks that have replaced one another.
+    pub(super) replica: String,
+    pub(super) is_error: bool,
+    pub(super) text: Vec<u8>,
+}
+
+/// Fails if the frame has the daemon's error instead of a line.
+fn check(frame: &Frame) -> Result<()> {
+    match frame.stream {
+        Stream::System => Err(Error::Failed(format!(
+            "error from daemon in stream: {}",
+            String::from_utf8_lossy(&frame.bytes).trim_end()
+        ))),
+        _ => Ok(()),
     }
 }
 
@@ -328,6 +428,8 @@ struct TaskNames {
     width: usize,
     /// The prefixes by task ID.
     known: BTreeMap<String, String>,
+    /// The slot of each of those tasks, or its node in a global service.
+    replicas: BTreeMap<String, String>,
 }
 
 impl TaskNames {
@@ -365,6 +467,8 @@ impl TaskNames {
             "{service}.{slot}{id}@{node}{}",
             " ".repeat(self.width.saturating_sub(slot.len()))
         );
+        let replica = if slot == "0" { node } else { slot };
+        self.replicas.insert(task.to_owned(), replica);
         self.known.insert(task.to_owned(), prefix.clone());
         Ok(prefix)
     }

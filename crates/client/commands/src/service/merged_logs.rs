@@ -45,7 +45,8 @@ async fn creation(watch: &mut Option<NewServices>) -> Result<String> {
     }
 }
 
-/// Prints the logs of several services as they arrive, until all have ended. One that cannot be read does not end the others.
+/// Prints the logs of several services in order of time or, if followed, as they arrive. One that
+/// cannot be read does not end the others.
 pub fn logs_of_all(
     session: &mut Session,
     mut services: Vec<Service>,
@@ -54,20 +55,36 @@ pub fn logs_of_all(
 ) -> BoxedFuture<'_, ()> {
     Box::pin(async move {
         let read = |name: String, mut log: Log| async move { (log.stream.next().await, name, log) };
+        let longest = services.iter().map(|it| it.spec.name.len()).max();
+        let target_of = |service: &Service| -> Result<Target> {
+            let mut target = Target::of_service(&service.id, service)?;
+            target.width += longest.unwrap_or(0).saturating_sub(service.spec.name.len());
+            Ok(target)
+        };
         let (mut reads, mut opened, mut result) =
             (FuturesUnordered::new(), BTreeSet::new(), Ok(()));
+        if !args.follow {
+            let mut targets = Vec::new();
+            for service in &services {
+                // The output of a terminal has no lines, and comes last.
+                let target = target_of(service)?;
+                if !target.tty && opened.insert(service.id.clone()) {
+                    targets.push((service.spec.name.clone(), target));
+                }
+            }
+            if !super::ordered_logs::print(session, targets, &args).await? {
+                result = Err(Error::Silent);
+            }
+        }
         let mut report = |session: &Session, name: &str, err: Error| {
             session.console.line_err(format!("{name}: {err}"));
             result = Err(Error::Silent);
         };
-        let longest = services.iter().map(|it| it.spec.name.len()).max();
         let reader_gone = session.console.reader_gone();
         tokio::pin!(reader_gone);
         loop {
             for service in services.drain(..).filter(|it| opened.insert(it.id.clone())) {
-                let mut target = Target::of_service(&service.id, &service)?;
-                let name = service.spec.name;
-                target.width += longest.unwrap_or(0).saturating_sub(name.len());
+                let (target, name) = (target_of(&service)?, service.spec.name);
                 match open(session, &target, &args).await {
                     Ok(log) => reads.push(read(name, log)),
                     Err(err) => report(session, &name, err),

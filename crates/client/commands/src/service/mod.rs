@@ -8,6 +8,7 @@ pub mod list;
 mod list_flags;
 mod logs;
 mod merged_logs;
+mod ordered_logs;
 mod own;
 mod pretty;
 pub mod progress;
@@ -24,7 +25,7 @@ mod update;
 mod tests;
 
 pub use create::CreateArgs;
-pub use logs::{LogFlags, LogsArgs};
+pub use logs::{LogFlags, LogsArgs, logs_of_removed};
 pub use merged_logs::{NewServices, logs_of_all};
 pub use promote::PromoteArgs;
 pub use reach::ReachCommand;

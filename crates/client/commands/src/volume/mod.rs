@@ -217,8 +217,12 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
                 session
                     .each(&args.names, async |session: &mut Session, name: &str| {
                         let path = object(&volumes, name, "")?;
-                        session.client.delete(&path, query).await?;
-                        Ok(name.to_owned())
+                        match session.client.delete(&path, query).await {
+                            Err(err) if err.is_not_found() && args.node.is_none() => {
+                                Err(elsewhere(session, name, err).await)
+                            }
+                            removed => removed.map(|_| name.to_owned()),
+                        }
                     })
                     .await
             }
@@ -231,6 +235,24 @@ pub fn run<'a>(session: &'a mut Session, command: &'a VolumeCommand) -> BoxedFut
             VolumeCommand::Release(args) => claim::release(session, args).await,
         }
     })
+}
+
+/// Extends the error for a volume that this host lacks, if it is claimed on another one.
+async fn elsewhere(session: &Session, name: &str, err: Error) -> Error {
+    let list: Result<VolumeList> = session.client.get("/volumes", &[WITH_CLAIMS]).await;
+    let mut claims = list
+        .ok()
+        .and_then(|it| it.starling)
+        .into_iter()
+        .flat_map(|it| it.claims);
+    match claims.find(|it| it.volume == name && !it.local) {
+        Some(claim) => Error::Failed(format!(
+            "{err}\nIt is on {host}: run '{} volume rm --node {host} {name}'",
+            console::program::name(),
+            host = claim.host
+        )),
+        None => err,
+    }
 }
 
 pub(crate) async fn inspect_one(session: &mut Session, name: &str) -> Result<bytes::Bytes> {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use api_types::Filters;
 use api_types::service::Service;
+use api_types::stack::StackFailure;
 use compose::stack::NAMESPACE;
 
-use super::{filtered, label, parts};
+use super::{filtered, history, label, parts};
 use client::{Error, Result};
 use commands::service::{self, ListArgs, LogFlags, NewServices};
 use commands::tasks::{self, PsFlags};
@@ -73,22 +74,42 @@ pub(super) async fn logs(
         None
     };
     let mut services: Vec<Service> = parts(session, "/services", stack).await?;
+    let is = |full: &str, name: &str| full == name || full == format!("{stack}_{name}");
+    let is_named = |it: &Service, name: &str| is(&it.spec.name, name);
+    let missing = names
+        .iter()
+        .find(|name| !services.iter().any(|it| is_named(it, name)));
+    if (services.is_empty() || missing.is_some())
+        && let Some(failure) = last_failure(session, stack).await
+        && names.iter().all(|name| is(&failure.service, name))
+    {
+        session.console.line_err(format!(
+            "A failed deploy has removed {}. This is the log of its task that failed.",
+            failure.service
+        ));
+        return service::logs_of_removed(session, &failure.service, &failure.task_id, flags).await;
+    }
     if services.is_empty() {
         return Err(Error::Failed(format!("nothing found in stack: {stack}")));
     }
-    let is_named = |it: &Service, name: &str| {
-        it.spec.name == name || it.spec.name == format!("{stack}_{name}")
-    };
-    if let Some(name) = names
-        .iter()
-        .find(|name| !services.iter().any(|it| is_named(it, name)))
-    {
+    if let Some(name) = missing {
         return Err(Error::Failed(format!(
             "stack {stack} has no service {name}: see 'stack services {stack}'"
         )));
     }
     services.retain(|it| names.is_empty() || names.iter().any(|name| is_named(it, name)));
     service::logs_of_all(session, services, watch, flags.clone()).await
+}
+
+/// The failure of the last deploy, if that was returned and names a task. Older daemons have no history.
+async fn last_failure(session: &Session, stack: &str) -> Option<StackFailure> {
+    let revisions = history::read(session, stack, history::RECENT)
+        .await
+        .ok()?
+        .revisions;
+    let returned = revisions.into_iter().filter(|it| it.outcome == "returned");
+    let failure = returned.max_by_key(|it| it.number)?.failure;
+    failure.filter(|it| !it.task_id.is_empty())
 }
 
 pub(super) async fn services(session: &mut Session, stack: &str, flags: &ListArgs) -> Result<()> {

@@ -63,7 +63,7 @@ pub enum StackCommand {
     },
     /// Show the logs of a stack's services
     ///
-    /// Services that are created later are not followed. Lines are in order only within a service.
+    /// Without --follow, lines are in order of time, and --tail counts for each replica. Of the services that a failed deploy has removed, the task that failed is shown.
     Logs {
         /// Stack name
         stack: String,
@@ -107,7 +107,7 @@ pub struct FileFlags {
     /// Path to a Compose file, or "-" for STDIN (default: compose.yaml in this or a parent directory)
     #[arg(short, long, value_name = "FILE", value_delimiter = ',')]
     compose_file: Vec<String>,
-    /// Environment files to use instead of .env
+    /// Environment files to interpolate from instead of .env; a service's env_file stays
     #[arg(long, value_name = "FILE")]
     env_file: Vec<String>,
     /// Profiles to enable

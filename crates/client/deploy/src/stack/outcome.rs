@@ -164,6 +164,12 @@ pub(super) async fn wait(
     if created.contains(&service) {
         let _ = tokio::time::timeout(PATIENCE, recording).await;
         lines = recorder.last_lines(service, task).unwrap_or(lines);
+        if !task.is_empty() {
+            lines += &format!(
+                "\nIts whole log: {} service logs {service}",
+                program::name()
+            );
+        }
     }
     if revision.outcome == "returned" {
         session

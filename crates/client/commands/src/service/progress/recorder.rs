@@ -1,4 +1,4 @@
-//! Keeps the last lines of new services. A failed atomic deploy removes them with their logs.
+//! Keeps the last lines of new services. A failed atomic deploy removes them before the client learns of it.
 
 use super::super::logs::task_and_text;
 use super::last_lines::{LINES, quoted};

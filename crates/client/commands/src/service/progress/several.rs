@@ -21,6 +21,11 @@ const MAX_FAILURES: usize = 5;
 const NO_NODE_PATIENCE: Duration = Duration::from_secs(30);
 /// How long a service may report that its dependency has failed, since the leader may not have seen the fix yet.
 const STALE_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a task may fail its health check beyond the time that the check allows. Only one that initializes its data
+/// is left running that long. It equals the default timeout of an atomic deploy.
+const UNHEALTHY_PATIENCE: Duration = Duration::from_secs(600);
+/// What to do about a service that exits with 0, and is always restarted.
+const EXIT_CURES: &str = "if it is meant to end, write 'restart: on-failure' or 'mode: replicated-job'; if it should not run, 'replicas: 0' or a profile";
 
 enum State {
     InProgress(String),
@@ -42,6 +47,8 @@ struct Member {
     failures: Vec<(i64, String)>,
     no_node_since: Option<Instant>,
     paused_since: Option<Instant>,
+    /// The task that is failing its first health checks, and since when.
+    checked: Option<(String, Instant)>,
 }
 
 /// Returns whether a service has a slot whose task has exited and will not be replaced.
@@ -135,6 +142,18 @@ pub fn wait_for_all<'a>(
     })
 }
 
+/// The time for which the task's spec lets its health check fail at the start.
+fn allowed_start(task: &Task) -> Duration {
+    let container = task.spec.container_spec.as_ref();
+    let check = container.and_then(|it| it.healthcheck.as_ref());
+    let nanos = check.map_or(0, |it| {
+        it.interval
+            .saturating_mul(it.retries)
+            .saturating_add(it.start_period)
+    });
+    Duration::from_nanos(nanos.unsigned_abs())
+}
+
 /// Returns whether a condition has held for at least `patience`.
 fn lasts(since: &mut Option<Instant>, is_so: bool, patience: Duration) -> bool {
     *since = is_so.then(|| since.unwrap_or_else(Instant::now));
@@ -201,6 +220,7 @@ impl Member {
             failures: Vec::new(),
             no_node_since: None,
             paused_since: None,
+            checked: None,
         }
     }
 
@@ -324,11 +344,36 @@ impl Member {
             "{running} of {} {tasks} run",
             replicas.unwrap_or(wanted().count() as u64)
         );
+        let last = failed().max_by_key(|it| it.created_at);
+        let exits_cleanly = last.is_some_and(|it| it.status.state == "complete");
+        let checked = wanted().find(|it| {
+            let has_process = it
+                .status
+                .container_status
+                .as_ref()
+                .is_some_and(|it| it.pid != 0);
+            it.status.state == "starting" && has_process && !it.status.err.is_empty()
+        });
+        if let Some(task) = checked.filter(|_| !keeps_failing && unplaced.is_none()) {
+            self.checked.take_if(|it| it.0 != task.id);
+            let since = self
+                .checked
+                .get_or_insert_with(|| (task.id.clone(), Instant::now()))
+                .1;
+            let why = &task.status.err;
+            return match since.elapsed() >= allowed_start(task) + UNHEALTHY_PATIENCE {
+                true => State::Stuck(why.clone()),
+                false => State::InProgress(format!("{count}: {why}")),
+            };
+        }
         match (
             unplaced,
             crashed::newest(snapshot).filter(|_| !self.failures.is_empty()),
         ) {
             (Some(why), _) if is_overdue => State::Stuck(why.clone()),
+            (_, Some(why)) if keeps_failing && exits_cleanly => {
+                State::Stuck(format!("its tasks keep exiting: {why}: {EXIT_CURES}"))
+            }
             (_, Some(why)) if keeps_failing => {
                 State::Stuck(format!("its tasks keep exiting: {why}"))
             }
