@@ -26,11 +26,12 @@ services:
   worker:
     <<: *quick
     stop_signal: SIGTERM
+    volumes: ["work:/work"]
     command: sh -c 'trap "exit 0" TERM; echo working; sleep 600 & wait'
     depends_on: {seed: {condition: service_started}, db: {condition: service_healthy}}
     deploy: {<<: *deploy, placement: {constraints: [node.hostname==w1]}}
   anchor: {<<: *quick, command: echo VERSION}
-volumes: {data: {}}
+volumes: {data: {}, work: {}}
 "#;
 
 /// The error is far from the end of the log.
@@ -118,6 +119,14 @@ fn compose_habits_work_in_a_stack() -> Result<()> {
             })
         },
     )?;
+    story.step("the removal of a volume names its host", || {
+        m1.cli_words("service rm shop_worker", &[])?;
+        let said = m1.cli_refuses("volume rm shop_work", &[])?;
+        ensure!(said.contains("volume rm --node w1 shop_work"), "{said}");
+        eventually("that command removes it", DEADLINE, || {
+            m1.cli_words("volume rm --node w1 shop_work", &[]).map(drop)
+        })
+    })?;
     story.step("a failed first deploy keeps its log", || {
         let (has_succeeded, said) = deploy(m1, "broken", BROKEN)?;
         ensure!(
