@@ -153,8 +153,8 @@ fn a_removed_task_and_a_terminal_do_not_end_a_stack_s_logs() {
                 r#"[{SERVICE},{{"ID":"s2","Spec":{{"Name":"tty","TaskTemplate":{{"ContainerSpec":{{"TTY":true}}}}}}}}]"#
             )),
             "/services/s1" => json(SERVICE),
-            "/services/s1/logs" => {
-                let line = "com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 bye\n";
+            "/services/s1/logs" if request.path.contains("timestamps=1") => {
+                let line = "2027-01-01T00:00:00.000000000Z com.docker.swarm.node.id=n1,com.docker.swarm.service.id=s1,com.docker.swarm.task.id=t1 bye\n";
                 MockResponse {
                     body: frame(1, line),
                     ..json("")
