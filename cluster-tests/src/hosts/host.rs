@@ -410,6 +410,11 @@ impl Host {
         switch.qdisc(&self.name, "add", &settings).map(drop)
     }
 
+    /// Ends [`Host::slow_down`].
+    pub fn speed_up(&self) -> Result<()> {
+        self.harness.switch.qdisc(&self.name, "del", "").map(drop)
+    }
+
     /// The bytes in the queue of [`Host::slow_down`].
     pub fn queued(&self) -> Result<u64> {
         let shown = self.harness.switch.qdisc(&self.name, "show", "")?;

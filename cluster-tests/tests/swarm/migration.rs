@@ -1,6 +1,8 @@
 //! A real Docker swarm on two hosts moves to a Starling swarm on the same hosts, as docs/guides/migrating.md describes. Needs
 //! root.
 
+mod project;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -197,7 +197,14 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("provider", &[]),
     (
         "migrate",
-        &["traefik", "notation", "api-types", "client", "console"],
+        &[
+            "traefik",
+            "compose",
+            "notation",
+            "api-types",
+            "client",
+            "console",
+        ],
     ),
     ("dashboard", &["client", "console"]),
     ("disk", &[]),

@@ -55,7 +55,7 @@ Swarm:
   user        Manage users and their roles
   ui          Serve the dashboard to a browser on this computer
   machine     Install Starling on hosts over SSH, and manage them
-  migrate     Copy a Docker swarm into this swarm
+  migrate     Copy a Compose project or a Docker swarm into this swarm
 
 Containers:
   run         Create and run a new container from an image
@@ -196,7 +196,7 @@ pub enum TopCommand {
     Ui(ui::UiArgs),
     /// Install Starling on hosts over SSH, and manage them
     Machine(Box<machine::MachineArgs>),
-    /// Copy a Docker swarm into this swarm
+    /// Copy a Compose project or a Docker swarm into this swarm
     Migrate(migrate::MigrateArgs),
     /// Manage images
     Image {

@@ -1,8 +1,12 @@
-//! The only access to Docker. Its client is private to this module, which sends nothing but GET and HEAD, except to run
-//! `cat` in [`Docker::read_by_exec`].
+//! The only access to the daemons of `--from`. Their client is private to this module. For a swarm, it sends nothing but GET and
+//! HEAD, except to run `cat` in [`Docker::read_by_exec`]. The methods that change containers are only for a Compose project.
 
 use crate::MigrateArgs;
+use api_types::container::CreateResponse;
 use api_types::exec::{ExecCreateRequest, ExecCreateResponse, ExecInspect, ExecStartRequest};
+use api_types::files::{PATH_STAT_HEADER, PathStat};
+use api_types::image::Image;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use client::{Client, Download, Error, FrameDecoder, Host, Query, Result, Stream, escape};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncReadExt;
@@ -19,10 +23,11 @@ impl ExecAllowed {
     }
 }
 
-/// One Docker daemon.
+/// One Docker daemon, or one of Starling that has a Compose project.
 pub(crate) struct Docker {
     /// The value of `--from`.
     pub(crate) name: String,
+    pub(crate) is_starling: bool,
     client: Client,
 }
 
@@ -30,6 +35,7 @@ impl Docker {
     pub(crate) fn new(name: &str, host: Host) -> Docker {
         Docker {
             name: name.to_owned(),
+            is_starling: false,
             client: Client::new(host, None),
         }
     }
@@ -42,7 +48,16 @@ impl Docker {
             Error::Api { message, .. } => message,
             error => error.to_string(),
         };
-        Error::Failed(format!("Docker at {}: {why}", self.name))
+        let program = if self.is_starling {
+            "Starling"
+        } else {
+            "Docker"
+        };
+        Error::Failed(format!("{program} at {}: {why}", self.name))
+    }
+
+    pub(crate) fn address(&self) -> String {
+        self.client.host().to_string()
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str, query: Query<'_>) -> Result<T> {
@@ -52,7 +67,15 @@ impl Docker {
 
     /// Returns `None` if the object does not exist.
     pub(crate) async fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>> {
-        match self.client.get(path, &[]).await {
+        self.find_with(path, &[]).await
+    }
+
+    pub(crate) async fn find_with<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        query: Query<'_>,
+    ) -> Result<Option<T>> {
+        match self.client.get(path, query).await {
             Err(error) if error.is_not_found() => Ok(None),
             answer => answer.map(Some).map_err(|error| self.failed(error)),
         }
@@ -61,6 +84,44 @@ impl Docker {
     pub(crate) async fn download(&self, path: &str, query: Query<'_>) -> Result<Download> {
         let answer = self.client.stream(http::Method::GET, path, query).await;
         answer.map_err(|error| self.failed(error))
+    }
+
+    pub(crate) async fn image(&self, name: &str) -> Result<Option<Image>> {
+        self.find(&format!("/images/{}/json", escape(name))).await
+    }
+
+    /// Asks a container's archive `route` about a path.
+    pub(crate) async fn stat(&self, route: &str, path: &str) -> Result<PathStat> {
+        let headers = self.client.head(route, &[("path", path)]).await;
+        let headers = headers.map_err(|error| self.failed(error))?;
+        let json = headers.get(PATH_STAT_HEADER);
+        let json = json.and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let stat = json.and_then(|json| api_types::from_json(&json).ok());
+        let why = || format!("the header {PATH_STAT_HEADER} is missing or invalid");
+        stat.ok_or_else(|| self.failed(Error::Failed(why())))
+    }
+
+    /// Returns the container's ID.
+    pub(crate) async fn create_container(&self, request: &serde_json::Value) -> Result<String> {
+        let created = self
+            .client
+            .post_json("/containers/create", &[], Some(request));
+        let created: CreateResponse = created.await.map_err(|error| self.failed(error))?;
+        Ok(created.id)
+    }
+
+    /// Also removes the volumes that its image has declared, but none that its request has named.
+    pub(crate) async fn remove_container(&self, id: &str) -> Result<()> {
+        let path = format!("/containers/{}", escape(id));
+        let removed = self.client.delete(&path, &[("v", "1")]).await;
+        removed.map(drop).map_err(|error| self.failed(error))
+    }
+
+    /// `action` is `start` or `stop`.
+    pub(crate) async fn start_or_stop(&self, container: &str, action: &str) -> Result<()> {
+        let path = format!("/containers/{}/{action}", escape(container));
+        let done = self.client.post_action(&path, &[]).await;
+        done.map_err(|error| self.failed(error))
     }
 
     /// Reads a file of a running container. The archive route shows a secret as an empty file.

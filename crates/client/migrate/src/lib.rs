@@ -1,17 +1,19 @@
-//! `starling migrate`: copies a Docker swarm into a Starling swarm, through the HTTP APIs of both.
+//! `starling migrate`: copies a Docker swarm into a Starling swarm, through the HTTP APIs of both. `project` does the same
+//! for the data of a Compose project.
 //!
 //! `survey` reads both swarms, `decide` derives what to copy without any I/O, and `copy` does it. The command keeps no
 //! state: each run compares the two swarms, and each write is atomic, so a run can be interrupted and repeated.
 //!
 //! An import sees the end of its archive only after Docker has confirmed that no writer started.
 //!
-//! Only `migrate::docker` has a client for Docker. It offers reads, and an exec of `cat` that needs the user's flag as
-//! an argument.
+//! Only `migrate::docker` has a client for Docker. For a swarm, it offers reads, and an exec of `cat` that needs the user's
+//! flag as an argument.
 #![forbid(unsafe_code)]
 
 mod copy;
 mod decide;
 mod docker;
+mod project;
 mod report;
 mod survey;
 
@@ -24,6 +26,8 @@ use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 Examples:
+  starling migrate --from ssh://old --check shop
+  starling migrate --from ssh://old shop
   starling migrate --from ssh://m1 --from ssh://w1 --check
   starling migrate --from ssh://m1 --from ssh://w1 --secrets-from-tasks
   starling migrate --from ssh://m1 --from ssh://w1 --start";
@@ -32,13 +36,13 @@ Examples:
 #[derive(Debug, Clone, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct MigrateArgs {
-    /// Copy only these stacks or services, with what they use (default: all)
-    #[arg(value_name = "STACK|SERVICE")]
+    /// A Compose project, which is stopped for the copy. Or only these stacks or services of a swarm, with what they use (default: all)
+    #[arg(value_name = "PROJECT|STACK|SERVICE")]
     only: Vec<String>,
-    /// Address or context of a Docker daemon. Name a manager, and each host that has volumes or its own images
+    /// Address or context of the project's host. For a Docker swarm, name a manager, and each host that has volumes or its own images
     #[arg(long, required = true, value_name = "DOCKER_HOST")]
     from: Vec<String>,
-    /// Only list what would be copied, would not work or would differ. The exit code is 3 if something would not work
+    /// Only list what would be copied, would not work or would differ, and estimate a project's pause. The exit code is 3 if something would not work
     #[arg(long)]
     check: bool,
     /// Also start the services that are complete here and no longer run in Docker
@@ -50,12 +54,15 @@ pub struct MigrateArgs {
     /// Read the secrets that have no file by running 'cat' in Docker's tasks
     #[arg(long)]
     secrets_from_tasks: bool,
-    /// Pair a Docker node with a Starling node that has another hostname
+    /// Pair a Docker node or a project's host with a Starling node that has another hostname
     #[arg(long, value_name = "OLD=NEW", value_parser = rename)]
     node: Vec<(String, String)>,
     /// Replace the files that this volume has in Starling
     #[arg(long, value_name = "VOLUME")]
     overwrite: Vec<String>,
+    /// Leave out this volume of a project, or its binds at and below this absolute path
+    #[arg(long, value_name = "VOLUME|PATH")]
+    skip: Vec<String>,
     /// Store this client's registry credentials with the services
     #[arg(long)]
     with_registry_auth: bool,
@@ -79,15 +86,25 @@ pub fn run<'a>(
             let what = format!("cannot read --secrets {}", directory.display());
             std::fs::read_dir(directory).map_err(Error::file(what))?;
         }
+        let hosts = args.from.iter().map(|it| resolve(it));
+        let hosts = hosts.collect::<Result<Vec<Host>>>()?;
+        if let Some(old) = project::Old::find(args, &hosts).await? {
+            return project::run(session, args, &old).await;
+        }
         let mut dockers = Vec::new();
-        for from in &args.from {
-            dockers.push(Docker::new(from, resolve(from)?.of_docker()?));
+        for (from, host) in args.from.iter().zip(hosts) {
+            dockers.push(Docker::new(from, host.of_docker()?));
         }
         let swarms = decide::Swarms {
             target: survey::target(&session.client).await?,
             source: survey::source(&dockers).await?,
             renames: args.node.clone(),
         };
+        if !args.skip.is_empty() {
+            return Err(Error::usage(
+                "--skip is for a Compose project: of a swarm, name the stacks or services to copy",
+            ));
+        }
         let report = copy::all(session, args, &dockers, &swarms).await?;
         session.console.text(&report.text())?;
         let (errors, waits) = (report.count(Level::Error), report.count(Level::Wait));

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 pub(crate) enum Level {
     /// It works, but not quite as in Docker.
     Note,
+    /// The user may have to act before a project is deployed.
+    Step,
     /// It continues once Docker no longer uses it.
     Wait,
     /// It does not work until the user acts.
@@ -29,7 +31,7 @@ impl Report {
     /// Whether the object has an error or waits.
     pub(crate) fn holds_back(&self, object: &str) -> bool {
         let mut findings = self.0.iter();
-        findings.any(|(level, of, _)| *level > Level::Note && of == object)
+        findings.any(|(level, of, _)| *level >= Level::Wait && of == object)
     }
 
     /// The most important findings come last, where a terminal still shows them.
@@ -39,6 +41,7 @@ impl Report {
             if previous.replace(level) != Some(level) {
                 text += match level {
                     Level::Note => "\nDifferences:\n",
+                    Level::Step => "\nBefore the deploy:\n",
                     Level::Wait => "\nLeft for the switch:\n",
                     Level::Error => "\nProblems:\n",
                 };

@@ -59,7 +59,7 @@ pub(crate) async fn source(dockers: &[Docker]) -> Result<Source> {
     let manager = hosts.iter().position(|it| it.info.swarm.control_available);
     let manager = &dockers[manager.ok_or_else(|| {
         Error::usage(
-            "no --from names a manager of a Docker swarm: add one, and unlock it if it is locked",
+            "no --from names a manager of a Docker swarm: add one, and unlock it if it is locked. For a Compose project, name its one host and the project",
         )
     })?];
     let mut source = Source {
@@ -92,7 +92,7 @@ async fn host(docker: &Docker) -> Result<DockerHost> {
     let version: VersionInfo = docker.get("/version", &[]).await?;
     if version.platform.name == OUR_PLATFORM {
         return Err(Error::usage(format!(
-            "--from {} is a daemon of Starling: name one of Docker",
+            "--from {} is a daemon of Starling: name one of Docker, or a Compose project to take from it",
             docker.name
         )));
     }
@@ -129,14 +129,10 @@ pub(crate) async fn time(docker: &Docker) -> Result<String> {
     ))
 }
 
-/// The events of volumes from a [`time`] until now, as far as Docker remembers them.
-pub(crate) async fn volume_events(docker: &Docker, since: &str) -> Result<Vec<Event>> {
+/// The events from a [`time`] until now, as far as Docker remembers them.
+pub(crate) async fn events(docker: &Docker, since: &str, filters: &str) -> Result<Vec<Event>> {
     let until = time(docker).await?;
-    let query = [
-        ("since", since),
-        ("until", &until),
-        ("filters", r#"{"type":{"volume":true}}"#),
-    ];
+    let query = [("since", since), ("until", &until), ("filters", filters)];
     let mut response = docker.download("/events", &query).await?;
     let (mut lines, mut events) = (Lines::default(), Vec::new());
     while let Some(bytes) = response

@@ -34,7 +34,8 @@ pub(super) const FIELDS: &str = "starling.compose.fields.1";
 /// The IDs of the containers whose namespaces or volumes this one shares.
 pub(super) const SHARES: &str = "starling.compose.shares";
 const VERSION: &str = "com.docker.compose.version";
-const ENV_FILES: &str = "com.docker.compose.project.environment_file";
+/// The files of variables, separated by commas.
+pub const ENV_FILES: &str = "com.docker.compose.project.environment_file";
 const DEPENDS_ON: &str = "com.docker.compose.depends_on";
 
 /// The value of a label, or an empty string if it is missing.

@@ -4,10 +4,12 @@ use super::Run;
 use super::stream::{Reader, Relay, collect};
 use crate::decide::images::{Pull, candidates, is_same, needs_registry, tags};
 use crate::decide::services::Migrant;
+use crate::docker::Docker;
 use crate::report::Level;
 use api_types::image::{Image, ProgressMessage};
 use client::{Error, Result, escape};
 use console::reference::Reference;
+use console::session::Session;
 use std::future::ready;
 
 /// The start of the message that names a loaded image without a tag.
@@ -74,7 +76,7 @@ impl Run<'_> {
         name: &str,
     ) -> Result<Option<(usize, Image)>> {
         for (host, name) in candidates(&self.swarms.source, migrant.docker, name) {
-            if let Some(image) = self.dockers[host].find(&inspect(&name)).await? {
+            if let Some(image) = self.dockers[host].image(&name).await? {
                 return Ok(Some((host, image)));
             }
         }
@@ -92,44 +94,57 @@ impl Run<'_> {
         if self.args.check {
             return self.did(&object, "copied");
         }
-        // An archive that is requested by ID has no tags, so loading it moves none.
-        let from = self.dockers[host]
-            .download("/images/get", &[("names", &image.id)])
-            .await?;
-        let client = &self.session.client;
-        let relay = Relay {
-            console: &mut self.session.console,
-            title: format!("{object}: copying"),
-            from,
-        };
-        let send = async |reader: Reader| {
-            collect(
-                client
-                    .upload("/images/load", &[("quiet", "1")], reader)
-                    .await?,
-            )
-            .await
-        };
-        let (answer, size) = relay.to(send, ready(Ok(()))).await?;
-        let mut id = image.id.clone();
-        for line in answer.split(|byte| *byte == b'\n') {
-            let message: ProgressMessage = api_types::from_json(line).unwrap_or_default();
-            let error = message.error_detail.map_or(message.error, |it| it.message);
-            if !error.is_empty() {
-                return Err(Error::Failed(format!("cannot load its {object}: {error}")));
-            }
-            if let Some(loaded) = message.stream.strip_prefix(LOADED) {
-                id = loaded.trim().to_owned();
-            }
-        }
-        let path = format!("/images/{}/tag", escape(&id));
-        client
-            .post_action(&path, &[("repo", repository), ("tag", tag)])
-            .await?;
+        let size = load(self.session, &self.dockers[host], image, repository, tag).await?;
         self.did(&object, &format!("copied ({size})"))
     }
 }
 
-fn inspect(name: &str) -> String {
+/// Copies an image to the manager, and tags it. Returns its size as text.
+pub(crate) async fn load(
+    session: &mut Session,
+    docker: &Docker,
+    image: &Image,
+    repository: &str,
+    tag: &str,
+) -> Result<String> {
+    let object = format!("image {repository}:{tag}");
+    // An archive that is requested by ID has no tags, so loading it moves none.
+    let from = docker
+        .download("/images/get", &[("names", &image.id)])
+        .await?;
+    let client = &session.client;
+    let relay = Relay {
+        console: &mut session.console,
+        title: format!("{object}: copying"),
+        from,
+    };
+    let send = async |reader: Reader| {
+        collect(
+            client
+                .upload("/images/load", &[("quiet", "1")], reader)
+                .await?,
+        )
+        .await
+    };
+    let (answer, size) = relay.to(send, ready(Ok(()))).await?;
+    let mut id = image.id.clone();
+    for line in answer.split(|byte| *byte == b'\n') {
+        let message: ProgressMessage = api_types::from_json(line).unwrap_or_default();
+        let error = message.error_detail.map_or(message.error, |it| it.message);
+        if !error.is_empty() {
+            return Err(Error::Failed(format!("cannot load its {object}: {error}")));
+        }
+        if let Some(loaded) = message.stream.strip_prefix(LOADED) {
+            id = loaded.trim().to_owned();
+        }
+    }
+    let path = format!("/images/{}/tag", escape(&id));
+    client
+        .post_action(&path, &[("repo", repository), ("tag", tag)])
+        .await?;
+    Ok(size)
+}
+
+pub(crate) fn inspect(name: &str) -> String {
     format!("/images/{}/json", escape(name))
 }

@@ -1,9 +1,9 @@
 //! Carries out the decisions. With `--check`, the same code sends dry runs and transfers nothing.
 
-mod images;
+pub(crate) mod images;
 mod secrets;
 mod services;
-mod stream;
+pub(crate) mod stream;
 mod volumes;
 
 use crate::MigrateArgs;

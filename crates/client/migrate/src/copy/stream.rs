@@ -1,14 +1,16 @@
 //! Passes an archive from a response to its consumer, without storing it, and shows the progress.
 
+use crate::decide::archive::Contents;
 use bytes::Bytes;
 use client::{Download, Error, Result};
 use console::Console;
 use notation::units::human_size;
+use std::future::ready;
 use std::io;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncRead;
 use tokio::sync::mpsc;
-use tokio_util::io::StreamReader;
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// The chunks on their way, which let both connections work at once.
 const QUEUED_CHUNKS: usize = 8;
@@ -21,20 +23,20 @@ const SIZE_DIGITS: usize = 3;
 /// Returns to the start of the line and erases it.
 const ERASE_LINE: &str = "\r\x1b[K";
 
-pub(super) type Reader = Box<dyn AsyncRead + Send + Unpin>;
+pub(crate) type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
 /// One archive on its way.
-pub(super) struct Relay<'a> {
-    pub(super) console: &'a mut Console,
+pub(crate) struct Relay<'a> {
+    pub(crate) console: &'a mut Console,
     /// The start of the progress line.
-    pub(super) title: String,
-    pub(super) from: Download,
+    pub(crate) title: String,
+    pub(crate) from: Download,
 }
 
 impl Relay<'_> {
     /// Returns the consumer's result, and the size as text. The consumer sees the end of the archive only after `confirm`
     /// has succeeded, and otherwise an error, so it never takes a part for the whole.
-    pub(super) async fn to<T>(
+    pub(crate) async fn to<T>(
         mut self,
         consume: impl AsyncFnOnce(Reader) -> Result<T>,
         confirm: impl Future<Output = Result<()>>,
@@ -85,10 +87,32 @@ impl Relay<'_> {
 }
 
 /// Reads a short response to its end.
-pub(super) async fn collect(mut response: Download) -> Result<Vec<u8>> {
+pub(crate) async fn collect(mut response: Download) -> Result<Vec<u8>> {
     let mut all = Vec::new();
     while let Some(bytes) = response.next().await? {
         all.extend_from_slice(&bytes);
     }
     Ok(all)
+}
+
+pub(crate) async fn hash(archive: Reader) -> Result<Contents> {
+    let reader = SyncIoBridge::new(archive);
+    let contents = isolation::plain::spawn_blocking(|| Contents::of(reader)).await;
+    let contents = contents.unwrap_or_else(|error| Err(error.into()));
+    contents.map_err(Error::file("cannot compare its files"))
+}
+
+/// Hashes an archive, and shows the progress.
+pub(crate) async fn contents(
+    console: &mut Console,
+    object: &str,
+    from: Download,
+) -> Result<Contents> {
+    let title = format!("{object}: comparing");
+    let relay = Relay {
+        console,
+        title,
+        from,
+    };
+    Ok(relay.to(hash, ready(Ok(()))).await?.0)
 }

@@ -1,15 +1,13 @@
 //! Copies a volume from the archive route of a Docker container into `volume import`.
 
 use super::Run;
-use super::stream::{Reader, Relay, collect};
+use super::stream::{Reader, Relay, collect, contents};
 use crate::decide::archive::Contents;
 use crate::decide::volumes::{Transfer, Verdict, kept, removed_writer, verdict, writer_since};
 use crate::report::Level;
 use crate::survey;
 use api_types::starling::VolumeImported;
 use client::{Download, Error, Result, escape};
-use std::future::ready;
-use tokio_util::io::SyncIoBridge;
 
 /// More bytes than an archive of an empty directory has, with its attributes and padding.
 const EMPTY_ARCHIVE_BYTES: usize = 128 << 10;
@@ -86,9 +84,9 @@ impl Run<'_> {
                 return Ok(());
             }
             ours => {
-                let ours = self.contents(&object, ours?).await?;
+                let ours = contents(&mut self.session.console, &object, ours?).await?;
                 let theirs = self.archive(transfer, reader).await?;
-                let theirs = self.contents(&object, theirs).await?;
+                let theirs = contents(&mut self.session.console, &object, theirs).await?;
                 let lacks_claim = transfer.claims && claim.is_none();
                 match verdict(
                     &ours,
@@ -133,21 +131,6 @@ impl Run<'_> {
             .await
     }
 
-    async fn contents(&mut self, object: &str, from: Download) -> Result<Contents> {
-        let relay = Relay {
-            console: &mut self.session.console,
-            title: format!("{object}: comparing"),
-            from,
-        };
-        let read = async |reader: Reader| {
-            let reader = SyncIoBridge::new(reader);
-            let contents = isolation::plain::spawn_blocking(|| Contents::of(reader)).await;
-            let contents = contents.unwrap_or_else(|error| Err(error.into()));
-            contents.map_err(Error::file("cannot compare its files"))
-        };
-        Ok(relay.to(read, ready(Ok(()))).await?.0)
-    }
-
     async fn import(
         &mut self,
         object: &str,
@@ -170,7 +153,7 @@ impl Run<'_> {
         let since = survey::time(docker).await?;
         let nothing_wrote = async {
             let now = survey::mounting(docker, name).await?;
-            let events = survey::volume_events(docker, &since).await?;
+            let events = survey::events(docker, &since, r#"{"type":{"volume":true}}"#).await?;
             let writer = writer_since(before, &now, name).map(str::to_owned);
             match writer.or_else(|| removed_writer(&events, &now, name)) {
                 Some(writer) => Err(Error::Failed(format!(

@@ -289,11 +289,11 @@ pub(crate) fn kept(we_have_files: bool, docker_has_files: bool) -> (Level, &'sta
     }
 }
 
-fn is_anonymous(name: &str) -> bool {
+pub(crate) fn is_anonymous(name: &str) -> bool {
     name.len() == ANONYMOUS_NAME_LENGTH && name.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
-fn is_on_disk(volume: &Volume) -> bool {
+pub(crate) fn is_on_disk(volume: &Volume) -> bool {
     volume.driver == "local"
         && !volume
             .options

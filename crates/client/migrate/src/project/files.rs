@@ -1,0 +1,171 @@
+//! Reads the project's Compose files on its host, and names the files that a checkout may lack.
+
+use super::layout::{Bind, Data, Origin, is_within, relative};
+use super::old::Old;
+use crate::report::{Level, Report};
+use api_types::StringMap;
+use compose::containers::labels;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+
+/// The largest archive of a Compose file or a file of variables. Sentry's file, the largest known, has 30 kB.
+const MAX_ARCHIVE_BYTES: usize = 1 << 20;
+/// The most files that are asked for. Each needs a request, and another run of the loader.
+const MAX_FILES: usize = 64;
+
+/// What the project's files tell.
+#[derive(Default)]
+pub(super) struct Written {
+    /// The result of `Project::as_written`. Absent if the files cannot be loaded.
+    pub(super) sources: Option<StringMap>,
+    /// The files of variables, such as `.env`.
+    variables: BTreeSet<String>,
+}
+
+/// The files that were fetched so far, and the first one that the loader has missed.
+#[derive(Default)]
+struct Fetched(BTreeMap<String, Option<Vec<u8>>>, RefCell<Option<String>>);
+
+impl compose::Files for Fetched {
+    fn read(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        self.0.get(path).cloned().ok_or_else(|| {
+            self.1.borrow_mut().get_or_insert(path.to_owned());
+            "it has not been fetched".to_owned()
+        })
+    }
+}
+
+/// Without the files, as for a project of Portainer, the same data is copied, and the user gets more lines to write.
+pub(super) async fn read(old: &Old) -> Written {
+    let project = &old.project;
+    let (directory, origin) = (&project.directory, Origin::Path(project.directory.clone()));
+    if directory.is_empty() || old.mount([origin.clone()].into()).await.is_err() {
+        return Written::default();
+    }
+    let newest = project.containers.iter().max_by_key(|it| it.created);
+    let list = |label: &str| {
+        let text = newest.map_or("", |it| labels::get(&it.labels, label));
+        let paths = text.split_terminator(',');
+        Vec::from_iter(paths.map(|it| notation::path::absolute(directory, it)))
+    };
+    let options = compose::Options {
+        working_directory: directory.clone(),
+        directory: Some(directory.clone()),
+        // A deploy takes `$PWD/data` for `./data`.
+        environment: [("PWD".to_owned(), ".".to_owned())].into(),
+        name: Some(project.name.clone()),
+        files: list(labels::FILES),
+        env_files: list(labels::ENV_FILES),
+        profiles: vec!["*".into()],
+        existing_only: true,
+        no_path_resolution: true,
+        no_consistency: true,
+        ..compose::Options::default()
+    };
+    let mut files = Fetched::default();
+    let loaded = loop {
+        let loaded = compose::load(&options, &files);
+        let Some(path) = files.1.take().filter(|_| files.0.len() < MAX_FILES) else {
+            break loaded;
+        };
+        let content = match is_within(&path, directory) {
+            true => fetch(old, &origin, &relative(directory, &path)).await,
+            false => None,
+        };
+        files.0.insert(path, content);
+    };
+    let found = files.0.into_iter().filter(|it| it.1.is_some());
+    let others = found
+        .map(|it| it.0)
+        .filter(|it| !options.files.contains(it));
+    Written {
+        sources: loaded.ok().map(|it| project.as_written(&it.project)),
+        variables: others.chain(options.env_files.clone()).collect(),
+    }
+}
+
+async fn fetch(old: &Old, origin: &Origin, path: &str) -> Option<Vec<u8>> {
+    let (mut download, mut tar) = (old.archive(origin, path).await.ok()?, Vec::new());
+    while let Some(bytes) = download.next().await.ok()? {
+        tar.extend_from_slice(&bytes);
+        if tar.len() > MAX_ARCHIVE_BYTES {
+            return None;
+        }
+    }
+    let (mut archive, mut content) = (tar::Archive::new(&tar[..]), Vec::new());
+    let mut entry = archive.entries().ok()?.next()?.ok()?;
+    entry.read_to_end(&mut content).ok()?;
+    Some(content)
+}
+
+fn quoted(word: &str) -> String {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_./@:".contains(it);
+    match word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// The command that copies paths from the directory of the host at `address` into the working directory.
+pub(super) fn fetch_command(address: &str, directory: &str, paths: &[String]) -> String {
+    let paths = Vec::from_iter(paths.iter().map(|it| quoted(&format!("./{it}"))));
+    let pack = format!("tar -chf - -C {} {}", quoted(directory), paths.join(" "));
+    let Some(address) = address.strip_prefix("ssh://") else {
+        return format!("{pack} | tar -xf -");
+    };
+    let host = address.split('/').next().unwrap_or_default();
+    // The remote shell splits the words again.
+    let pack = if pack.contains('\'') {
+        quoted(&pack)
+    } else {
+        pack
+    };
+    format!(
+        "ssh {} {pack} | tar -xf -",
+        quoted(&format!("ssh://{host}"))
+    )
+}
+
+/// Names the binds that are in no volume, and the files of variables.
+pub(super) fn name_the_rest(
+    old: &Old,
+    written: &Written,
+    binds: &[Bind],
+    data: &[Data],
+    report: &mut Report,
+) {
+    let directory = &old.project.directory;
+    let is_copied = |path: &str| {
+        (data.iter()).any(|it| matches!(&it.origin, Origin::Path(outer) if is_within(path, outer)))
+    };
+    let mut paths = written.variables.clone();
+    for bind in binds.iter().filter(|it| !is_copied(&it.source)) {
+        let changed = bind.modified.filter(|it| it.unix_seconds() > bind.since);
+        if bind.is_writable && changed.is_some() {
+            report.add(Level::Step, &format!("file {}", bind.source), "it has changed since its container was created, but is not copied. If the application writes to it, move it into a directory, bind that, and repeat the command");
+        }
+        paths.insert(bind.source.clone());
+    }
+    let (inside, outside): (Vec<_>, Vec<_>) = paths.iter().partition(|it| is_within(it, directory));
+    if !inside.is_empty() {
+        let inside = Vec::from_iter(inside.iter().map(|it| relative(directory, it)));
+        let command = fetch_command(&old.daemon.address(), directory, &inside);
+        let text = format!(
+            "the deploy takes these from your checkout. If that lacks some, run there: {command}"
+        );
+        report.add(Level::Step, "files", text);
+    }
+    if !outside.is_empty() {
+        let outside = Vec::from_iter(outside.iter().map(|it| relative("/", it)));
+        let command = fetch_command(&old.daemon.address(), "/", &outside);
+        let text = format!(
+            "these are outside of the project, and not copied. A deploy takes along only what the file names by a relative path. To fetch them, run: {command}"
+        );
+        report.add(Level::Step, "files", text);
+    }
+    if written.sources.is_none() {
+        let text = "the project's Compose files could not be read, so see to it that your checkout has its .env and each env_file";
+        report.add(Level::Step, "files", text);
+    }
+}

@@ -1,0 +1,114 @@
+//! Copies the images that no registry has, and names the tags that now mean other images.
+
+use super::Run;
+use super::layout::service_of;
+use crate::copy::images::{inspect, load};
+use crate::decide::images::is_same;
+use crate::report::Level;
+use api_types::image::{DistributionInspect, Image};
+use client::{Error, Result, escape};
+use console::reference::Reference;
+use std::collections::BTreeMap;
+
+/// An image, and its name in a deploy.
+pub(super) struct Wanted(Reference, Image);
+
+impl Run<'_> {
+    /// The images that are to be copied.
+    pub(super) async fn images(&mut self) -> Result<Vec<Wanted>> {
+        let (old, mut used) = (self.old, BTreeMap::new());
+        let mut containers = Vec::from_iter(&old.project.containers);
+        // If containers have different images under one name, the newest counts.
+        containers.sort_by_key(|it| it.created);
+        for container in containers {
+            let (project, service) = (&old.project.name, service_of(container));
+            // A list shows the ID in place of a tag that has moved.
+            let details = old.inspect(&container.id, false).await?;
+            let mut name = details.and_then(|it| it.config).unwrap_or_default().image;
+            // The first version of Compose named what it built with an underscore.
+            if name == format!("{project}_{service}").to_lowercase() {
+                name = format!("{project}-{service}").to_lowercase();
+            }
+            used.insert(name, &container.image_id);
+        }
+        let mut wanted = Vec::new();
+        for (name, id) in used {
+            let object = format!("image {name}");
+            let reference = Reference::parse(&name).ok();
+            let reference = reference.filter(|_| !name.starts_with("sha256:"));
+            let (Some(reference), Some(image)) = (reference, old.daemon.image(id).await?) else {
+                let text = "it is not copied, because it has no name or is gone: the deploy must pull or build it";
+                self.report.add(Level::Note, &object, text);
+                continue;
+            };
+            let reference = reference.with_default_tag();
+            if reference.digest.is_some() || self.is_in_registry(&object, &reference, &image).await
+            {
+                self.session
+                    .console
+                    .line(format!("{object}: left to its registry"))?;
+            } else if old.info.architecture != self.target.info.architecture {
+                let text = format!(
+                    "it is not copied, because it is for {}: deploy with --build, or push one for {}",
+                    old.info.architecture, self.target.info.architecture
+                );
+                self.report.add(Level::Step, &object, text);
+            } else {
+                let path = inspect(&reference.to_string());
+                match self.session.client.get::<Image>(&path, &[]).await {
+                    Err(error) if error.is_not_found() => wanted.push(Wanted(reference, image)),
+                    Err(error) => return Err(error),
+                    Ok(ours) if is_same(&ours, &image) => {
+                        self.session.console.line(format!("image {reference}: unchanged"))?;
+                    }
+                    Ok(_) => self.report.add(Level::Error, &object, format!(
+                        "the manager has another image of this name, which the deploy would take: run 'starling image rm {reference}'"
+                    )),
+                }
+            }
+        }
+        Ok(wanted)
+    }
+
+    /// A deploy takes what a tag means in its registry by then. A later major version may not open the data.
+    async fn is_in_registry(&mut self, object: &str, reference: &Reference, image: &Image) -> bool {
+        let pulled = image
+            .repo_digests
+            .iter()
+            .flat_map(|it| Reference::parse(it));
+        let pulled = pulled.filter(|it| it.name == reference.name);
+        let digests = Vec::from_iter(pulled.filter_map(|it| it.digest));
+        let Some(digest) = digests.first() else {
+            return false;
+        };
+        let path = format!("/distribution/{}/json", escape(&reference.to_string()));
+        let found: Result<DistributionInspect> = self.session.client.get(&path, &[]).await;
+        let pin = format!("write 'image: {reference}@{digest}'");
+        match &found {
+            Ok(found) if digests.contains(&found.descriptor.digest) => {}
+            Ok(_) => self.report.add(Level::Step, object, format!(
+                "its tag now means another image than the one that wrote the data. To keep that one, {pin}"
+            )),
+            Err(_) => self.report.add(Level::Note, object, format!(
+                "no registry has answered for it. If one answers the deploy, the tag may mean a newer image; to prevent that, {pin}"
+            )),
+        }
+        found.is_ok()
+    }
+
+    pub(super) async fn copy_image(&mut self, Wanted(reference, image): &Wanted) -> Result<()> {
+        let object = format!("image {reference}");
+        if self.args.check {
+            return self
+                .session
+                .console
+                .line(format!("{object}: would be copied"));
+        }
+        let tag = reference.tag.as_deref().unwrap_or("latest");
+        let size = load(self.session, &self.old.daemon, image, &reference.name, tag).await;
+        let size = size.map_err(|error| Error::Failed(format!("{object}: {error}")))?;
+        self.session
+            .console
+            .line(format!("{object}: copied ({size})"))
+    }
+}

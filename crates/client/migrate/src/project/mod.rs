@@ -1,0 +1,194 @@
+//! Takes a Compose project from one host: its images and its data. The Compose file remains the spec, so this creates no
+//! service.
+//!
+//! All that can refuse is decided before the project stops. A run that fails after that starts it again. A volume is
+//! replaced only if nothing has written to it since an earlier run, or if the user names it, and never while a service has it.
+
+mod estimate;
+mod files;
+mod images;
+mod layout;
+mod old;
+mod plan;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod transfer;
+mod verdict;
+
+pub(crate) use old::Old;
+
+use crate::MigrateArgs;
+use crate::decide::Target;
+use crate::report::{Level, Report};
+use api_types::swarm::Node;
+use client::{Error, Result};
+use compose::stack::NAMESPACE;
+use console::session::Session;
+use layout::{Data, Origin};
+use notation::units::{human_duration, human_size};
+use old::Starts;
+use std::time::{Duration, Instant};
+use verdict::Verdict;
+
+/// The significant digits of a size.
+const SIZE_DIGITS: usize = 3;
+
+/// One run of the command.
+struct Run<'a> {
+    session: &'a mut Session,
+    args: &'a MigrateArgs,
+    old: &'a Old,
+    target: &'a Target,
+    report: Report,
+}
+
+/// A volume, its node, and what becomes of it there.
+type Step<'a> = (&'a Data, &'a Node, Verdict);
+
+pub(crate) async fn run(session: &mut Session, args: &MigrateArgs, old: &Old) -> Result<()> {
+    let name = &old.project.name;
+    if args.start || args.secrets.is_some() || args.secrets_from_tasks || args.with_registry_auth {
+        return Err(Error::usage(format!(
+            "{name} is a Compose project, whose services come from its file: omit --start, --secrets, --secrets-from-tasks and --with-registry-auth"
+        )));
+    }
+    let mut run = Run {
+        target: &crate::survey::target(&session.client).await?,
+        session,
+        args,
+        old,
+        report: Report::default(),
+    };
+    let done = run.all().await;
+    if let Err(error) = old.unmount_all().await {
+        let text = format!("the next run removes the containers that served to read it: {error}");
+        (run.report).add(Level::Note, &format!("project {name}"), text);
+    }
+    let conclusion = done?;
+    run.session.console.text(&run.report.text())?;
+    match (run.report.count(Level::Error), args.check) {
+        (0, _) => run.session.console.text(&format!("\n{conclusion}\n")),
+        (errors, true) => Err(Error::WouldFail(format!(
+            "nothing was changed; problems that need your action: {errors}"
+        ))),
+        (_, false) => Err(Error::Failed(
+            "nothing was changed: resolve what is listed above, and repeat the command".into(),
+        )),
+    }
+}
+
+fn size(bytes: u64) -> String {
+    human_size(i64::try_from(bytes).unwrap_or(i64::MAX), SIZE_DIGITS)
+}
+
+fn duration(time: Duration) -> String {
+    // Up to that, the rounding to minutes could hide half of the time.
+    const EXACT_SECONDS: u64 = 180;
+    let time = match time.as_secs() {
+        0 => "1 second".to_owned(),
+        seconds @ 2..EXACT_SECONDS => format!("{seconds} seconds"),
+        _ => human_duration(time).to_lowercase(),
+    };
+    format!("about {}", time.trim_start_matches("about "))
+}
+
+impl<'a> Run<'a> {
+    /// Returns the last lines of a run without problems.
+    async fn all(&mut self) -> Result<String> {
+        let (old, target) = (self.old, self.target);
+        let (name, host) = (&old.project.name, &old.info.name);
+        let default = verdict::default_node(target, &old.info, &self.args.node);
+        let default = default.map_err(Error::Usage)?;
+        let data = self.survey().await?;
+        self.examine_containers(&data).await?;
+        let mut stacks = target.services.iter().map(|it| &it.spec.labels);
+        if stacks.any(|it| it.get(NAMESPACE) == Some(name)) {
+            self.compare_with_stack(&data).await?;
+            return Ok(format!(
+                "Nothing was changed: stack {name} is deployed, and has got all data of the project on {host}."
+            ));
+        }
+        let images = self.images().await?;
+        let copied = Vec::from_iter(data.iter().filter(|it| !self.is_in_place(it)));
+        // A project that is stopped is compared now, and must stay as it is from here on.
+        let is_stopped = old.running().is_empty() && self.report.count(Level::Error) == 0;
+        let starts = match is_stopped {
+            true => Some(old.starts(&copied).await?),
+            false => None,
+        };
+        let steps = self.plan(&data, default, is_stopped).await?;
+        if self.report.count(Level::Error) > 0 {
+            return Ok(String::new());
+        }
+        for image in &images {
+            self.copy_image(image).await?;
+        }
+        if self.args.check {
+            return self.estimate(&steps).await;
+        }
+        let (began, running) = (Instant::now(), old.running().join(" "));
+        if !is_stopped {
+            self.session.console.line(format!(
+                "project {name}: stopping; to undo that, run on {host}: {} start {running}",
+                old.program()
+            ))?;
+        }
+        if let Err(error) = self.switch(&copied, &steps, starts).await {
+            let state = match old.start().await {
+                Ok(()) if is_stopped => String::new(),
+                Ok(()) => format!(" The project was started again on {host}."),
+                Err(error) => format!(" The project could not be started again: {error}."),
+            };
+            return Err(Error::Failed(format!(
+                "{error}.{state} The copy is incomplete: repeat the command before you deploy"
+            )));
+        }
+        Ok(format!(
+            "The data is here after {}, and the project is stopped on {host}. In its checkout, run 'starling stack deploy --protect {name}'.",
+            duration(began.elapsed())
+        ))
+    }
+
+    /// The old host, if it is a node of this swarm.
+    fn own_node(&self) -> Option<&'a Node> {
+        let mut nodes = self.target.nodes.iter();
+        nodes.find(|it| it.id == self.old.info.swarm.node_id)
+    }
+
+    /// Whether the stack finds the project's own volume.
+    fn is_in_place(&self, data: &Data) -> bool {
+        self.own_node().is_some() && data.origin == Origin::Volume(data.name.clone())
+    }
+
+    /// `starts` is given if the project is stopped already.
+    async fn switch(
+        &mut self,
+        data: &[&Data],
+        steps: &[Step<'_>],
+        starts: Option<Starts>,
+    ) -> Result<()> {
+        self.old.stop().await?;
+        let starts = match starts {
+            Some(starts) => starts,
+            None => self.old.starts(data).await?,
+        };
+        for (data, node, verdict) in steps {
+            let object = format!("volume {} on {}", data.name, node.description.hostname);
+            let action = match verdict {
+                Verdict::Unchanged(checksum) => {
+                    self.record(&data.name, checksum.clone()).await?;
+                    "unchanged".to_owned()
+                }
+                verdict => {
+                    let replaces = *verdict == Verdict::Replace;
+                    let size = self.transfer(data, node, replaces, &starts).await;
+                    let size = size.map_err(|error| Error::Failed(format!("{object}: {error}")))?;
+                    format!("copied from {} and verified ({size})", data.from)
+                }
+            };
+            self.session.console.line(format!("{object}: {action}"))?;
+        }
+        self.old.confirm_no_writer(data, &starts).await
+    }
+}

@@ -1,0 +1,100 @@
+//! Finds a project's data on its host, and names what is left behind.
+
+use super::layout::{Data, Origin, is_up, is_within, name_of, service_of};
+use super::{Run, files, size};
+use crate::report::Level;
+use api_types::volume::VolumeList;
+use client::{Error, Result};
+use std::collections::BTreeSet;
+
+/// The bytes in a container's own layer from which they are named. Most have a few caches and temporary files.
+const NOTABLE_LAYER_BYTES: i64 = 1 << 20;
+
+impl Run<'_> {
+    pub(super) async fn survey(&mut self) -> Result<Vec<Data>> {
+        let (old, args, report) = (self.old, self.args, &mut self.report);
+        let volumes: VolumeList = old.daemon.get("/volumes", &[]).await?;
+        let mut data = (old.project).volumes(&volumes.volumes.unwrap_or_default(), report);
+        let mut binds = old.project.binds(report);
+        let mut skipped = BTreeSet::new();
+        let mut is_skipped = |matches: &dyn Fn(&str) -> bool| {
+            let found = Vec::from_iter(args.skip.iter().filter(|it| matches(it)));
+            skipped.extend(found.clone());
+            !found.is_empty()
+        };
+        data.retain(|data| !is_skipped(&|it| data.name == it));
+        binds.retain(|bind| !is_skipped(&|it| is_within(&bind.source, it)));
+        let paths = binds.iter().map(|it| Origin::Path(it.source.clone()));
+        let origins = data.iter().map(|it| it.origin.clone()).chain(paths);
+        old.mount(origins.collect()).await?;
+        for bind in &mut binds {
+            old.examine(bind).await?;
+        }
+        let written = files::read(old).await;
+        data.extend((old.project).directories(&binds, written.sources.as_ref(), report));
+        files::name_the_rest(old, &written, &binds, &data, report);
+        // Only now do directories have their names.
+        data.retain(|data| !is_skipped(&|it| data.name == it));
+        data.sort_by(|a, b| a.name.cmp(&b.name));
+        for name in &args.skip {
+            let holds =
+                |it: &&Data| matches!(&it.origin, Origin::Path(outer) if is_within(name, outer));
+            if let Some(outer) = data.iter().find(holds) {
+                let outer = &outer.from;
+                return Err(Error::usage(format!(
+                    "--skip {name}: {outer} is copied as a whole"
+                )));
+            }
+            if !skipped.contains(name) {
+                return Err(Error::usage(format!(
+                    "--skip {name}: name a volume that --check lists, or the absolute path of a bind"
+                )));
+            }
+            report.add(Level::Note, name, "it is not copied, because of --skip");
+        }
+        let is_known = |name: &&String| data.iter().any(|it| it.name == **name);
+        if let Some(name) = args.overwrite.iter().find(|it| !is_known(it)) {
+            return Err(Error::usage(format!(
+                "--overwrite {name}: name a volume that --check lists"
+            )));
+        }
+        Ok(data)
+    }
+
+    /// Names the files in no volume, the containers that a reboot would start, and the writers that this command does not stop.
+    pub(super) async fn examine_containers(&mut self, data: &[Data]) -> Result<()> {
+        let (old, program, mut revived) = (self.old, self.old.program(), Vec::new());
+        let (own, host) = (&old.project.containers, &old.info.name);
+        for container in own {
+            let details = old.inspect(&container.id, true).await?.unwrap_or_default();
+            let name = name_of(container);
+            if let Some(bytes @ NOTABLE_LAYER_BYTES..) = details.size_rw {
+                self.report.add(Level::Note, &format!("service {}", service_of(container)), format!(
+                    "{} that it has written outside of its mounts are not copied; to list them, run on {host}: {program} diff {name}",
+                    size(bytes.unsigned_abs())
+                ));
+            }
+            if (details.host_config).is_some_and(|it| it.restart_policy.name == "always") {
+                revived.push(name);
+            }
+        }
+        if !revived.is_empty() {
+            self.report.add(Level::Step, "restart: always", format!(
+                "a reboot would start the old project again. To prevent that, run on {host}: {program} update --restart unless-stopped {}",
+                revived.join(" ")
+            ));
+        }
+        for other in old.containers().await?.iter().filter(|it| is_up(it)) {
+            let mut copied = data.iter().filter(|it| !self.is_in_place(it));
+            if let Some(data) = copied.find(|it| it.is_written_by(other))
+                && !own.iter().any(|it| it.id == other.id)
+            {
+                self.report.add(Level::Error, &format!("volume {}", data.name), format!(
+                    "container {} can write to it, and is not a service of the project: stop it, or pass --skip {}",
+                    name_of(other), data.name
+                ));
+            }
+        }
+        Ok(())
+    }
+}
