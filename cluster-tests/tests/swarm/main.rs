@@ -34,6 +34,7 @@ mod networks;
 mod new_addresses;
 mod nodes_in_full;
 mod notify;
+mod one_off;
 mod one_replica;
 mod panels;
 mod pebble;

@@ -8,7 +8,7 @@
 //! Every request is identified and admitted in one place, by the route table. The router finds the request's route in
 //! `ROUTES` and calls `peer::admit` before the request is handled, forwarded or upgraded. A client of the host's
 //! sockets may use every route. A manager's tunnel may use only routes marked `Tunnel`: those of volume archives and of
-//! the removal of a copy, those of the router's counters and log, and those of containers that belong to tasks. A
+//! the removal of a copy, those of the router's counters and log, and those of tasks and their containers. A
 //! forwarded request is admitted again on the node that receives it. The routes marked `Manager` take the key of a
 //! repository. They are open to a tunnel and closed to all clients, and a manager does not forward them.
 //!

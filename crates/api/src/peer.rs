@@ -57,6 +57,8 @@ pub(crate) fn admit(call: &Call, route: &Route, id: &str) -> Result<(), ApiError
     let id = match (route.access, route.resource) {
         // A manager can mount any volume in a task, so an archive or a removal gives it no further access.
         (Access::Tunnel, Resource::System | Resource::Volume) => return Ok(()),
+        // Their handlers find only the containers of one-off tasks.
+        (Access::Tunnel, Resource::Task) => return Ok(()),
         (Access::Manager, _) => return Ok(()),
         (Access::Tunnel, Resource::Container) => id.to_owned(),
         (Access::Tunnel, Resource::Exec) => {

@@ -74,6 +74,7 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
     let large = last(&reader)?;
     reader.stand_in("4f2a91c3", &large);
     reader.follows(&page, "Get one file back")?;
+    reader.sh("grep 42 orders")?;
     reader.follows(&page, "When data vanishes")?;
 
     let problems = || anyhow::Ok(m1.api().get("/swarm/problems")?.to_string());
@@ -110,6 +111,32 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
     let problems = problems()?;
     ensure!(!problems.contains("volume-"), "{problems}");
     page.finish()?;
+    cluster.take_down()
+}
+
+#[test]
+fn a_migration_a_console_and_a_local_client_reach_the_database() -> Result<()> {
+    if !is_installed() {
+        not_checked("postgresql", "install Debian's package postgresql");
+        return Ok(());
+    }
+    let cluster = Cluster::builder().start()?;
+    let (page, reader) = (
+        Page::read("docs/guides/one-off-commands.md")?,
+        Reader::without_image(&cluster)?,
+    );
+    reader.sh(&format!(
+        "'{REPOSITORY}/scripts/lib/postgres-image' starling complete; starling tag postgres:17 shop"
+    ))?;
+    reader.follows_until(&page, "Run a migration")?;
+    until(
+        &reader,
+        "starling service exec shop_db psql -h 127.0.0.1 -c 'SELECT 1'",
+    )?;
+    let refusal = reader.sh("! starling compose -p shop run web true")?;
+    has(&refusal, "starling service run shop_web COMMAND")?;
+    reader.completes(page)?;
+    ensure!(reader.sh("starling stack history -q shop")?.trim() == "1");
     cluster.take_down()
 }
 

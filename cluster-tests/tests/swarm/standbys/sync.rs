@@ -1,6 +1,7 @@
 //! Synchronous standbys, under the writers of `scripts/lib/commits.py`.
 
 mod damage;
+mod everyday;
 mod faults;
 mod upgrade;
 

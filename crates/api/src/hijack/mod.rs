@@ -105,6 +105,22 @@ impl Hijack {
     }
 }
 
+/// The connection of a request that must ask for an upgrade.
+pub(crate) fn upgrade(call: &mut Call) -> Result<OnUpgrade, ApiError> {
+    let missing =
+        || ApiError::bad_request("send the headers 'Connection: Upgrade' and 'Upgrade: tcp'");
+    call.upgrade.take().ok_or_else(missing)
+}
+
+/// Copies in both directions, and passes the end of each on. An error ends both.
+pub(crate) async fn join(mut one: impl Duplex, mut other: impl Duplex) {
+    /// The bytes that are copied at a time: the size of one tunnel message.
+    const CHUNK_BYTES: usize = 64 << 10;
+    let _ =
+        tokio::io::copy_bidirectional_with_sizes(&mut one, &mut other, CHUNK_BYTES, CHUNK_BYTES)
+            .await;
+}
+
 pub(crate) fn switching_to(protocol: &'static str) -> Response<Body> {
     let mut response = body::empty(StatusCode::SWITCHING_PROTOCOLS);
     let headers = response.headers_mut();

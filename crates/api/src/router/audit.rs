@@ -28,7 +28,9 @@ const CLUSTER_WAIT: Duration = Duration::from_secs(2);
 /// Reads that reveal the cluster's keys.
 const KEY_READS: [&str; 2] = ["swarm.unlock_key", "swarm.backup"];
 /// Requests that reach the processes or the files of a container.
-const CONTAINER_ACCESS: [&str; 6] = [
+const CONTAINER_ACCESS: [&str; 8] = [
+    "task.attach",
+    "container.forward",
     "container.exec",
     "container.attach",
     "container.attach_ws",
@@ -37,7 +39,9 @@ const CONTAINER_ACCESS: [&str; 6] = [
     "container.export",
 ];
 /// Requests that read or replace the files of a volume. Their handlers may forward them to the volume's node.
-const VOLUME_ACCESS: [&str; 6] = [
+const VOLUME_ACCESS: [&str; 8] = [
+    "volume.restore_path",
+    "volume.put_path",
     "volume.list_backup_files",
     "volume.read_backup_file",
     "volume.export",
@@ -46,7 +50,8 @@ const VOLUME_ACCESS: [&str; 6] = [
     "volume.restore",
 ];
 /// Requests that only accompany a recorded one.
-const ACCOMPANYING: [&str; 5] = [
+const ACCOMPANYING: [&str; 6] = [
+    "task.resize",
     "container.resize",
     "exec.resize",
     "build.session",
@@ -207,7 +212,9 @@ pub(crate) async fn forwarded(
     let on_node = Query::Tasks(TaskSelector::Nodes(vec![node.clone()]));
     let tasks = api.swarm.query(on_node).await?.tasks;
     let mut tasks = tasks.iter().map(|found| &found.task);
-    let task = tasks.find(|task| task.status.container.as_ref().is_some_and(|it| it.id == id));
+    let task = tasks.find(|task| {
+        task.id.as_str() == id || task.status.container.as_ref().is_some_and(|it| it.id == id)
+    });
     let object = task.map_or(id, |task| task.name());
     record_in_cluster(api, route.name, &object).await
 }

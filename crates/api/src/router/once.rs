@@ -143,6 +143,7 @@ fn response(route: &str, written: Written) -> Result<Response<Body>, ApiError> {
     let created = |answer: serde_json::Value| body::json_with(StatusCode::CREATED, &answer);
     Ok(match written {
         Written::Service(id) if route == "service.create" => created(json!({"ID": id.to_string()})),
+        Written::Service(id) if route == "service.run" => created(json!({"ID": id.to_string()})),
         Written::SecretOrConfig(id) => created(json!({"ID": id.to_string()})),
         Written::Network(id) if route == "network.create" => {
             created(json!({"Id": id.to_string(), "Warning": ""}))

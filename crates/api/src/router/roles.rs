@@ -45,6 +45,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.saved_states"
         | "swarm.backup_schedule" => &[Viewer],
 
+        "service.run" => &[Deployer],
         "volume.backup" => &[Deployer],
         "stack.list" | "stack.history" | "swarm.problems" => &[Viewer, Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
@@ -73,6 +74,7 @@ fn forwarded(route: &str) -> &'static [UserRole] {
         "system.ping" | "system.ping_head" | "container.inspect" | "container.stats" => {
             &[Viewer, Deployer]
         }
+        "container.forward" | "task.attach" | "task.hold" | "task.resize" => &[Deployer],
         "container.top" | "container.exec" | "exec.start" | "exec.resize" | "exec.inspect" => {
             &[Deployer]
         }
@@ -178,6 +180,7 @@ mod tests {
         --d POST /services/{id}/update
         --d POST /services/{id}/promote
         --d POST /services/{id}/restart
+        --d POST /services/{id}/run
         -vd GET /services/{id}/history
         -vd GET /services/{id}/logs
         -vd GET /stacks
@@ -205,9 +208,13 @@ mod tests {
         --d GET /nodes/{id}/engine/containers/{id..}/top
         -vd GET /nodes/{id}/engine/containers/{id..}/stats
         --d POST /nodes/{id}/engine/containers/{id..}/exec
+        --d POST /nodes/{id}/engine/containers/{id..}/forward
         --d POST /nodes/{id}/engine/exec/{id}/start
         --d POST /nodes/{id}/engine/exec/{id}/resize
-        --d GET /nodes/{id}/engine/exec/{id}/json";
+        --d GET /nodes/{id}/engine/exec/{id}/json
+        --d POST /nodes/{id}/engine/tasks/{id}/attach
+        --d POST /nodes/{id}/engine/tasks/{id}/hold
+        --d POST /nodes/{id}/engine/tasks/{id}/resize";
 
     fn allows(role: UserRole, builds: bool, method: &str, path: &str) -> bool {
         let actor = Actor {

@@ -7,7 +7,7 @@ use crate::routes::managers;
 use crate::routes::moves;
 use crate::routes::reinstate;
 use crate::routes::users;
-use crate::routes::volume_backups::{self, files, keep, maintain, read, restore};
+use crate::routes::volume_backups::{self, files, keep, maintain, path, read, restore};
 use crate::routes::{addresses, problems, providers, routing};
 use crate::routes::{
     attach, audit, claims, commit, container_files, container_logs, container_usage, containers,
@@ -15,7 +15,7 @@ use crate::routes::{
     network_endpoints, networks, node_engine, nodes, secrets_and_configs, service_actions,
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
-use crate::routes::{notify, reboots, what_if};
+use crate::routes::{notify, one_off, port_forward, reboots, what_if};
 use crate::routes::{stack_list, stacks};
 use crate::{body, build};
 use http::StatusCode;
@@ -81,6 +81,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/containers/{id..}/attach/ws" "container.attach_ws" Attach Container Client |call, id| attach::websocket(call, id).await;
     POST   "/containers/{id..}/resize"    "container.resize"    Attach Container Tunnel |call, id| attach::resize(call, id).await;
     POST   "/containers/{id..}/exec"      "container.exec"      Exec   Container Tunnel |call, id| exec::create(call, id).await;
+    POST   "/containers/{id..}/forward"   "container.forward"   Exec   Container Tunnel |call, id| port_forward::connect(call, id).await;
     POST   "/containers/{id..}/update"    "container.update"    Write  Container Client |call, id| containers::update(call, id).await;
     POST   "/containers/{id..}/start"     "container.start"     Write  Container Client |call, id| life::start(call, id).await;
     POST   "/containers/{id..}/stop"      "container.stop"      Write  Container Client |call, id| life::stop(call, id).await;
@@ -138,6 +139,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET    "/volumes/{name}/export" "volume.export" Read  Volume Tunnel |call, name| volume_archives::export(call, name).await;
     POST   "/volumes/{name}/import" "volume.import" Write Volume Tunnel |call, name| volume_archives::import(call, name).await;
     POST   "/volumes/{name}/reinstate" "volume.reinstate" Write Volume Tunnel |call, name| reinstate::reinstate(call, name).await;
+    PUT    "/volumes/{name}/path" "volume.put_path"      Write Volume Tunnel |call, name| path::put(call, name).await;
     GET    "/volumes/{name}"      "volume.inspect"       Read  Volume Client |call, name| volumes::inspect(call, name).await;
     DELETE "/volumes/{name}"      "volume.remove"        Write Volume Tunnel |call, name| volumes::remove(call, name).await;
     POST   "/swarm/claims/{name}/move" "volume.move"        Write Volume Client |call, name| moves::begin(call, name).await;
@@ -173,6 +175,7 @@ pub(super) static ROUTES: &[Route] = routes! {
         |call, name| maintain::run(call, name, maintain::Action::Repair).await;
     POST   "/volume-backups/{name}/restore" "volume.restore"              Write Volume Client
         |call, name| restore::restore(call, name).await;
+    POST   "/volume-backups/{name}/path"    "volume.restore_path"         Write Volume Client |call, name| path::restore(call, name).await;
     POST "/repositories/{name}/list"    "repository.list"    Read  Volume Manager |call| read::list_for_manager(call).await;
     POST "/repositories/{name}/check"   "repository.check"   Read  Volume Manager |call| maintain::for_manager(call, maintain::Action::Check).await;
     POST "/repositories/{name}/repair"  "repository.repair"  Write Volume Manager |call| maintain::for_manager(call, maintain::Action::Repair).await;
@@ -263,6 +266,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/services/{id}/update"  "service.update"    Write Service Client |call, id| service_update::update(call, id).await;
     POST   "/services/{id}/promote" "service.promote"   Write Service Client |call, id| service_actions::promote(call, id).await;
     POST   "/services/{id}/restart" "service.restart"   Write Service Client |call, id| service_actions::restart(call, id).await;
+    POST   "/services/{id}/run"     "service.run"       Write Service Client |call, id| one_off::create(call, id).await;
     GET    "/services/{id}/history" "service.history"   Read  Service Client |call, id| service_actions::history(call, id).await;
     GET    "/services/{id}/logs"    "service.logs"      Read  Service Client |call, id| logs::of_service(call, id).await;
 
@@ -276,6 +280,9 @@ pub(super) static ROUTES: &[Route] = routes! {
     GET "/tasks"           "task.list"    Read Task Client |call| tasks::list(call).await;
     GET "/tasks/{id}"      "task.inspect" Read Task Client |call, id| tasks::inspect(call, id).await;
     GET "/tasks/{id}/logs" "task.logs"    Read Task Client |call, id| logs::of_task(call, id).await;
+    POST "/tasks/{id}/attach" "task.attach" Attach Task Tunnel |call, id| one_off::attach(call, id).await;
+    POST "/tasks/{id}/hold"   "task.hold"   Attach Task Tunnel |call, id| one_off::hold(call, id);
+    POST "/tasks/{id}/resize" "task.resize" Attach Task Tunnel |call, id| one_off::resize(call, id).await;
 
     GET    "/secrets"             "secret.list"    Read  Secret Client |call| secrets_and_configs::list(call, Secret).await;
     POST   "/secrets/create"      "secret.create"  Write Secret Client |call| secrets_and_configs::create(call, Secret).await;

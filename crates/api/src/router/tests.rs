@@ -68,6 +68,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "POST /containers/{id..}/attach",
             "POST /containers/{id..}/resize",
             "POST /containers/{id..}/exec",
+            "POST /containers/{id..}/forward",
             "POST /containers/{id..}/wait",
             "POST /exec/{id}/start",
             "POST /exec/{id}/resize",
@@ -75,6 +76,7 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "GET /volumes/{name}/export",
             "POST /volumes/{name}/import",
             "POST /volumes/{name}/reinstate",
+            "PUT /volumes/{name}/path",
             "DELETE /volumes/{name}",
             "POST /repositories/{name}/list",
             "POST /repositories/{name}/check",
@@ -82,6 +84,9 @@ fn only_listed_routes_are_allowed_through_a_tunnel() {
             "POST /repositories/{name}/restore",
             "GET /router/counters",
             "GET /router/logs",
+            "POST /tasks/{id}/attach",
+            "POST /tasks/{id}/hold",
+            "POST /tasks/{id}/resize",
         ]
     );
 }

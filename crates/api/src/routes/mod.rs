@@ -32,6 +32,8 @@ pub(crate) mod networks;
 pub(crate) mod node_engine;
 pub(crate) mod nodes;
 pub(crate) mod notify;
+pub(crate) mod one_off;
+pub(crate) mod port_forward;
 pub(crate) mod problems;
 pub(crate) mod providers;
 pub(crate) mod reboots;

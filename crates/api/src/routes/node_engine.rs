@@ -48,7 +48,7 @@ impl Target {
 
 /// Route `node.forward`: Sends the request to `path` of a node's API, as in `GET /nodes/NODE/engine/containers/ID/top`. The
 /// node admits only the routes that managers may use. Viewers and deployers may ping it, and inspect and measure the
-/// containers of tasks; deployers may also use `top` and exec.
+/// containers of tasks; deployers may also use `top`, exec, `forward` and one-off tasks.
 /// - Response 200 (`*/*`): The node's response, with its status.
 pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let target = Target::of(&call.uri).ok_or_else(|| {
@@ -58,6 +58,11 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let node = nodes::find(api, &target.node).await?.node;
     let mut headers = call.headers;
     let body = scope::exec::admit(api, &node.id, &target.uri, &mut headers, call.body).await?;
+    let is_port = crate::router::forwards_port(call.method.as_str(), &target.uri);
+    if is_port && !node.has(Feature::PortForwards) {
+        let text = node.refusal_as_outdated(Feature::PortForwards.name());
+        return Err(ApiError::new(StatusCode::CONFLICT, text));
+    }
     crate::router::audit::forwarded(api, &node.id, &call.method, &target.uri).await?;
     let mut request = Request::new(body);
     *request.method_mut() = call.method;
@@ -70,7 +75,7 @@ pub(crate) async fn forward(call: Call) -> Result<Response<Body>, ApiError> {
     let mut response = exchange(api, &node.id, request).await?;
     refuse_redirect(&target.node, response.status())?;
     if let Some(client) = client.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
-        isolation::spawn(splice(client, hyper::upgrade::on(&mut response)));
+        isolation::spawn(splice(client, hyper::upgrade::on(&mut response), is_port));
     }
     Ok(response.map(|body| body.map_err(io::Error::other).boxed_unsync()))
 }
@@ -117,11 +122,15 @@ pub(super) fn refuse_redirect(node: &str, status: StatusCode) -> Result<(), ApiE
     Err(ApiError::new(StatusCode::BAD_GATEWAY, text))
 }
 
-/// Joins two hijacked connections until the node's output ends. EOF on the client's input is forwarded.
-async fn splice(client: OnUpgrade, node: OnUpgrade) {
+/// Joins two hijacked connections until the node's output ends. EOF on the client's input is forwarded. A port may
+/// still read after the end of its output.
+async fn splice(client: OnUpgrade, node: OnUpgrade, is_port: bool) {
     let Ok((client, node)) = tokio::try_join!(client, node) else {
         return;
     };
+    if is_port {
+        return crate::hijack::join(TokioIo::new(client), TokioIo::new(node)).await;
+    }
     let (mut from_client, to_client) = split(TokioIo::new(client));
     let (from_node, mut to_node) = split(TokioIo::new(node));
     // On any error, that side is gone and the other side receives EOF.

@@ -47,7 +47,9 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         .services
         .into_iter()
         .filter(|s| {
-            filter::object(&filters, s.id.as_str(), &s.spec.name, &s.spec.labels)
+            // Clients would prune the job of a one-off task, or wait for it.
+            !s.spec.is_one_off_job()
+                && filter::object(&filters, s.id.as_str(), &s.spec.name, &s.spec.labels)
                 && filters.exact("mode", s.spec.mode.name())
                 && filters.any("runtime", |r| matches!(r, "" | "container"))
         })

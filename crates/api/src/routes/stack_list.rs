@@ -33,7 +33,8 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
         .await?
         .services;
     let mut all = BTreeMap::<&str, StackSummary>::new();
-    let of_services = services.iter().filter_map(|it| stack::of(&it.spec.labels));
+    let members = services.iter().filter(|it| !it.spec.is_one_off_job());
+    let of_services = members.filter_map(|it| stack::of(&it.spec.labels));
     for name in of_services.filter(|it| is_wanted(it)) {
         all.entry(name).or_default().services += 1;
     }

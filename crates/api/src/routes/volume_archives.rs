@@ -106,6 +106,12 @@ impl Destination {
     }
 }
 
+/// The node that has the volume of a request, unless that is this host.
+pub(super) async fn remote_node(call: &Call, name: &str) -> Result<Option<Arc<Node>>, ApiError> {
+    let to = Destination::of(call, name).await?;
+    Ok(to.filter(|to| to.is_remote(&call.api)).map(|to| to.node))
+}
+
 /// What has happened to the claim's node, if it cannot be reached.
 pub(super) fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
     match found.nodes.iter().find(|it| it.node.id == claim.node) {

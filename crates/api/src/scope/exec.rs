@@ -7,7 +7,7 @@ use api_types::exec::{ExecCreateRequest, ExecInspect};
 use http::{HeaderMap, Request, Uri, header};
 use http_body_util::{BodyExt, Limited};
 use model::control::{Query, Selector, TaskSelector};
-use model::{NodeId, SecretOrConfigKind};
+use model::{NodeId, SecretOrConfigKind, Task};
 
 const PRIVILEGED: &str = "run a privileged exec: omit --privileged";
 
@@ -40,6 +40,11 @@ pub(crate) async fn admit(
         ["containers", id, _] => {
             container(api, node, id).await?;
         }
+        ["tasks", id, _] => {
+            let is_meant = |it: &Task| it.id.as_str() == id && it.spec.one_off_of().is_some();
+            let missing = format!("your stacks have no one-off task with the id {id}");
+            task(api, node, &is_meant, missing).await?;
+        }
         ["exec", id, _] => {
             let exec = inspect(api, node, id).await?;
             container(api, node, &exec.container_id).await?;
@@ -57,15 +62,23 @@ pub(crate) async fn admit(
 
 /// Checks that the container with this full ID belongs to a task that the deployer could have created.
 async fn container(api: &Api, node: &NodeId, id: &str) -> Result<(), ApiError> {
+    let is_meant = |it: &Task| it.status.container.as_ref().is_some_and(|it| it.id == id);
+    let missing = format!("no task of your stacks has a container with the id {id}");
+    task(api, node, &is_meant, missing).await
+}
+
+/// Checks that the deployer could have created a task of the node.
+async fn task(
+    api: &Api,
+    node: &NodeId,
+    is_meant: &(dyn Fn(&Task) -> bool + Sync),
+    missing: String,
+) -> Result<(), ApiError> {
     let on_node = Query::Tasks(TaskSelector::Nodes(vec![node.clone()]));
     let tasks = api.swarm.query(on_node).await?.tasks;
     let mut tasks = tasks.iter().map(|found| &found.task);
-    let task = tasks.find(|task| task.status.container.as_ref().is_some_and(|it| it.id == id));
-    let task = task.ok_or_else(|| {
-        ApiError::not_found(format!(
-            "no task of your stacks has a container with the id {id}"
-        ))
-    })?;
+    let task = tasks.find(|task| is_meant(task));
+    let task = task.ok_or_else(|| ApiError::not_found(missing))?;
     let mut found = api.swarm.query(Query::Networks(Selector::All)).await?;
     let service = Query::Services(Selector::Id(task.service.clone()));
     found.services = api.swarm.query(service).await?.services;

@@ -111,6 +111,14 @@ impl VolumeBackups for Fake {
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
         unreachable!("only refusals are tested")
     }
+    async fn read_entry(
+        &self,
+        _: Access,
+        _: String,
+        _: String,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+        unreachable!("only refusals are tested")
+    }
     async fn files(
         &self,
         _: Access,

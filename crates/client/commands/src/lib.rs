@@ -27,3 +27,16 @@ pub mod system;
 pub mod tasks;
 pub mod user;
 pub mod volume;
+
+/// Explains the answer of a daemon that lacks a route of 0.6.0.
+fn unless_0_5(error: client::Error) -> client::Error {
+    match &error {
+        client::Error::Api {
+            code: Some(notation::reason::Code::NoSuchRoute),
+            ..
+        } => client::Error::Failed(
+            "this command needs a daemon with starling 0.6.0 or later: upgrade it".into(),
+        ),
+        _ => error,
+    }
+}

@@ -44,6 +44,8 @@ pub(crate) struct Container {
     pub(crate) holds: watch::Sender<usize>,
     /// The last run that was frozen for lack of a lease, and when.
     pub(crate) fencing: watch::Sender<(u64, sandbox::Fencing)>,
+    /// Whether a [`Holder`](crate::streams::Holder) exists.
+    pub(crate) is_held: watch::Sender<bool>,
     pending: Mutex<Pending>,
 }
 
@@ -92,6 +94,7 @@ impl Container {
             ends: watch::Sender::default(),
             holds: watch::Sender::default(),
             fencing: watch::Sender::default(),
+            is_held: watch::Sender::default(),
             pending: Mutex::default(),
         }
     }

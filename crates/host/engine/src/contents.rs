@@ -9,6 +9,7 @@ mod holes;
 pub(crate) mod layer;
 mod open_directories;
 mod pack;
+mod put;
 #[cfg(test)]
 mod tests;
 mod view;

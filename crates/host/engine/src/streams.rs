@@ -6,11 +6,14 @@
 mod attach;
 mod exec;
 mod execs;
+mod held;
+mod port;
 mod relay;
 
 pub use attach::AttachOptions;
 pub(crate) use execs::Execs;
 pub use execs::{ExecConfig, ExecPhase, ExecView};
+pub use held::Holder;
 pub use relay::{Piece, Relay};
 pub use sandbox::streams::{TerminalSize, Wanted};
 

@@ -428,6 +428,35 @@ go_json! {
         tasks: Vec<String> = "Tasks" omitempty,
     }
 
+    /// Body of `POST /services/{id}/run`. What is empty stays as in the service, except for `Cmd`.
+    pub struct OneOffRequest {
+        entrypoint: Vec<String> = "Entrypoint" omitempty,
+        cmd: Vec<String> = "Cmd" omitempty,
+        /// They add to the service's variables.
+        env: Vec<String> = "Env" omitempty,
+        user: String = "User" omitempty,
+        working_dir: String = "WorkingDir" omitempty,
+        tty: bool = "Tty" omitempty,
+        open_stdin: bool = "OpenStdin" omitempty,
+        /// Also mounts the service's data, on the host that has it.
+        volumes: bool = "Volumes" omitempty,
+    }
+
+    /// The response to `POST /services/{id}/run`.
+    pub struct OneOffCreated {
+        /// The ID of the job.
+        id: String = "ID",
+        /// The targets of the mounts that need `Volumes`.
+        left_out: Vec<String> = "LeftOut" omitempty,
+    }
+
+    /// How the process of a one-off task has ended.
+    pub struct OneOffEnd {
+        /// `null` if the task was removed before its start.
+        exit_code: Option<i64> = "ExitCode",
+        error: String = "Error" omitempty,
+    }
+
     /// Body of `POST /swarm/address`. Empty addresses stay unchanged.
     pub struct AddressRequest {
         advertise_addr: String = "AdvertiseAddr" omitempty,

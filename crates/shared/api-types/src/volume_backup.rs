@@ -97,6 +97,12 @@ go_json! {
         omitted: u64 = "Omitted" omitempty,
     }
 
+    /// The result of a restore of one path.
+    pub struct RestoredPath {
+        /// The new path of what was replaced.
+        replaced: String = "Replaced" omitempty,
+    }
+
     /// A file in a backup.
     pub struct File {
         name: String = "Name",

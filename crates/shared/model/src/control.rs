@@ -72,6 +72,13 @@ pub enum Write {
         /// The version that the client read.
         version: u64,
     },
+    /// Creates the job of a one-off task. Answers [`Written::Service`].
+    RunOneOff {
+        /// The ID of the service whose spec it gets.
+        id: ServiceId,
+        /// What it runs.
+        asked: crate::one_off::OneOff,
+    },
     /// Answers [`Written::Done`].
     RemoveService(ServiceId),
     /// Changes the services of a stack together. Answers [`Written::Done`].

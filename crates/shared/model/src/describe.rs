@@ -55,6 +55,7 @@ impl Write {
             Write::RollbackService { id, .. } => ("service", "rollback", Services(from_ref(id)), None),
             Write::RollbackCode { id, .. } => ("service", "rollback", Services(from_ref(id)), Some(Feature::CodeRollbacks)),
             Write::PromoteService { id, .. } => ("service", "promote", Services(from_ref(id)), Some(Canaries)),
+            Write::RunOneOff { id, .. } => ("service", "run", Services(from_ref(id)), Some(Feature::OneOffTasks)),
             Write::RemoveService(id) => ("service", "remove", Services(from_ref(id)), None),
             Write::RestartTasks(ids) => ("service", "restart", Tasks(ids), None),
             Write::Rebalance(ids) => ("service", "rebalance", Services(ids), None),

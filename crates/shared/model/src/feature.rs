@@ -165,6 +165,9 @@ features! {
     DisposableStacks: "disposable stacks",                    V0_6, Managers | AllNodes;
     ProviderChecks:   "'starling provider test', and this field of templates", V0_6, Managers | OwnNode;
     RebootRequests:   "the list of hosts that ask for a reboot", V0_6, Managers;
+    OneOffTasks:      "'starling service run'",               V0_6, Managers | OwnNode;
+    PortForwards:     "'starling service port-forward'",      V0_6, OwnNode;
+    PathRestores:     "'starling volume backup restore --path'", V0_6, OwnNode;
 }
 
 // The set in memory is not stored, so it can be widened at any time.
@@ -288,6 +291,7 @@ impl TaskSpec {
             .with(Feature::Gelf, logs_to("gelf"))
             .with(Feature::MonitorSocket, container.monitor_socket.is_some())
             .with(Feature::SwapLimits, self.swap() != Swap::default())
+            .with(Feature::OneOffTasks, self.one_off_of().is_some())
             .with(Feature::ConfinedVolumes, self.volumes_of.is_some())
     }
 }

@@ -30,6 +30,7 @@ pub mod logs;
 pub mod network;
 pub mod node;
 pub mod notify;
+pub mod one_off;
 pub mod plan;
 pub mod problem;
 pub mod provider;

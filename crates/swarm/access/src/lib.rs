@@ -98,6 +98,7 @@ pub fn admit_kind(actor: &Actor, write: &Write) -> Result<(), ControlError> {
             | Write::RollbackService { .. }
             | Write::RollbackCode { .. }
             | Write::PromoteService { .. }
+            | Write::RunOneOff { .. }
             | Write::RemoveService(_)
             | Write::Stack(_)
             | Write::VolumeBackups(VolumeBackupChange::Request(_))
@@ -130,11 +131,22 @@ pub fn admit_exec(actor: &Actor, task: &Task, found: &Found) -> Result<(), Contr
         require(is_own, || {
             "its service is no longer in one of your stacks: ask an admin".into()
         })?;
-        service::template(stack, &task.service_name, &task.spec)?;
-        references::check(found, &actor.grant, stack, &task.spec)?;
-        volumes::were_checked(stack, &task.spec)
+        may_enter(found, &actor.grant, stack, &task.service_name, &task.spec)
     };
     check().map_err(|why| denied(actor, &format!("task {}: {why}", task.name())))
+}
+
+/// The rule for an exec, a forwarded port and a one-off task, which all give access to what a template has.
+fn may_enter(
+    objects: &impl references::Objects,
+    grant: &Grant,
+    stack: &str,
+    service: &str,
+    task: &model::TaskSpec,
+) -> Verdict {
+    service::template(stack, service, task)?;
+    references::check(objects, grant, stack, task)?;
+    volumes::were_checked(stack, task)
 }
 
 /// Whether a deployer can see a network, secret or config with these labels.
@@ -176,6 +188,12 @@ fn of_deployer(view: &Store, grant: &Grant, mut write: Write) -> Verdict<Write> 
             existing(id, &|old| service::rollback_code(view, grant, old, to))?;
         }
         Write::PromoteService { id, .. } => existing(id, &manageable)?,
+        Write::RunOneOff { id, .. } => existing(id, &|Service { spec, .. }| {
+            owned(grant, "service", &spec.labels)?;
+            let stack = own_stack(grant, &spec.labels)?;
+            may_enter(view, grant, stack, &spec.name, &spec.task)
+                .map_err(|why| format!("service {}: {why}", spec.name))
+        })?,
         Write::VolumeBackups(VolumeBackupChange::Request(volume)) => {
             backups::request(view, grant, volume)?
         }

@@ -92,6 +92,13 @@ pub trait VolumeBackups: Send + Sync + 'static {
         path: String,
         as_tar: bool,
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
+    /// As [`Self::read`], for an archive in which whatever is at this path of the volume has the name `entry`.
+    async fn read_entry(
+        &self,
+        access: Access,
+        id: String,
+        path: String,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
     /// What a backup has at this path, without `Backup`.
     async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error>;
     /// Holds the backups with these full IDs, or releases them.

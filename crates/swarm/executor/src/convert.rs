@@ -140,6 +140,8 @@ pub fn container_config(
         verbatim: BTreeMap::from_iter(spec.init.map(|init| ("Init".to_owned(), init.into()))),
         tty: spec.tty,
         open_stdin: spec.open_stdin,
+        // See `ContainerConfig::is_for_one_client`.
+        stdin_once: task.spec.one_off_of().is_some(),
         healthcheck: spec.healthcheck.as_ref().map(healthcheck),
         devices: spec.devices.iter().map(device).collect(),
         device_requests,

@@ -11,6 +11,7 @@ mod devices;
 mod image;
 mod kept_logs;
 mod mounts;
+mod one_off;
 pub mod outcome;
 mod secrets_and_configs;
 mod stack_volumes;

@@ -18,7 +18,7 @@ pub(crate) fn context(task: &AssignedTask, node: &NodeContext) -> Value {
     serde_json::json!({
         "Service": {
             "ID": task.service.as_str(),
-            "Name": &*task.service_name,
+            "Name": task.spec.one_off_of().unwrap_or(&task.service_name),
             "Labels": task.service_labels,
         },
         "Node": {

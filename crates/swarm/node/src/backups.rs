@@ -182,6 +182,17 @@ impl backend::VolumeBackups for Backups {
             .map_err(refused)
     }
 
+    async fn read_entry(
+        &self,
+        access: Access,
+        id: String,
+        path: String,
+    ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error> {
+        repository::read_entry(access, id, path)
+            .await
+            .map_err(refused)
+    }
+
     async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error> {
         let (files, omitted) = repository::files(access, id, path).await.map_err(refused)?;
         let files = files.into_iter().map(|file| File {

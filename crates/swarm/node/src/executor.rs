@@ -187,9 +187,11 @@ impl Executor for EngineExecutor {
 
     async fn networks_ready(&self, task: &TaskId, say: &ProgressFn) {
         self.networks.ready(task, say).await;
+        self.tasks.await_client(task).await;
     }
 
     async fn start(&self, task: &TaskId) -> Result<Started, ExecError> {
+        self.tasks.check_client(task)?;
         self.networks.attach(task).await?;
         let container = self.tasks.start(task).await?;
         let view = self.tasks.find(task);
@@ -219,7 +221,7 @@ impl Executor for EngineExecutor {
     }
 
     async fn wait(&self, task: &TaskId) -> Result<Exit, ExecError> {
-        let ended = self.tasks.wait(task).await;
+        let ended = self.tasks.supervise(task).await;
         // Leave before reporting the exit, after which another task may get its addresses and ports.
         self.networks.leave(task).await;
         ended

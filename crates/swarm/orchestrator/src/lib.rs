@@ -22,6 +22,7 @@ mod enforcer;
 mod fallback;
 mod global;
 mod jobs;
+mod one_off;
 mod plan;
 mod readiness;
 mod reaper;
@@ -149,6 +150,10 @@ pub fn reconcile_services(
     let mut capacity = CapacityCache::default();
     let mut verdicts = dependencies::Verdicts::default();
     for id in services {
+        let one_off = view.service(&id).filter(|it| it.spec.is_one_off_job());
+        if one_off.is_some_and(|job| !one_off::goes_on(ctx.now, view, job, &mut decision)) {
+            continue;
+        }
         if view.is_frozen(&id) {
             continue;
         }

@@ -14,7 +14,8 @@ use store::Store;
 /// The problems of one service. This reads all its tasks.
 pub fn of_service(view: &Store, service: &Service, now: Timestamp) -> Vec<Problem> {
     let mut all = Vec::from_iter(held_back(service));
-    if !service.is_idle() {
+    // The client of a one-off task shows its failure.
+    if !service.is_idle() && !service.spec.is_one_off_job() {
         let tasks = Vec::from_iter(view.tasks_of_service(&service.id).cloned());
         all.extend(of_update(view, service, &tasks, now));
         all.extend(of_rollback(service, now));

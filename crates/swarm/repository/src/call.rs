@@ -190,6 +190,14 @@ pub fn read_path(
     )
 }
 
+/// As [`read`], for a tar in which whatever is at this path in the volume has the name `entry`.
+///
+/// # Errors
+/// As [`read_path`].
+pub fn read_entry(access: Access, id: String, path: String) -> BoxFuture<'static, Result<Reader>> {
+    receive(access, Work::ReadEntry { id, path })
+}
+
 /// The first entries of the directory at this path in a backup, or the one file there, and the number of further entries.
 ///
 /// # Errors

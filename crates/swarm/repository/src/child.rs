@@ -86,6 +86,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         } => restores::record(session, &newest, restore, &outdated)?,
         Work::Files { id, path } => found.files = archive::list(session, &id, &path)?,
         Work::Repair { force } => found.damaged = repair::repair(session, force)?,
+        Work::ReadEntry { id, path } => archive::send_entry(session, &id, &path)?,
         Work::Read { id, path, as_tar } => archive::send(session, &id, &path, as_tar)?,
     }
     Ok(found)

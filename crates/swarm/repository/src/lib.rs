@@ -21,7 +21,7 @@ mod tests;
 
 pub use call::{
     back_up, check, check_share, examine, files, forget, hold, inventory, list, pass_over, read,
-    read_path, record_restore, repair,
+    read_entry, read_path, record_restore, repair,
 };
 pub use child::main;
 pub use retention::expired;

@@ -65,6 +65,10 @@ pub(crate) enum Work {
     Repair {
         force: bool,
     },
+    ReadEntry {
+        id: String,
+        path: String,
+    },
     /// Without `as_tar`, the kind of file decides.
     Read {
         id: String,

@@ -43,7 +43,8 @@ pub fn all_mounters(view: &Store) -> Vec<Mounter<'_>> {
     let mut found = Vec::<Mounter<'_>>::new();
     for service in view.services() {
         let first = view.volumes_of_slot(&service.id, 1);
-        if first.is_empty() {
+        // A one-off task is stopped with the others, but needs no place afterwards.
+        if first.is_empty() || service.spec.is_one_off_job() {
             continue;
         }
         let spec: &ServiceSpec = service.in_force().map_or(&service.spec, |(spec, _)| spec);

@@ -50,6 +50,7 @@ oneof! {
         RollbackService = RollbackService(pb::RollbackService) { id, version, to }
         RollbackCode = RollbackCode(pb::RollbackService) { id, version, to }
         PromoteService = PromoteService(pb::PromoteService) { id, version }
+        RunOneOff = RunOneOff(pb::RunOneOff) { id, asked: Required("the command of a one-off task") }
         Record = Record(pb::Record) { action, object }
         CreateSecretOrConfig = CreateSecretOrConfig(pb::CreateSecretOrConfig) { kind, spec: SECRET_OR_CONFIG_SPEC }
         UpdateSecretOrConfig = UpdateSecretOrConfig(pb::UpdateSecretOrConfig) {
@@ -88,6 +89,10 @@ oneof! {
         VolumeBackups.0 = VolumeBackups,
         Routing.0 = Routing: Boxed,
     }
+}
+
+messages! {
+    model::one_off::OneOff = pb::OneOff { entrypoint, args, env, user, dir, tty, stdin, with_data }
 }
 
 wrappers! {

@@ -50,6 +50,20 @@ fn the_old_server_and_the_old_copy_outlive_the_upgrade_of_all_hosts() -> Result<
         upgrade(db, manager, new)?;
         let option = format!("service update -d --label-add {LABEL},failover-after=5s db");
         ensure!(manager.cli_refuses(&option, &[])?.contains("upgrade"));
+        let refusal = manager.cli_refuses("service run --volumes db true", &[])?;
+        ensure!(
+            refusal.contains("'starling service run': upgrade"),
+            "{refusal}"
+        );
+        let task = format!("nodes/{}/engine/containers/any", primary.name());
+        let refusal = manager
+            .api()
+            .post(&format!("/{task}/forward?port=1"), &Default::default());
+        let refusal = format!("{refusal:?}");
+        ensure!(
+            refusal.contains("'starling service port-forward': upgrade"),
+            "{refusal}"
+        );
         upgrade(db, standby, new)?;
         upgrade(db, primary, new)?;
         db.0.cli(&option).map(drop)

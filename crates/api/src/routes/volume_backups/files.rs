@@ -11,7 +11,10 @@ use model::volume::backup::Access;
 use tokio_util::io::ReaderStream;
 
 /// The backup that a restore would take, and warnings about it.
-async fn choose(call: &Call, volume: &str) -> Result<(Access, Backup, Vec<String>), ApiError> {
+pub(super) async fn choose(
+    call: &Call,
+    volume: &str,
+) -> Result<(Access, Backup, Vec<String>), ApiError> {
     let (choice, access) = (Choice::of(call)?, read::access(&call.api, volume).await?);
     let stored = backend(&call.api)?.list(access.clone()).await?;
     let (backup, warnings) = choice.among(&stored, &owner::of(&call.api, volume).await?, volume)?;

@@ -8,6 +8,7 @@ pub(super) mod history;
 pub(crate) mod keep;
 pub(crate) mod maintain;
 mod owner;
+pub(crate) mod path;
 mod progress;
 pub(crate) mod read;
 pub(crate) mod restore;

@@ -32,7 +32,11 @@ pub(super) fn of(method: &Method, uri: &Uri, body: &[u8]) -> (Kind, bool) {
         | ["users", "create"]
         | ["users", _, "renew"]
         | ["receivers", _, "test"]
-        | ["volume-backups", _, "check" | "repair" | "hold" | "removal"]
+        | [
+            "volume-backups",
+            _,
+            "check" | "repair" | "hold" | "removal" | "path",
+        ]
         | ["volume-backups", "passphrase"]
         | ["swarm", "backup" | "tokens" | "reboots"] => Kind::Once,
         ["services" | "stacks" | "secrets" | "configs" | "nodes", ..]

@@ -97,7 +97,7 @@ pub fn attach<'a>(
     })
 }
 
-pub(super) async fn connect(
+pub(crate) async fn connect(
     relay: &Relay<'_>,
     [stdout, stderr]: [bool; 2],
     keys: &DetachFlag,

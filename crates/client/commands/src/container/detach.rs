@@ -26,7 +26,7 @@ impl DetachFlag {
         }
     }
 
-    pub(super) fn parse(&self) -> Result<DetachKeys> {
+    pub(crate) fn parse(&self) -> Result<DetachKeys> {
         DetachKeys::parse(self.keys.as_deref().unwrap_or_default()).map_err(Error::Usage)
     }
 }

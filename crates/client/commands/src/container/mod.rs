@@ -12,7 +12,7 @@ mod list;
 mod logs;
 mod options;
 mod ports;
-mod relay;
+pub(crate) mod relay;
 mod start;
 pub mod stats;
 pub mod terminal;

@@ -21,21 +21,21 @@ const SIGNALLED: i32 = 128;
 const ENDING: [Signal; 7] = [SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM];
 
 /// The settings of a relay.
-pub(super) struct Relay<'a> {
-    pub(super) client: &'a Client,
-    /// `/containers/ID` or `/exec/ID`.
-    pub(super) path: String,
-    pub(super) tty: bool,
-    pub(super) stdin: bool,
+pub(crate) struct Relay<'a> {
+    pub(crate) client: &'a Client,
+    /// `/containers/ID`, `/exec/ID` or `/tasks/ID`.
+    pub(crate) path: String,
+    pub(crate) tty: bool,
+    pub(crate) stdin: bool,
     /// Whether output is attached. If not, the relay stops at the end of the input.
-    pub(super) output: bool,
+    pub(crate) output: bool,
     /// Whether signals are forwarded to the container.
-    pub(super) proxy: bool,
+    pub(crate) proxy: bool,
 }
 
 impl Relay<'_> {
     /// Runs `begin`, relays until the output ends, and returns the exit code from `end`, or 0 if the user detaches.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         console: &mut Console,
         connection: Hijacked,

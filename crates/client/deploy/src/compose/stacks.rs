@@ -74,7 +74,7 @@ impl Deployed {
     fn refusal(&self, why: &str, otherwise: &str) -> Error {
         let Deployed { name, stack, .. } = self;
         Error::Failed(format!(
-            "{why}: run a command in its task with 'starling service exec {name} COMMAND', or change it with 'starling stack deploy {stack}'. For separate containers and data, {otherwise}"
+            "{why}: run a command with 'starling service run {name} COMMAND' or, in its task, 'starling service exec {name} COMMAND', or change it with 'starling stack deploy {stack}'. For separate containers and data, {otherwise}"
         ))
     }
 }

@@ -302,7 +302,7 @@ fn fill(
 }
 
 /// Removes a tree, but fails at mount points. The kernel would remove those of another namespace and unmount them.
-fn remove(parent: &OwnedFd, name: &[u8], node: &Node, depth: usize) -> io::Result<()> {
+pub(super) fn remove(parent: &OwnedFd, name: &[u8], node: &Node, depth: usize) -> io::Result<()> {
     if !is_same_mount(&node.fd, parent)? {
         return Err(Errno::BUSY.into());
     }

@@ -6,6 +6,7 @@ mod reinstate;
 mod replace;
 mod served;
 mod stamp;
+mod upload;
 mod vacate;
 
 pub(super) use last_round::LastRound;

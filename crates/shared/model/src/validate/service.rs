@@ -22,6 +22,12 @@ pub const MAX_DEPENDENCIES: usize = 256;
 pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     name::service_name(&spec.name)?;
     cluster::labels("the service", &spec.labels)?;
+    if spec.is_one_off_job() {
+        return invalid(format!(
+            "the container label {} marks the tasks of 'starling service run', which cannot be changed: remove it",
+            crate::one_off::ONE_OFF_LABEL
+        ));
+    }
     mode(spec)?;
     schedule(spec)?;
     task::task(&spec.task)?;

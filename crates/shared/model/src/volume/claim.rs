@@ -127,6 +127,7 @@ impl LocalVolume {
         let shares = service.asks_for_protection() && service.needs_several_hosts().is_none();
         // A template can yield any text. The node rejects such a task, and its claim would stay.
         self.writable
+            && !service.is_one_off_job()
             && (!self.is_shared_in(service) || shares)
             && crate::validate::is_volume_name(&self.name)
     }
@@ -216,6 +217,16 @@ fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolu
         }
     }
     volumes
+}
+
+/// Replaces the templates in the names of claimable volumes with their results in the first slot.
+pub(crate) fn expand_sources(mounts: &mut [Mount], owner: Owner<'_>) {
+    let (budget, first) = (Budget::for_claims(), LazyCell::new(|| context(owner, 1)));
+    for mount in mounts.iter_mut().filter(|it| it.is_claimable()) {
+        if let Some(name) = expand(&mount.source, &first, &budget) {
+            mount.source = name;
+        }
+    }
 }
 
 impl Mount {

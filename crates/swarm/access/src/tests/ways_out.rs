@@ -208,6 +208,38 @@ fn exec_into_a_privileged_or_foreign_container() {
 }
 
 #[test]
+fn a_one_off_task_is_allowed_exactly_where_an_exec_is() {
+    let run = |world: &World, service: &str| {
+        let (id, asked) = (format!("id-{service}").into(), Default::default());
+        world.write(Write::RunOneOff { id, asked })
+    };
+    refused(run(&World::new(), "bank_db"), "one of your stacks");
+    let checked = |s: &mut ServiceSpec| {
+        volume(s, "shop_data");
+        task(s).volumes_of = Some("shop".into());
+    };
+    for (spec, is_allowed) in [
+        (web(|_| {}), true),
+        (web(checked), true),
+        // The deployer may not update this one.
+        (web(|s| publish(s, 22, PublishMode::Ingress)), true),
+        (privileged(), false),
+        (web(|s| mount(s, MountKind::Bind(None), "/")), false),
+        (web(|s| join(s, "host", &[])), false),
+        (web(|s| join(s, "id-bank_own", &[])), false),
+        (web(|s| secret(s, "id-bank_own")), false),
+        (web(|s| volume(s, "shop_data")), false),
+    ] {
+        let world = World::with([spec.clone()]);
+        let verdicts = [
+            world.exec("shop_web").is_ok(),
+            run(&world, "shop_web").is_ok(),
+        ];
+        assert_eq!(verdicts, [is_allowed; 2], "{spec:?}");
+    }
+}
+
+#[test]
 fn stack_label_that_is_missing_foreign_or_changed() {
     let world = World::with([web(|_| {})]);
     refused(

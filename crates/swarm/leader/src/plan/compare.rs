@@ -136,7 +136,10 @@ fn slots(state: &Store, counts: impl Fn(&Task) -> bool) -> Slots {
     let mut slots = Slots::new();
     for service in state.services_with_tasks() {
         for (slot, tasks) in state.slots_of_service(service) {
-            let mut newest_first = tasks.iter().rev();
+            let mut newest_first = tasks
+                .iter()
+                .rev()
+                .filter(|it| it.spec.one_off_of().is_none());
             if let Some(task) = newest_first.find(|task| task.is_wanted() && counts(task)) {
                 let name = Arc::clone(&task.service_name);
                 slots.insert((name, service.clone(), slot), Arc::clone(task));

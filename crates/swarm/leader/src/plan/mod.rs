@@ -179,6 +179,7 @@ impl Subject {
                 Ok(Subject::NoTask)
             }
             Write::RemoveService(_)
+            | Write::RunOneOff { .. }
             | Write::RestartTasks(_)
             | Write::Record { .. }
             | Write::Backup(_)

@@ -8,6 +8,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod notify;
+mod one_off;
 mod reboots;
 mod route_secrets;
 mod routes;
@@ -330,6 +331,7 @@ fn names_no_version(write: &Write) -> bool {
         // The values allocated for it may have been taken meanwhile.
         Write::CreateNetwork(_)
             | Write::CreateService(_)
+            | Write::RunOneOff { .. }
             | Write::CreateToken { .. }
             | Write::User(_)
             // The version does not cover the phases, which the leader may advance meanwhile.
@@ -389,6 +391,7 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             services::rollback_code(context, id, version, to)
         }
         Write::PromoteService { id, version } => services::promote(context, id, version),
+        Write::RunOneOff { id, asked } => one_off::run(context, &id, &asked),
         Write::RemoveService(id) => services::remove(context, id),
         Write::Stack(write) => stacks::write(context, write),
         Write::RestartTasks(tasks) => tasks::restart(context, tasks),

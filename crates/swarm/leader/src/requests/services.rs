@@ -257,10 +257,16 @@ pub(super) fn promote(context: &RequestContext<'_>, id: ServiceId, version: u64)
 }
 
 pub(super) fn remove(context: &RequestContext<'_>, id: ServiceId) -> Planned {
-    if context.view.service(&id).is_none() {
+    let Some(service) = context.view.service(&id) else {
         return not_found("service", id.as_str());
-    }
-    Ok((vec![Change::RemoveService { id }], Written::Done))
+    };
+    // Its one-off tasks would keep its networks and secrets in use.
+    let jobs = super::one_off::jobs_of(context.view, &service.spec.name);
+    let ids = std::iter::once(id).chain(jobs.map(|it| it.id.clone()));
+    Ok((
+        ids.map(|id| Change::RemoveService { id }).collect(),
+        Written::Done,
+    ))
 }
 
 /// Refuses a request that does not end a freeze, and would therefore have no effect.

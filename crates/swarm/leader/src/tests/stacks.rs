@@ -4,6 +4,7 @@ mod atomic;
 mod code;
 mod first_starts;
 mod handovers;
+mod one_off;
 mod returns;
 mod rights;
 

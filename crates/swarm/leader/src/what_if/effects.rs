@@ -417,7 +417,7 @@ pub(super) fn notes(view: &Store, mounted: &BTreeMap<String, &Service>) -> Vec<S
     let services = |wanted: &dyn Fn(&Service) -> bool| {
         Vec::from_iter(
             view.services()
-                .filter(|it| !it.is_idle() && wanted(it))
+                .filter(|it| !it.is_idle() && !it.spec.is_one_off_job() && wanted(it))
                 .map(|it| it.spec.name.as_str()),
         )
     };

@@ -21,7 +21,10 @@ const MAX_HOSTS: usize = 5;
 
 pub(crate) fn of_swarm(view: &Store) -> Vec<Problem> {
     let mut all = Vec::new();
-    for service in view.services().filter(|it| !view.is_disposable(&it.id)) {
+    for service in view
+        .services()
+        .filter(|it| !view.is_disposable(&it.id) && !it.spec.is_one_off_job())
+    {
         let found = effect::of_service(view, service).into_iter();
         let found = found.chain(crate::starts::of_files(view, service));
         all.extend(found.map(|problem| about(service, problem)));

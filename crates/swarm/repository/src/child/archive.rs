@@ -109,12 +109,19 @@ pub(super) fn send(
     }
     session.send(DATA, &[]).map_err(Error::other)?;
     if root.is_dir() {
-        Tar::new(&mut blobs).write(root)?;
+        Tar::new(&mut blobs).write(root, b".")?;
     } else {
         for blob in content(&blobs, &root)? {
             blobs.push_blob(blob)?;
         }
     }
+    blobs.finish()
+}
+
+pub(super) fn send_entry(session: &'static Session, id: &str, path: &str) -> Result<()> {
+    let (mut blobs, node) = find(session, id, path)?;
+    session.send(DATA, &[]).map_err(Error::other)?;
+    Tar::new(&mut blobs).write(node, b"entry")?;
     blobs.finish()
 }
 
@@ -147,11 +154,11 @@ impl Tar<'_> {
         }
     }
 
-    fn write(mut self, root: Node) -> Result<()> {
+    fn write(mut self, root: Node, root_name: &[u8]) -> Result<()> {
         // Each node has the position of its directory, and the length of that one's full name.
-        let (mut pending, mut name) = (vec![(None, 0, root)], b".".to_vec());
+        let (mut pending, mut name) = (vec![(None, 0, root)], root_name.to_vec());
         while let Some((directory, length, node)) = pending.pop() {
-            let mut own = (directory, b".".to_vec());
+            let mut own = (directory, root_name.to_vec());
             if directory.is_some() {
                 own.1 = node.name().as_bytes().to_vec();
                 name.truncate(length);

@@ -35,7 +35,7 @@ struct Turnover<'a> {
 }
 
 fn stack_of(service: Option<&Arc<Service>>) -> Option<&str> {
-    stack::of(&service?.spec.labels)
+    stack::of(&service.filter(|it| !it.spec.is_one_off_job())?.spec.labels)
 }
 
 fn turnovers(events: &[Event]) -> BTreeMap<&str, Turnover<'_>> {

@@ -74,6 +74,7 @@ fn evidence(feature: Feature) -> &'static str {
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",
+        OneOffTasks | PortForwards | PathRestores => "VolumeMove.undoes ",
         RebootRequests => "RebootWindow.set_at ",
         BackupGuards => "ClaimBackups.checks ",
         NewPassphrase => "BackupTarget.wrapping_key ",
@@ -192,6 +193,13 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (
             Feature::StateInTarget,
             Write::Backup(BackupChange::SetUp(Box::default())),
+        ),
+        (
+            Feature::OneOffTasks,
+            Write::RunOneOff {
+                id: "s".into(),
+                asked: Default::default(),
+            },
         ),
         (Feature::Canaries, promote),
         (Feature::Users, user),

@@ -267,6 +267,20 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
         (id(), any::<u64>(), any::<Option<u64>>())
             .prop_map(|(id, version, to)| Write::RollbackCode { id, version, to }),
         (id(), any::<u64>()).prop_map(|(id, version)| Write::PromoteService { id, version }),
+        (id(), any::<([Vec<String>; 3], [String; 2], [bool; 3])>()).prop_map(|(id, parts)| {
+            let ([entrypoint, args, env], [user, dir], [tty, stdin, with_data]) = parts;
+            let asked = model::one_off::OneOff {
+                entrypoint,
+                args,
+                env,
+                user,
+                dir,
+                tty,
+                stdin,
+                with_data,
+            };
+            Write::RunOneOff { id, asked }
+        }),
         vec(id(), 0..3).prop_map(Write::RestartTasks),
         vec(id(), 0..3).prop_map(Write::Rebalance),
         (secret_or_config_kind(), secret_or_config_spec()).prop_map(|(kind, spec)| {

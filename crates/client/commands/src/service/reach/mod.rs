@@ -1,6 +1,8 @@
 //! Container commands for tasks on any host. A manager forwards the requests.
 
 mod every;
+mod one_off;
+mod port_forward;
 mod target;
 
 use crate::container::attach::{self, AttachFlags};
@@ -24,6 +26,17 @@ pub enum ReachCommand {
         after_help = "Examples:\n  starling service exec -it web.2 sh\n  starling service exec --all web nginx -s reload"
     )]
     Exec(Box<ExecArgs>),
+    /// Run a command in a new task with a service's image, settings, secrets and networks
+    #[command(
+        override_usage = "starling service run [OPTIONS] SERVICE COMMAND [ARG...]",
+        after_help = "The service need not run. The task gets no requests, and ends with this command.\n\nExamples:\n  starling service run shop_web ./manage.py migrate\n  starling service run -it --entrypoint sh shop_web"
+    )]
+    Run(Box<one_off::OneOffArgs>),
+    /// Forward a port on 127.0.0.1 to a port of a task, until interrupted
+    #[command(
+        after_help = "Each connection looks for a task again.\n\nExample:\n  starling service port-forward shop_db 15432:5432"
+    )]
+    PortForward(port_forward::PortForwardArgs),
     /// Copy files/folders between a task and the local filesystem
     #[command(after_help = "Example:\n  starling service cp web.2:/etc/nginx/nginx.conf .")]
     Cp(CopyArgs),
@@ -97,6 +110,8 @@ pub struct AttachArgs {
 pub(super) async fn run(session: &mut Session, command: &ReachCommand) -> Result<()> {
     let code = match command {
         ReachCommand::Exec(args) => exec(session, args).await?,
+        ReachCommand::Run(args) => one_off::run(session, args).await?,
+        ReachCommand::PortForward(args) => return port_forward::run(session, args).await,
         ReachCommand::Top(args) => top(session, args).await?,
         ReachCommand::Attach(args) => attach(session, args).await?,
         ReachCommand::Cp(args) => return copy(session, args).await,

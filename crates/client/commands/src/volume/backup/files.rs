@@ -1,8 +1,8 @@
-//! `volume backup files` and `cat`.
+//! `volume backup files`, `cat` and `restore --path`.
 
-use super::read::describe;
+use super::read::{RestoreArgs, describe};
 use super::{path, size, time};
-use api_types::volume_backup::{File, Files};
+use api_types::volume_backup::{File, Files, RestoredPath};
 use clap::Args;
 use client::{Error, Result};
 use console::listing::{Format, Layout, row};
@@ -135,4 +135,23 @@ pub(super) async fn cat(session: &mut Session, args: &CatArgs) -> Result<()> {
         ))),
         saved => saved,
     }
+}
+
+pub(super) async fn restore(session: &mut Session, args: &RestoreArgs, below: &str) -> Result<()> {
+    let (volume, at, id) = (args.volume.clone(), args.at.clone(), args.id.clone());
+    let id = Source { volume, at, id }
+        .files(session, below)
+        .await?
+        .backup
+        .id;
+    let (volume, mut query) = (&args.volume, vec![("id", id.as_str()), ("path", below)]);
+    query.extend(args.node.as_deref().map(|node| ("node", node)));
+    query.extend(args.force.then_some(("force", "1")));
+    let route = path(volume, "path")?;
+    let restored = session.client.post_json(&route, &query, None::<&()>).await;
+    let RestoredPath { replaced } = restored.map_err(crate::unless_0_5)?;
+    session.console.line(match replaced.is_empty() {
+        true => format!("restored {below} in {volume}"),
+        false => format!("restored {below} in {volume}; what was there is now {replaced}"),
+    })
 }

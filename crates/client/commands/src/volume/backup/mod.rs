@@ -86,9 +86,9 @@ pub enum BackupCommand {
         after_help = "This reads all data. It fails while some backups cannot be restored in full. A new\nbackup may complete them, because it stores again what the volume still has.\n\nExample:\n  starling volume backup repair data"
     )]
     Repair(read::RepairArgs),
-    /// Create a volume, or replace its content, from a backup
+    /// Create a volume, or replace its content or one path, from a backup
     #[command(
-        after_help = "This works like 'volume import', with the volume's newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data"
+        after_help = "This works like 'volume import', with the volume's newest backup unless you choose one.\nWith --force and --node, it takes the place of a volume whose host is lost.\n\nExamples:\n  starling volume backup restore data --at 2h --as data-before\n  starling volume backup restore --force --node w2 data\n  starling volume backup restore data --path images/logo.png"
     )]
     Restore(RestoreArgs),
 }
@@ -105,7 +105,10 @@ pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
         BackupCommand::Hold(args) => keep::hold(session, args).await.map_err(unless_0_4),
         BackupCommand::Rm(args) => keep::remove(session, args).await,
         BackupCommand::Repair(args) => read::repair(session, args).await,
-        BackupCommand::Restore(args) => restore_volume(session, args).await,
+        BackupCommand::Restore(args) => match &args.path {
+            Some(path) => files::restore(session, args, path).await,
+            None => restore_volume(session, args).await,
+        },
     }
 }
 

@@ -63,7 +63,10 @@ pub struct RestoreArgs {
     /// Restore on this node (default: the node of the claim, or this host)
     #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
     pub node: Option<String>,
-    /// Replace all files of a volume that is not empty, or the volume of a lost host
+    /// Restore only this file or directory, with its owner and mode, while the volume stays in use
+    #[arg(long, value_name = "PATH", conflicts_with = "name", value_parser = NonEmptyStringValueParser::new())]
+    pub path: Option<String>,
+    /// Replace all files of a volume that is not empty, or the volume of a lost host; with --path, only that path
     #[arg(short, long)]
     pub force: bool,
     /// Whether `swarm restore` has chosen the backup.

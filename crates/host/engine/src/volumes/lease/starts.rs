@@ -2,6 +2,7 @@
 
 use super::{Found, Lease};
 use crate::container::Container;
+use crate::contents::FilesError;
 use crate::engine::Engine;
 use crate::error::StartError;
 use crate::record::EXIT_NOT_STARTED;
@@ -21,6 +22,18 @@ fn failed(message: String) -> StartError {
 }
 
 impl Engine {
+    /// Fails unless this host may write to the volume now. Blocks.
+    pub(crate) fn check_lease(&self, name: &str) -> Result<(), FilesError> {
+        let found = Found::at(&self.0.volumes.directory(name)?)?;
+        let known = self.0.leases.known.borrow().get(name).copied();
+        match found.map(|found| admit(name, found, known)) {
+            Some(Ok(_)) => Ok(()),
+            _ => Err(FilesError::Conflict(format!(
+                "this host has no lease for volume {name}, which another host may take over: try again"
+            ))),
+        }
+    }
+
     /// Waits until every volume that the container writes to has a lease or needs none.
     pub(crate) async fn await_leases(&self, container: &Container) -> Result<(), StartError> {
         let end = Instant::now() + LEASE_PATIENCE;

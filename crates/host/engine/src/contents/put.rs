@@ -1,0 +1,271 @@
+//! Puts one file or directory into a volume that may be in use. It is unpacked beside its place, and appears there in
+//! one step. Containers may change the volume meanwhile, so each directory is opened once, and no symlink is followed.
+
+use super::extract::{Extraction, remove};
+use super::walk::Node;
+use super::{FilesError, refuse_device};
+use crate::engine::Engine;
+use futures_util::future::BoxFuture;
+use rustix::fs::{Mode, OFlags, RenameFlags, renameat_with};
+use rustix::io::Errno;
+use sandbox::Owners;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+/// The name of the file or directory in the archive.
+const ENTRY: &[u8] = b"entry";
+/// The characters of its own name that a replaced file keeps. With its suffix, the name must fit into 255 bytes.
+const KEPT_NAME_CHARS: usize = 59;
+
+impl Engine {
+    /// Puts the member `entry` of a tar at `path` in a volume, with its owner, mode, times and attributes. With `force`,
+    /// what is there gets another name in its directory, whose path is returned.
+    ///
+    /// # Errors
+    /// When the path exists without `force`, its directory is missing or behind a symlink, the archive is damaged, or
+    /// this host may not write to the volume. The volume is then unchanged.
+    pub fn put_in_volume<'a>(
+        &'a self,
+        name: &'a str,
+        path: &'a str,
+        force: bool,
+        mut tar: Box<dyn Read + Send>,
+    ) -> BoxFuture<'a, Result<Option<String>, FilesError>> {
+        Box::pin(async move {
+            let volume = self.volume(name)?.volume;
+            refuse_device(&volume)?;
+            let upload = self.count_as_writer(name).await?;
+            let (engine, name, path) = (self.clone(), name.to_owned(), path.to_owned());
+            isolation::blocking::<_, FilesError>(move || {
+                let writable = || {
+                    let content = engine.0.volumes.content_for_upload(&name, &upload)?;
+                    engine.check_lease(&name).map(|()| content)
+                };
+                let place = NameInVolume::find(&writable()?, &path)?;
+                // A volume's server does not pass `syncfs` on. It is opened first, to get the errors of all writes.
+                let disk = File::open(&volume.mountpoint)?;
+                place.put(&mut tar, force, || {
+                    rustix::fs::syncfs(&disk)?;
+                    writable().map(drop)
+                })
+            })
+            .await
+        })
+    }
+}
+
+/// A name in an open directory of a volume.
+struct NameInVolume {
+    directory: Node,
+    /// The directory's path in the volume, with a final slash unless it is empty.
+    above: String,
+    name: String,
+}
+
+impl NameInVolume {
+    fn find(root: &Path, path: &str) -> Result<NameInVolume, FilesError> {
+        let mut parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
+        let is_plain = !parts.contains(&"..");
+        let Some(name) = parts.pop().filter(|_| is_plain) else {
+            let text = "name a file or a directory below the volume's root, without '..'";
+            return Err(FilesError::Invalid(text.into()));
+        };
+        let (mut directory, mut above) = (Node::of_host(root)?, String::new());
+        for part in parts {
+            above += part;
+            directory = match Node::at(&directory.fd, part.as_bytes())? {
+                Some(node) if node.kind().is_dir() => node,
+                Some(_) => {
+                    return Err(FilesError::Conflict(format!(
+                        "{above} in the volume is not a directory, and symlinks are not followed: restore {above} itself"
+                    )));
+                }
+                None => {
+                    return Err(FilesError::Conflict(format!(
+                        "the volume has no directory {above}: create it, or restore all of {above}"
+                    )));
+                }
+            };
+            above.push('/');
+        }
+        let name = name.to_owned();
+        Ok(NameInVolume {
+            directory,
+            above,
+            name,
+        })
+    }
+
+    fn is_taken(&self) -> FilesError {
+        FilesError::Conflict(format!(
+            "{}{} exists in the volume: use --force to replace it, which keeps it under another name",
+            self.above, self.name
+        ))
+    }
+
+    /// `check` runs when the files are complete, and may still refuse them.
+    fn put(
+        &self,
+        tar: &mut dyn Read,
+        force: bool,
+        check: impl FnOnce() -> Result<(), FilesError>,
+    ) -> Result<Option<String>, FilesError> {
+        let directory = &self.directory.fd;
+        if !force && Node::at(directory, self.name.as_bytes())?.is_some() {
+            return Err(self.is_taken());
+        }
+        let unique = format!("{:.8}", crate::create::new_id()?);
+        let name = format!(".starling-restore-{unique}");
+        rustix::fs::mkdirat(directory, name.as_str(), Mode::from_raw_mode(0o700))?;
+        let staging = Node::at(directory, name.as_bytes())?.filter(|it| it.kind().is_dir());
+        let staging =
+            staging.ok_or_else(|| io::Error::other("a container has removed the new files"))?;
+        let unpacked = unpack(tar, &staging).and_then(|()| check());
+        let placed = unpacked.and_then(|()| self.install(&staging, force, &unique));
+        if let Err(error) = remove(directory, name.as_bytes(), &staging, 0) {
+            tracing::warn!(directory = self.above, name, %error, "a temporary directory stays in a volume");
+        }
+        let replaced = placed?;
+        // This also waits for synchronous standbys, which get all changes in order.
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        rustix::fs::fsync(rustix::fs::openat(directory, ".", flags, Mode::empty())?)?;
+        Ok(replaced)
+    }
+
+    /// The replaced file is never in `staging`, which is deleted.
+    fn install(
+        &self,
+        staging: &Node,
+        force: bool,
+        unique: &str,
+    ) -> Result<Option<String>, FilesError> {
+        let (directory, name) = (&self.directory.fd, self.name.as_str());
+        let move_to =
+            |to: &str| renameat_with(&staging.fd, ENTRY, directory, to, RenameFlags::NOREPLACE);
+        match move_to(name) {
+            Ok(()) => return Ok(None),
+            Err(Errno::EXIST) if force => {}
+            Err(Errno::EXIST) => return Err(self.is_taken()),
+            Err(error) => return Err(error.into()),
+        }
+        let kept = format!("{name:.KEPT_NAME_CHARS$}.replaced-{unique}");
+        move_to(&kept)?;
+        match renameat_with(
+            directory,
+            kept.as_str(),
+            directory,
+            name,
+            RenameFlags::EXCHANGE,
+        ) {
+            Ok(()) => Ok(Some(format!("{}{kept}", self.above))),
+            // A volume's server can fail after the exchange, so neither name is deleted.
+            Err(error) => Err(FilesError::Conflict(format!(
+                "cannot exchange {above}{name} with its restored copy {above}{kept}: {error}; look at both",
+                above = self.above
+            ))),
+        }
+    }
+}
+
+fn unpack(tar: &mut dyn Read, staging: &Node) -> Result<(), FilesError> {
+    let extraction = Extraction {
+        into: rooted::enter(&staging.fd, b"", |_, _, _| Err(Errno::NOENT))?,
+        root: &staging.fd,
+        owners: Owners::default(),
+        owner: None,
+        keep_kinds: false,
+        is_volume: true,
+    };
+    extraction.run(tar)?;
+    match Node::at(&staging.fd, ENTRY)? {
+        Some(_) => Ok(()),
+        None => Err(FilesError::Invalid(
+            "the archive has no member named entry".into(),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt, symlink};
+
+    fn archive(content: &str) -> Vec<u8> {
+        let (mut tar, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+        header.set_size(content.len() as u64);
+        header.set_mode(0o640);
+        header.set_uid(rustix::process::getuid().as_raw().into());
+        header.set_gid(rustix::process::getgid().as_raw().into());
+        header.set_mtime(1000);
+        tar.append_data(&mut header, "entry", content.as_bytes())
+            .unwrap();
+        tar.into_inner().unwrap()
+    }
+
+    fn put(root: &Path, path: &str, mut tar: &[u8], force: bool) -> Result<Option<String>, String> {
+        let put = NameInVolume::find(root, path).and_then(|it| it.put(&mut tar, force, || Ok(())));
+        put.map_err(|error| error.to_string())
+    }
+
+    fn names(directory: &Path) -> usize {
+        fs::read_dir(directory).unwrap().count()
+    }
+
+    #[test]
+    fn a_file_is_replaced_only_by_force_and_is_then_kept() {
+        let root = tempfile::tempdir().unwrap();
+        let (root, long) = (root.path(), "\u{10000}".repeat(63));
+        fs::create_dir(root.join("d")).unwrap();
+        for path in ["d/a".to_owned(), format!("d/{long}")] {
+            let read = |path: &str| fs::read_to_string(root.join(path)).unwrap();
+            assert_eq!(
+                put(root, &format!("/./{path}"), &archive("one"), false),
+                Ok(None)
+            );
+            let found = root.join(&path).metadata().unwrap();
+            assert_eq!((found.mode() & 0o7777, found.mtime()), (0o640, 1000));
+            assert!(
+                put(root, &path, &archive("two"), false)
+                    .unwrap_err()
+                    .contains("--force")
+            );
+            assert_eq!(read(&path), "one");
+            let kept = put(root, &path, &archive("two"), true).unwrap().unwrap();
+            assert_eq!([read(&path), read(&kept)], ["two", "one"]);
+        }
+        assert_eq!(names(&root.join("d")), 4);
+    }
+
+    #[test]
+    fn a_failure_or_a_file_that_appears_meanwhile_leaves_the_volume_as_it_is() {
+        let root = tempfile::tempdir().unwrap();
+        let (root, tar) = (root.path(), archive("new"));
+        let place = NameInVolume::find(root, "a").unwrap();
+        let appears = || Ok(fs::write(root.join("a"), "old")?);
+        assert!(place.put(&mut &tar[..], false, appears).is_err());
+        let refuses = || Err(FilesError::Conflict("no lease".into()));
+        assert!(place.put(&mut &tar[..], true, refuses).is_err());
+        assert!(put(root, "a", &tar[..513], true).is_err());
+        assert_eq!(fs::read_to_string(root.join("a")).unwrap(), "old");
+        assert_eq!(names(root), 1);
+    }
+
+    #[test]
+    fn no_path_leads_out_of_the_volume() {
+        let both = tempfile::tempdir().unwrap();
+        let [root, outside] = ["root", "outside"].map(|it| both.path().join(it));
+        [&root, &outside]
+            .map(fs::create_dir)
+            .into_iter()
+            .for_each(Result::unwrap);
+        symlink(&outside, root.join("link")).unwrap();
+        for path in ["link/a", "../outside/a", "..", "/", "missing/a"] {
+            assert!(put(&root, path, &archive("x"), true).is_err(), "{path}");
+        }
+        let kept = put(&root, "link", &archive("x"), true).unwrap().unwrap();
+        assert_eq!(fs::read_link(root.join(kept)).unwrap(), outside);
+        assert_eq!((names(&outside), names(&root)), (0, 2));
+    }
+}
