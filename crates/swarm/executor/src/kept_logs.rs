@@ -135,9 +135,14 @@ impl KeptLogs {
         })
     }
 
-    /// Deletes the logs of these services.
+    /// Deletes the listed logs of these services. One that is being saved stays until the leader has seen it.
     pub async fn forget(&self, services: Vec<ServiceId>) {
-        self.change(move |this, state| this.delete(state, &|it| services.contains(&it.service)))
+        let listed = self.list.borrow().clone();
+        let listed = listed
+            .into_iter()
+            .filter(|it| services.contains(&it.service));
+        let tasks = std::collections::BTreeSet::from_iter(listed.map(|it| it.task));
+        self.change(move |this, state| this.delete(state, &|it| tasks.contains(&it.task)))
             .await;
     }
 

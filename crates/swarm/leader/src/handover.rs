@@ -167,7 +167,14 @@ pub(crate) fn remove(view: &Store, name: &str, pruned: &[&Service]) -> Vec<Chang
     let ports = pruned.iter().flat_map(|it| &it.endpoint.ports);
     let ports = ports.filter(|it| it.mode == PublishMode::Ingress);
     let mut freed = BTreeSet::from_iter(ports.map(|it| (it.protocol, it.published)));
-    let ids = pruned.iter().map(|it| it.id.clone());
+    // Their one-off tasks would keep their networks and secrets in use.
+    let jobs =
+        (pruned.iter()).flat_map(|it| crate::requests::one_off::jobs_of(view, &it.spec.name));
+    let ids = pruned
+        .iter()
+        .copied()
+        .chain(jobs.map(|it| &**it))
+        .map(|it| it.id.clone());
     let mut changes = Vec::from_iter(ids.map(|id| Change::RemoveService { id }));
     for next in view.services_in(name).filter(|it| !it.handover.is_leaving) {
         let asked = next.serving_spec().endpoint.iter().flat_map(|it| &it.ports);

@@ -20,6 +20,17 @@ impl Store {
     pub fn service(&self, id: &ServiceId) -> Option<&Arc<Service>> {
         self.tables.services.get(id)
     }
+
+    /// The services whose names begin with `prefix`, in any case.
+    pub fn services_with_prefix(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
+        let prefix = prefix.to_ascii_lowercase();
+        let from = self.tables.indexes.names.range(prefix.clone()..);
+        let named = from.take_while(move |(name, _)| name.starts_with(&prefix));
+        named.filter_map(|(_, id)| self.service(id))
+    }
     /// All services, by id.
     pub fn services(&self) -> impl ExactSizeIterator<Item = &Arc<Service>> {
         self.tables

@@ -33,6 +33,15 @@ fn a_restored_path_and_the_writes_of_a_one_off_task_survive_the_host() -> Result
     refuses(m1, &format!("{restore} down"), "has no down")?;
     says(m1, &format!("{restore} up --force"), "is now up.replaced-")?;
     sh(m1, &format!("{inside} 'rm /data/up/b'; {restore} up/b"))?;
+    let part = "starling service create -q --name part --mount src=data,dst=/up,volume-subpath=up,ro --stop-signal KILL --update-monitor 1ms --no-resolve-image";
+    sh(
+        m1,
+        &format!(
+            "{part} $(starling service inspect -f {{{{.Spec.TaskTemplate.ContainerSpec.Image}}}} db) sleep 1d"
+        ),
+    )?;
+    refuses(m1, &format!("{restore} up --force"), "stop it first")?;
+    sh(m1, "starling service rm part")?;
 
     let (primary, standby) = db.in_step()?;
     let starling = m1.binary()?.display().to_string();

@@ -35,6 +35,7 @@ impl Engine {
         Box::pin(async move {
             let volume = self.volume(name)?.volume;
             refuse_device(&volume)?;
+            self.check_not_mounted(name, path)?;
             let upload = self.count_as_writer(name).await?;
             let (engine, name, path) = (self.clone(), name.to_owned(), path.to_owned());
             isolation::blocking::<_, FilesError>(move || {
@@ -52,6 +53,26 @@ impl Engine {
             })
             .await
         })
+    }
+
+    /// A mount of a subpath would stay on the replaced directory, and its writes with it.
+    fn check_not_mounted(&self, name: &str, path: &str) -> Result<(), FilesError> {
+        let path = notation::path::absolute("/", path);
+        for view in self.list().iter().filter(|it| it.state.is_up()) {
+            let mut mounts = crate::volumes::of(&view.record.config);
+            let is_inside = |subpath: &str| {
+                Path::new(&notation::path::absolute("/", subpath)).starts_with(&path)
+            };
+            if mounts
+                .any(|(_, it)| it.name == name && !it.subpath.is_empty() && is_inside(&it.subpath))
+            {
+                return Err(FilesError::Conflict(format!(
+                    "container {} mounts {path} or a part of it: stop it first, or restore the files in it",
+                    view.record.config.name
+                )));
+            }
+        }
+        Ok(())
     }
 }
 

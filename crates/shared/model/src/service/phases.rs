@@ -5,6 +5,10 @@ use crate::task::RestartCondition;
 use crate::{Service, ServiceSpec, SlotKey, Task, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+
+/// A task that exits with 0 after a longer time is taken for a server that has stopped.
+const LONGEST_STEP: Duration = Duration::from_secs(3600);
 
 impl Task {
     /// Whether its process has started, but has yet to pass its checks.
@@ -24,8 +28,9 @@ impl Task {
         }
         // The slot is in the order of creation.
         let earlier = slot.iter().take_while(|it| it.id != self.id);
-        let Some(last) = earlier.filter(|it| it.running_at.is_some()).last() else {
-            return true;
+        let Some(last) = earlier.clone().filter(|it| it.running_at.is_some()).last() else {
+            // Otherwise the healthy task may have left the history.
+            return earlier.count() >= self.restarts.len();
         };
         if Arc::ptr_eq(&last.spec, &self.spec) {
             return false;
@@ -62,7 +67,10 @@ impl Service {
                 *last = task;
             }
         }
-        newest.retain(|_, it| it.status.state == TaskState::Complete);
+        newest.retain(|_, it| {
+            let ran = it.running_at.map(|at| it.status.applied_at.since(at));
+            it.status.state == TaskState::Complete && ran.is_none_or(|it| it <= LONGEST_STEP)
+        });
         newest.into_keys().collect()
     }
 }

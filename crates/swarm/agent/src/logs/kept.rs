@@ -31,7 +31,8 @@ pub(crate) async fn report(executor: &dyn Executor, channel: Channel, limit: u32
         match client.list_kept_logs(KeptLogs { logs }).await {
             Ok(answer) => {
                 let removed = answer.into_inner().services;
-                if !removed.is_empty() {
+                // A newer log may be the evidence of a failed deploy, so the leader must see it first.
+                if !removed.is_empty() && !list.has_changed().unwrap_or(false) {
                     let removed = removed.into_iter().map(Into::into).collect();
                     executor.forget_logs(removed).await;
                 }

@@ -8,7 +8,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod notify;
-mod one_off;
+pub(crate) mod one_off;
 mod reboots;
 mod route_secrets;
 mod routes;

@@ -49,12 +49,16 @@ pub(super) fn run(context: &mut RequestContext<'_>, id: &ServiceId, asked: &OneO
     services::create_resolved(context, Arc::new(job))
 }
 
+/// The characters of a service's name in that of its jobs.
+const NAME_CHARS: usize = model::validate::MAX_NAME_LEN - "-run-12345678".len();
+
 /// The jobs of the one-off tasks of the service with this name.
-pub(super) fn jobs_of<'a>(
+pub(crate) fn jobs_of<'a>(
     view: &'a Store,
     name: &'a str,
 ) -> impl Iterator<Item = &'a Arc<Service>> {
-    let all = view.services();
+    // A job's name begins with its service's, which is cut to leave room for the suffix.
+    let all = view.services_with_prefix(&format!("{name:.NAME_CHARS$}-run-"));
     all.filter(move |it| it.spec.task.one_off_of() == Some(name))
 }
 

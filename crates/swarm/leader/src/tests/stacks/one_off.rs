@@ -74,6 +74,16 @@ fn it_stays_out_of_the_stack_and_goes_with_its_service() {
 }
 
 #[test]
+fn it_goes_with_a_service_that_is_pruned() {
+    let mut h = newest(&["a"]);
+    deploy_and_settle(&mut h, &[app("web", "v1")]);
+    let job = run(&mut h, "web", false).unwrap();
+    atomic(&mut h, &[app("api", "v1")], &["web"]);
+    h.advance(LONG);
+    assert!(h.store.service(&job).is_none() && h.store.services().len() == 1);
+}
+
+#[test]
 fn it_is_removed_however_it_ends_also_by_the_next_leader() {
     let mut h = newest(&["a"]);
     h.agents.get_mut("a").unwrap().missing_image = Some("bad");
