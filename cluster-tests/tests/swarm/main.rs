@@ -42,6 +42,7 @@ mod pins;
 mod places;
 mod postgres;
 mod predictions;
+mod protect;
 mod recovery;
 mod registry_credentials;
 mod released;

@@ -7,19 +7,12 @@ services:
       replicas: 2
       update_config: {order: start-first}
       rollback_config: {order: start-first}
-      labels:
-        # Every host serves this name over HTTPS.
-        starling.route: https://shop.example.com,port=8000
   db:
     image: postgres:17
     environment: {POSTGRES_PASSWORD_FILE: /run/secrets/db-password}
     secrets: [db-password]
     volumes: ["data:/var/lib/postgresql/data"]
-    deploy:
-      labels:
-        starling.backup: every=1h,keep-last=24,keep-daily=14
-        # Another host keeps a copy of the volume, and takes over if this one is lost.
-        starling.standby: every=5s,failover=auto
+    healthcheck: {test: pg_isready -h 127.0.0.1, start_period: 1m, start_interval: 1s}
 volumes:
   data:
 secrets:

@@ -13,7 +13,7 @@ use cluster_tests::hosts::web::{Browser, spare_address};
 use cluster_tests::hosts::webhook::Webhook;
 use cluster_tests::hosts::{Cluster, Story, eventually};
 use cluster_tests::moves::is_installed;
-use serde_json::{Value, json};
+use serde_json::json;
 use test_support::{DEADLINE, not_checked};
 
 use super::{Operator, SSHD, on, prepare};
@@ -29,8 +29,6 @@ const SETUP: &str = "Start and protect the site";
 const MOST_COMMANDS: usize = 8;
 /// The pause before each look at the site or the claim, which starts several processes.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Allows for the time that the report of a standby's age takes.
-const REPORT: Duration = Duration::from_secs(3);
 
 fn page() -> Result<Page> {
     Page::read("docs/start/first-application.md")
@@ -279,21 +277,6 @@ impl Reader<'_> {
         })
     }
 
-    fn await_standby(&self, since: Instant) -> Result<()> {
-        let ask = "curl -fsS --noproxy '*' --unix-socket /run/starling.sock http://localhost/volumes?claims=1";
-        eventually("the standby has a newer copy", DEADLINE, || {
-            std::thread::sleep(PAUSE);
-            let most = since.elapsed();
-            let list: Value = on(self.operator.0.host("m2"), ask)?.parse()?;
-            let age = list["Starling"]["Claims"][0]["Standbys"]["Members"][0]["Age"].as_u64();
-            ensure!(
-                age.is_some_and(|it| Duration::from_nanos(it) + REPORT < most),
-                "{list}"
-            );
-            Ok(())
-        })
-    }
-
     fn check(&self) -> Result<()> {
         self.visit("Welcome")?;
         self.operator.soon(
@@ -331,10 +314,10 @@ impl Reader<'_> {
         let gather = "starling ps | grep shop_db || starling volume move shop_data m1";
         self.operator.soon(gather, &[])?;
         let visits = self.visit("Welcome")?;
-        self.await_standby(Instant::now())?;
+        self.operator.soon("starling volume ls", &["in step on"])?;
         self.operator.0.host("m1").crash()?;
         let cut = Instant::now();
-        ensure!(self.visit("Welcome")? > visits, "copied rows are lost");
+        ensure!(self.visit("Welcome")? > visits, "rows are lost");
         println!("the site was back after {:.1?}", cut.elapsed());
         self.slack.wait_for("of stack shop has failed")?;
         self.reads("Lose a host")?;

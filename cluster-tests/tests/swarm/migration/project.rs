@@ -1,5 +1,7 @@
 //! A Compose project goes from a host without a swarm to a swarm, as docs/guides/one-server-to-three.md describes. Needs root.
 
+mod lost_hosts;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -33,7 +35,7 @@ services:
     volumes: ["./data:/data", "/usr:/usr:ro", "/lib:/lib:ro", "$LOADER:$LOADER:ro", "/etc/passwd:/etc/passwd:ro"]
   web:
     build: .
-    command: [sleep, infinity]
+    command: [httpd, -f, -p, "8000"]
     stop_signal: SIGKILL
     depends_on: [db]
     volumes: ["uploads:/uploads", "./app:/app", "./app/static:/static:ro", "../shared:/shared", "./app.conf:/app.conf"]
@@ -110,8 +112,8 @@ fn a_compose_project_leaves_docker_with_its_data() -> Result<()> {
         reader.follows(&page, "Copy the data")?;
         it.has_equal_files()
     })?;
+    story.step("a stack finds the data", || it.deploy(&reader, &page))?;
     page.finish()?;
-    story.step("a stack finds the data", || it.deploy())?;
     story.step("no later run replaces what the stack has written", || {
         it.repeat()
     })?;
@@ -248,7 +250,7 @@ impl Shop {
         let _own = registry(self.old(), REGISTRY, json!({}))?;
         self.docker(
             "mkdir -p shop/app/static shop/app/cache shared; install -d -o 65534 -g 65534 -m 750 shop/data
-            echo hidden >shop/app/cache/hidden; echo logo >shop/app/static/logo; echo a >shared/a; touch shop/app.conf
+            echo hidden >shop/app/cache/hidden; echo logo >shop/app/static/logo; echo a >shared/a; echo a >shop/app.conf
             docker import rootfs.tar $R/postgres:latest; docker push -q $R/postgres:latest
             docker import -c 'VOLUME /app/cache' -c 'LABEL com.docker.compose.project=shop' rootfs.tar shop-web
             cd shop; docker-compose up -d --no-build
@@ -439,24 +441,10 @@ impl Shop {
         has_all(&self.query(&self.exec("db"), ROWS)?, &[rows])
     }
 
-    /// Deploys the project's file without `--protect`, so the names of the volumes take the place of its directories.
-    fn deploy(&self) -> Result<()> {
-        let file = SHOP
-            .replace("./data:", "dir.data:")
-            .replace(r#""./app:/app", "./app/static:/static:ro", "../shared:/shared", "./app.conf:/app.conf""#, r#""web.at.app.cache:/app/cache""#)
-            .replace("{uploads: {}}", "{uploads: {}, dir.data: {}, web.at.app.cache: {}}");
-        fs::write(
-            self.cluster.dir().join("reader/checkout/compose.yaml"),
-            file,
-        )?;
-        let checkout = self.cluster.dir().join("reader/checkout");
-        sh(
-            self.m1(),
-            &format!(
-                "cd {}; starling stack deploy --detach=false shop",
-                checkout.display()
-            ),
-        )?;
+    fn deploy(&self, reader: &Reader, page: &Page) -> Result<()> {
+        fs::write(reader.dir().join("compose.yaml"), SHOP)?;
+        reader.sh("cp checkout/.env checkout/app.conf .")?;
+        reader.follows(page, "Deploy")?;
         has_all(
             &self.query("starling service exec shop_db", ROWS)?,
             &["4000|"],
@@ -517,7 +505,12 @@ services:
     image: {IMAGE}
     command: [sleep, infinity]
     stop_signal: SIGKILL
-    volumes: ['named:/named', './data:/data', /anonymous, '{}/far:/far']
+    restart: always
+    volumes:
+      - named:/named
+      - ./data:/data
+      - /anonymous
+      - {}/far:/far
 volumes: {{named: {{}}}}
 END
             starling compose up -d
@@ -574,20 +567,19 @@ END
             "wiki_dir.data on w1: copied",
         ],
     )?;
+    let policy = w1.cli_words(
+        "inspect -f {{.HostConfig.RestartPolicy.Name}} wiki-app-1",
+        &[],
+    )?;
+    ensure!(policy == "unless-stopped", "{policy}");
     let read = sh(
         m1,
         &format!(
-            "cat >wiki.yaml <<END
-services:
-  app:
-    image: {IMAGE}
-    command: [sleep, infinity]
-    stop_signal: SIGKILL
-    volumes: ['named:/named', 'dir.data:/data', 'app.at.anonymous:/anonymous']
-volumes: {{named: {{}}, dir.data: {{}}, app.at.anonymous: {{}}}}
-END
-        timeout 60 {} stack deploy -c wiki.yaml --detach=false wiki
+            "mkdir wiki; cd wiki; grep -v far {}/wiki/compose.yaml >compose.yaml
+        ! starling stack deploy wiki 2>refusal; grep 'only with --protect' refusal
+        timeout 60 {} stack deploy --protect --detach=false wiki
         starling service exec wiki_app cat /named/file /data/file /anonymous/file",
+            w1.dir().display(),
             m1.binary()?.display()
         ),
     )?;

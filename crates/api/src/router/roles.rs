@@ -45,8 +45,7 @@ fn here(route: &str) -> &'static [UserRole] {
         | "swarm.saved_states"
         | "swarm.backup_schedule" => &[Viewer],
 
-        "service.run" => &[Deployer],
-        "volume.backup" => &[Deployer],
+        "service.run" | "volume.backup" | "stack.protection" => &[Deployer],
         "stack.list" | "stack.history" | "swarm.problems" => &[Viewer, Deployer],
         "stack.deploy" | "stack.rollback" | "stack.promote" | "stack.forget" => &[Deployer],
 
@@ -185,6 +184,7 @@ mod tests {
         -vd GET /services/{id}/logs
         -vd GET /stacks
         -vd GET /stacks/{name}/history
+        --d GET /stacks/{name}/protection
         --d DELETE /stacks/{name}/history
         --d POST /stacks/{name}/deploy
         --d POST /stacks/{name}/rollback

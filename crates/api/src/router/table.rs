@@ -16,7 +16,7 @@ use crate::routes::{
     service_update, services, swarm, swarm_images, system, tasks, volume_archives, volumes,
 };
 use crate::routes::{notify, one_off, port_forward, reboots, what_if};
-use crate::routes::{stack_list, stacks};
+use crate::routes::{stack_list, stack_protection, stacks};
 use crate::{body, build};
 use http::StatusCode;
 use model::SecretOrConfigKind::{Config, Secret};
@@ -272,6 +272,7 @@ pub(super) static ROUTES: &[Route] = routes! {
 
     GET    "/stacks"                 "stack.list"     Read  Service Client |call| stack_list::list(call).await;
     GET    "/stacks/{name}/history"  "stack.history"  Read  Service Client |call, name| stacks::history(call, name).await;
+    GET    "/stacks/{name}/protection" "stack.protection" Read Service Client |call, name| stack_protection::facts(call, name).await;
     DELETE "/stacks/{name}/history"  "stack.forget"   Write Service Client |call, name| stacks::forget(call, name).await;
     POST   "/stacks/{name}/deploy"   "stack.deploy"   Write Service Client |call, name| stacks::deploy(call, name).await;
     POST   "/stacks/{name}/rollback" "stack.rollback" Write Service Client |call, name| stacks::rollback(call, name).await;

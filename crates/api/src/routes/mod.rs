@@ -44,6 +44,7 @@ pub(crate) mod service_actions;
 pub(crate) mod service_update;
 pub(crate) mod services;
 pub(crate) mod stack_list;
+pub(crate) mod stack_protection;
 pub(crate) mod stacks;
 pub(crate) mod swarm;
 mod swarm_ca;

@@ -45,7 +45,8 @@ fn quoted<'a>(text: &'a str, quote: char, program: &str) -> Vec<&'a str> {
 
 /// Why the command line does not know a command. Operands and values may be missing or be placeholders.
 fn fault(command: &str) -> Option<ErrorKind> {
-    let words = ["starling"].into_iter().chain(command.split_whitespace());
+    let first_of_pipeline = command.split_whitespace().take_while(|it| *it != "|");
+    let words = ["starling"].into_iter().chain(first_of_pipeline);
     let kind = crate::read(&Vec::from_iter(words.map(OsString::from)))
         .err()?
         .kind();

@@ -42,6 +42,8 @@ pub struct Options {
     pub services: Vec<String>,
     /// Whether the project is a stack, whose name may have capitals. Without `name`, it and its objects stay unnamed.
     pub is_stack: bool,
+    /// Whether the stack's files were written for Compose, so that nobody expects what Docker's stacks would do.
+    pub is_protected: bool,
     /// Whether the command only acts on existing containers. A missing `env_file` or `label_file` is then a warning.
     pub existing_only: bool,
     /// Leaves variables as they are written, for [`merged`](crate::merged).
@@ -50,4 +52,11 @@ pub struct Options {
     pub no_path_resolution: bool,
     /// Skips the consistency checks.
     pub no_consistency: bool,
+}
+
+impl Options {
+    /// Whether to warn where Docker's stacks read the files differently.
+    pub(crate) fn compares_with_docker(&self) -> bool {
+        self.is_stack && !self.is_protected
+    }
 }

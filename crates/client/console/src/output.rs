@@ -23,6 +23,8 @@ pub struct Console {
     pub diagnostic_format: Option<fn(&str) -> String>,
     /// Whether the results go to the process's stdout.
     standard: bool,
+    /// The warnings that are held back, while they are.
+    held: RefCell<Option<Vec<String>>>,
 }
 
 impl Console {
@@ -38,6 +40,7 @@ impl Console {
             stderr_is_terminal: io::stderr().is_terminal(),
             diagnostic_format: None,
             standard: true,
+            held: RefCell::default(),
         }
     }
 
@@ -51,6 +54,7 @@ impl Console {
             stderr_is_terminal: false,
             diagnostic_format: None,
             standard: false,
+            held: RefCell::default(),
         }
     }
 
@@ -68,6 +72,7 @@ impl Console {
             stderr_is_terminal: self.stderr_is_terminal,
             diagnostic_format: self.diagnostic_format,
             standard: false,
+            held: RefCell::default(),
         }
     }
 
@@ -109,6 +114,24 @@ impl Console {
             Some(convert) => say(&self.err, &convert(text.as_ref())),
             None => say(&self.err, text.as_ref()),
         }
+    }
+
+    /// Like [`Console::line_err`], unless warnings are held back.
+    pub fn warn(&self, text: impl AsRef<str>) {
+        match &mut *self.held.borrow_mut() {
+            Some(held) => held.push(text.as_ref().to_owned()),
+            None => self.line_err(text),
+        }
+    }
+
+    /// Holds warnings back until [`Console::take_warnings`].
+    pub fn hold_warnings(&self) {
+        self.held.borrow_mut().get_or_insert_default();
+    }
+
+    /// Returns the warnings that were held back. Later ones are printed.
+    pub fn take_warnings(&self) -> Vec<String> {
+        self.held.take().unwrap_or_default()
     }
 
     /// Writes a status line to stderr, but only if that is a terminal.

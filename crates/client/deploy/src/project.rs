@@ -135,6 +135,6 @@ pub(crate) fn merged(session: &Session, options: &Options) -> Result<compose::Do
 /// Prints warnings.
 pub(crate) fn warn(session: &Session, warnings: &[Warning]) {
     for warning in warnings {
-        session.console.line_err(format!("WARNING: {warning}"));
+        session.console.warn(format!("WARNING: {warning}"));
     }
 }

@@ -124,6 +124,14 @@ impl Docker {
         done.map_err(|error| self.failed(error))
     }
 
+    /// Keeps a reboot from starting a stopped container.
+    pub(crate) async fn stay_stopped(&self, container: &str) -> Result<()> {
+        let path = format!("/containers/{}/update", escape(container));
+        let body = serde_json::json!({"RestartPolicy": {"Name": "unless-stopped"}});
+        let done = self.client.post(&path, &[], Some(&body)).await;
+        done.map(drop).map_err(|error| self.failed(error))
+    }
+
     /// Reads a file of a running container. The archive route shows a secret as an empty file.
     pub(crate) async fn read_by_exec(
         &self,

@@ -10,14 +10,18 @@ use std::sync::Arc;
 pub struct Injected {
     /// Files.
     pub files: Vec<InjectedFile>,
+    /// Files and directories that the container's user owns.
+    pub trees: Vec<sandbox::spec::InjectedTree>,
+    /// The directories that are created for that user.
+    pub user_directories: Vec<PathBuf>,
     /// Variables.
     pub env: Vec<InjectedVariable>,
 }
 
 impl Injected {
-    /// Whether there are no files and no variables.
+    /// Whether there is nothing.
     pub fn is_empty(&self) -> bool {
-        self.files.is_empty() && self.env.is_empty()
+        *self == Self::default()
     }
 }
 
@@ -76,6 +80,7 @@ mod tests {
                 name: "PASSWORD".into(),
                 value: "hunter2".into(),
             }],
+            ..Injected::default()
         };
         let printed = format!("{injected:?}");
         assert!(!printed.contains("hunter2"), "{printed}");

@@ -99,7 +99,7 @@ pub use error::{
 pub use events::{ContainerAction, ContainerEvent};
 pub use health::{Health, HealthStatus, PROBE_FAILED, Probe, ProbeResult};
 pub use inject::{Injected, InjectedFile, InjectedVariable};
-pub use limits::check as check_ulimits;
+pub use limits::{check as check_ulimits, lower as lower_ulimits};
 pub use networks::{ClusterNetworks, LeaseRequest, NetworkError};
 pub use record::{ContainerRecord, ContainerView, EXIT_UNKNOWN, Phase, Process, State};
 pub use remove::RemoveOptions;

@@ -43,6 +43,31 @@ pub fn check(ulimits: &[UlimitConfig]) -> Result<(), String> {
     )
 }
 
+/// Lowers the ulimits that this host cannot grant to its own, and returns their names.
+pub fn lower(ulimits: &mut [UlimitConfig]) -> Vec<String> {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    match ulimits.is_empty() {
+        true => Vec::new(),
+        false => lower_to(
+            ulimits,
+            &read("/proc/self/limits"),
+            &read("/proc/self/status"),
+        ),
+    }
+}
+
+fn lower_to(ulimits: &mut [UlimitConfig], limits: &str, status: &str) -> Vec<String> {
+    let lower = |ulimit: &mut UlimitConfig| {
+        let (_, words) = NAMES.iter().find(|(name, _)| *name == ulimit.name)?;
+        let most = hard_limit(limits, words).filter(|it| *it < unsigned(ulimit.hard))?;
+        ulimit.soft = i64::try_from(unsigned(ulimit.soft).min(most)).ok()?;
+        ulimit.hard = i64::try_from(most).ok()?;
+        Some(ulimit.name.clone())
+    };
+    let excessive = ulimits.iter_mut().filter(|_| !may_raise(status));
+    excessive.filter_map(lower).collect()
+}
+
 fn check_against(ulimits: &[UlimitConfig], limits: &str, status: &str) -> Result<(), String> {
     let may_raise = may_raise(status);
     for ulimit in ulimits {
@@ -113,6 +138,16 @@ mod tests {
         assert!(refused("nofile", -1, -1, without).is_some());
         assert_eq!(refused("nofile", -1, -1, with), None);
         assert_eq!(refused("cpu", -1, -1, without), None);
+    }
+
+    #[test]
+    fn only_what_cannot_be_granted_is_lowered() {
+        for (caps, expected) in [("0", (1024, 20000)), ("1000000", (1024, -1))] {
+            let (name, soft, hard) = ("nofile".into(), 1024, -1);
+            let mut ulimits = [UlimitConfig { name, soft, hard }];
+            lower_to(&mut ulimits, LIMITS, &format!("CapEff:\t{caps}\n"));
+            assert_eq!((ulimits[0].soft, ulimits[0].hard), expected);
+        }
     }
 
     #[test]

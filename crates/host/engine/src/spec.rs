@@ -58,6 +58,7 @@ pub(crate) fn build(
     let mut spec = ContainerSpec::new(&record.id, rootfs, process.args(), "", log);
     spec.env = environment(&process.env, injected.env);
     spec.files = injected.files.into_iter().map(file).collect();
+    (spec.trees, spec.user_directories) = (injected.trees, injected.user_directories);
     spec.cwd.clone_from(&process.working_dir);
     spec.user.clone_from(&process.user);
     spec.hostname.clone_from(&process.hostname);

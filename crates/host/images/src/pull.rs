@@ -148,6 +148,29 @@ impl Images {
             .await
         })
     }
+
+    /// The settings of the image that a registry has under a name, for this host's platform. No layer is fetched.
+    pub fn remote_config<'a>(
+        &'a self,
+        reference: &'a str,
+        auth: Option<Auth>,
+    ) -> BoxFuture<'a, Result<crate::ImageConfig, PullError>> {
+        Box::pin(async move {
+            let reference = parse(reference)?;
+            let read = |registry| settings(registry, &reference);
+            sources::first(self.registries(), &reference, auth, Arc::new(|_| {}), read).await
+        })
+    }
+}
+
+async fn settings(
+    registry: Repository,
+    reference: &Reference,
+) -> Result<crate::ImageConfig, PullError> {
+    let top = manifest(&registry, reference, None).await?;
+    let resolved = resolve(&registry, top, reference, None).await?;
+    let config = config_of(&registry, reference, &resolved.config).await?;
+    Ok(ConfigDocument::parse(&config)?.config.unwrap_or_default())
 }
 
 async fn describe(registry: Repository, reference: &Reference) -> Result<Distribution, PullError> {

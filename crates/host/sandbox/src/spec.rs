@@ -120,6 +120,12 @@ pub struct ContainerSpec {
     /// Files that the container gets in memory: secrets and configs.
     #[serde(default)]
     pub files: Vec<InjectedFile>,
+    /// Files and directories that it gets in memory, and that its user owns.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trees: Vec<InjectedTree>,
+    /// Directories that are created if they are missing, in this order. Its user gets those that are root's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub user_directories: Vec<PathBuf>,
     /// Sets the no_new_privs bit: no set-uid program raises privileges.
     #[serde(default)]
     pub no_new_privileges: bool,
@@ -405,6 +411,47 @@ impl std::fmt::Debug for InjectedFile {
     }
 }
 
+/// A file, or a directory with all below it. It is stored only in memory and mounted read-only.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InjectedTree {
+    /// Absolute path in the container; created when absent, with its parents.
+    pub target: PathBuf,
+    /// The first has an empty path and is not a link. Each other one comes after its directory.
+    pub entries: Vec<TreeEntry>,
+}
+
+/// A part of an [`InjectedTree`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeEntry {
+    /// Relative to the tree's target.
+    pub path: PathBuf,
+    /// Its type.
+    pub kind: EntryKind,
+    /// Permissions.
+    pub mode: u32,
+    /// A file's content, or what a link points to; base64 in JSON.
+    #[serde(with = "crate::base64_bytes")]
+    pub data: Vec<u8>,
+}
+
+/// The type of a [`TreeEntry`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EntryKind {
+    /// A regular file.
+    File,
+    /// A directory.
+    Directory,
+    /// A symbolic link.
+    Link,
+}
+
+/// Omits the content, which may be a secret.
+impl std::fmt::Debug for TreeEntry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?}({})", self.kind, self.path.display())
+    }
+}
+
 /// A command to run in a running container: a health check or `docker exec`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExecSpec {
@@ -594,6 +641,8 @@ impl ContainerSpec {
             remap: None,
             apparmor_profile: None,
             files: Vec::new(),
+            trees: Vec::new(),
+            user_directories: Vec::new(),
             no_new_privileges: false,
             cap_add: Vec::new(),
             cap_drop: Vec::new(),

@@ -158,6 +158,15 @@ go_json! {
     pub struct DistributionInspect {
         descriptor: Descriptor = "Descriptor",
         platforms: Option<Vec<OciPlatform>> = "Platforms",
+        /// Only with `declared=1`. A Starling extension.
+        declared: Option<Declared> = "StarlingDeclared" omitempty,
+    }
+
+    /// What an image declares with `VOLUME` and `EXPOSE`.
+    pub struct Declared {
+        volumes: Vec<String> = "Volumes",
+        /// Such as `80/tcp`.
+        ports: Vec<String> = "Ports",
     }
 
     /// A line of the response stream of pull, load, import and push.

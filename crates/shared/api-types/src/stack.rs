@@ -26,6 +26,22 @@ go_json! {
         is_due: bool = "Due" omitempty,
     }
 
+    /// The response to `GET /stacks/{name}/protection`.
+    pub struct StackProtection {
+        /// Whether the swarm ties tasks to their volumes.
+        has_claims: bool = "HasClaims",
+        /// Whether volumes' backups have a destination.
+        has_backups: bool = "HasBackups",
+        /// The host name of a node that is too old for the files of a project, if there is one.
+        outdated: String = "Outdated" omitempty,
+        /// The number of nodes that are not drained or paused.
+        hosts: u64 = "Hosts",
+        /// The median of the round trips from this manager to the other ones, in nanoseconds; 0 if none has answered.
+        round_trip: i64 = "RoundTrip",
+        /// The volumes with the stack's prefix that have a claim, or data on some node.
+        volumes: Vec<String> = "Volumes",
+    }
+
     /// The response to `GET /stacks/{name}/history`.
     pub struct StackHistory {
         /// Oldest first; empty if none was recorded.

@@ -165,6 +165,7 @@ features! {
     DisposableStacks: "disposable stacks",                    V0_6, Managers | AllNodes;
     ProviderChecks:   "'starling provider test', and this field of templates", V0_6, Managers | OwnNode;
     RebootRequests:   "the list of hosts that ask for a reboot", V0_6, Managers;
+    ProjectFiles:     "the files and directories of a project", V0_6, Managers | OwnNode;
     OneOffTasks:      "'starling service run'",               V0_6, Managers | OwnNode;
     PortForwards:     "'starling service port-forward'",      V0_6, OwnNode;
     PathRestores:     "'starling volume backup restore --path'", V0_6, OwnNode;
@@ -282,6 +283,8 @@ impl TaskSpec {
         };
         let has_networks = self.networks.iter().any(|it| !is_host_network(&it.target));
         let container = &self.container;
+        let has_project_files = container.secrets.iter().any(|it| it.file.is_archive())
+            || container.mounts.iter().any(|it| it.replaces_directory());
         let to_gateway = |line: &String| line.trim_start().starts_with("host-gateway");
         Features::default()
             .with(Feature::Networks, has_networks)
@@ -291,6 +294,7 @@ impl TaskSpec {
             .with(Feature::Gelf, logs_to("gelf"))
             .with(Feature::MonitorSocket, container.monitor_socket.is_some())
             .with(Feature::SwapLimits, self.swap() != Swap::default())
+            .with(Feature::ProjectFiles, has_project_files)
             .with(Feature::OneOffTasks, self.one_off_of().is_some())
             .with(Feature::ConfinedVolumes, self.volumes_of.is_some())
     }

@@ -86,7 +86,9 @@ impl OneOff {
         // Templates may read the others.
         let has_no_effect =
             |key: &str| !key.starts_with("starling.") && !key.starts_with("traefik.");
-        let labels = of.labels.iter().filter(|(key, _)| has_no_effect(key));
+        // The node prepares it as it does the service's tasks.
+        let stays = |key: &str| has_no_effect(key) || key == notation::mounts::PROTECTED_LABEL;
+        let labels = of.labels.iter().filter(|(key, _)| stays(key));
         let mut job = ServiceSpec {
             name: format!("{:.length$}{suffix}", of.name),
             labels: labels.map(|(key, it)| (key.clone(), it.clone())).collect(),

@@ -92,6 +92,13 @@ pub struct FileTarget {
     pub mode: u32,
 }
 
+impl FileTarget {
+    /// Whether the content is an archive, which the node unpacks.
+    pub fn is_archive(&self) -> bool {
+        self.mode == notation::mounts::ARCHIVE_MODE
+    }
+}
+
 /// A secret in a container.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SecretRef {

@@ -5,6 +5,7 @@ pub mod address;
 pub mod cdi;
 pub mod error;
 pub mod keys;
+pub mod mounts;
 pub mod path;
 pub mod pem;
 pub mod reason;

@@ -4,6 +4,7 @@
 //! ([`Tasks`]), and the container's state into the status that the agent reports ([`outcome`]).
 #![forbid(unsafe_code)]
 
+mod archives;
 mod can_start;
 mod claims;
 mod convert;
@@ -13,6 +14,7 @@ mod kept_logs;
 mod mounts;
 mod one_off;
 pub mod outcome;
+mod protected;
 mod secrets_and_configs;
 mod stack_volumes;
 mod stamps;

@@ -1,5 +1,6 @@
 //! Converts a task's secrets and configs to files and environment variables in its container.
 
+use crate::archives::Archives;
 use crate::{NodeContext, SecretsAndConfigs};
 use engine::CreateError;
 use engine::{Injected, InjectedFile, InjectedVariable};
@@ -18,7 +19,7 @@ const SECRETS: &str = "/run/secrets";
 const CONFIGS: &str = "/";
 /// Permission bits that a file can have.
 const MODE_BITS: u32 = 0o7777;
-/// The threads that expand templated secrets and configs. Each may need several times the bytes of its budget.
+/// The threads that expand templated secrets and configs, and unpack archives. Each may need several times the bytes of its budget.
 static EXPANDING: Semaphore = Semaphore::const_new(2);
 
 fn invalid<T>(text: impl Into<String>) -> Result<T, CreateError> {
@@ -32,9 +33,9 @@ pub(crate) async fn prepare(
     secrets_and_configs: &SecretsAndConfigs,
     env: &[String],
 ) -> Result<Injected, CreateError> {
-    if secrets_and_configs
-        .values()
-        .all(|it| it.spec.templating.is_none())
+    let mut references = task.spec.container.secrets.iter();
+    let mut contents = secrets_and_configs.values();
+    if contents.all(|it| it.spec.templating.is_none()) && !references.any(|it| it.file.is_archive())
     {
         return injected(task, node, secrets_and_configs, env);
     }
@@ -50,8 +51,18 @@ fn injected(
     env: &[String],
 ) -> Result<Injected, CreateError> {
     let spec = &task.spec.container;
+    let directories = spec
+        .mounts
+        .iter()
+        .filter(|it| it.replaces_directory() && !it.read_only);
+    let mut injected = Injected {
+        user_directories: directories
+            .map(|it| Path::new("/").join(&it.target))
+            .collect(),
+        ..Injected::default()
+    };
     if spec.secrets.is_empty() && spec.configs.is_empty() && spec.secret_env.is_empty() {
-        return Ok(Injected::default());
+        return Ok(injected);
     }
     let source = Source {
         task,
@@ -65,10 +76,15 @@ fn injected(
         context: crate::template::context(task, node),
         budget: Budget::for_files(),
     };
-    let mut injected = Injected::default();
+    let mut archives = Archives::of(spec);
     for secret in &spec.secrets {
         let data = source.content(SecretOrConfigKind::Secret, &secret.id, &secret.name)?;
-        injected.files.push(file(SECRETS, &secret.file, data)?);
+        let file = file(SECRETS, &secret.file, data)?;
+        if !secret.file.is_archive() {
+            injected.files.push(file);
+        } else if let Err(why) = archives.unpack(&file.target, &file.data, &mut injected) {
+            return invalid(format!("secret {} cannot be unpacked: {why}", secret.name));
+        }
     }
     for config in &spec.configs {
         if let Some(target) = &config.file {

@@ -143,10 +143,11 @@ impl Tasks {
             let volumes = crate::stack_volumes::label(&task.spec, &mut config);
             let check_volumes = || crate::stack_volumes::check(&self.engine, &task.spec, &volumes);
             let stamps = crate::stamps::Stamps::of(task, &config);
-            let injected =
+            let mut injected =
                 secrets_and_configs::prepare(task, node, secrets_and_configs, &config.env)
                     .await
                     .map_err(not_created)?;
+            crate::protected::adapt(&self.engine, task, &mut config, &mut injected);
             if let Some(view) = self.find(&task.id) {
                 self.engine.inject(&view.record.id, injected);
                 stamps.apply(&self.engine).await?;

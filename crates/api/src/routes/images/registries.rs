@@ -17,14 +17,27 @@ const USUAL_RESULTS: u64 = 25;
 /// The maximum number of search results, as in Docker.
 const MAX_RESULTS: u64 = 100;
 
+/// Route `registry.inspect`: Returns an image's digest and platforms from its registry.
+/// - Query `declared` (`bool`): Adds the volumes and ports that the image declares.
+/// - Response 200 (`image::DistributionInspect`)
 pub(crate) async fn distribution(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let auth = auth::credentials(&call.headers)?;
-    let found = call.api.images.distribution(name, auth).await;
+    let found = call.api.images.distribution(name, auth.clone()).await;
     call.api.lookups.note(&call.api.actor, name);
     let found = found.map_err(|e| image_error(e.kind(), e.to_string()))?;
+    let mut declared = None;
+    if call.query.flag("declared") {
+        let config = call.api.images.remote_config(name, auth).await;
+        let config = config.map_err(|e| image_error(e.kind(), e.to_string()))?;
+        declared = Some(out::Declared {
+            volumes: config.volumes.iter().map(Into::into).collect(),
+            ports: config.exposed_ports.iter().map(Into::into).collect(),
+        });
+    }
     Ok(json(&out::DistributionInspect {
         descriptor: descriptor(found.media_type, &found.digest, found.size),
         platforms: Some(found.platforms.into_iter().map(platform).collect()),
+        declared,
     }))
 }
 

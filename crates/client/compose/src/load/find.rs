@@ -116,7 +116,7 @@ impl Loader<'_> {
             outer: &look_up,
             warnings: &mut self.warnings,
             values: Texts::new(),
-            dialect: match self.options.is_stack {
+            dialect: match self.options.compares_with_docker() {
                 true => Dialect::StackVariables,
                 false => Dialect::Compose,
             },
@@ -129,11 +129,13 @@ impl Loader<'_> {
             && !is_disabled
             && let Some(text) = text_if_any(self.files, &default)?
         {
-            if self.options.is_stack {
+            if self.options.compares_with_docker() {
                 reader.dialect = Dialect::StackDefaults;
             }
             reader.read(&default, &text, false)?;
-            if self.options.is_stack && reader.values.keys().any(|it| !outer.contains_key(it)) {
+            if self.options.compares_with_docker()
+                && reader.values.keys().any(|it| !outer.contains_key(it))
+            {
                 let message = "it supplies variables, although Docker's stacks do not read it: confirm it with --env-file, or set COMPOSE_DISABLE_ENV_FILE=1";
                 reader.warnings.push(Warning {
                     about: default.clone(),

@@ -100,7 +100,12 @@ impl Loader<'_> {
                 }
             }
             if self.options.is_stack {
-                stack::reconcile(&mut all, &document, self.files, &mut self.warnings);
+                let mut differences = Vec::new();
+                stack::reconcile(&mut all, &document, self.files, &mut differences);
+                differences.retain(|it| {
+                    self.options.compares_with_docker() && !self.warnings.contains(it)
+                });
+                self.warnings.extend(differences);
             }
             merge::apply(&mut all, document);
         }
@@ -150,11 +155,16 @@ impl Loader<'_> {
         if self.options.is_stack && !is_raw {
             stack::accept_document(document, &mut self.warnings);
         }
+        let mut unused = Texts::new();
         Normalizer {
             base: self.base(directory),
             variables,
             is_raw,
             warnings: &mut self.warnings,
+            relative_binds: match self.options.is_stack {
+                true => &mut self.project.relative_binds,
+                false => &mut unused,
+            },
         }
         .normalize(document)
     }

@@ -16,6 +16,8 @@ pub(super) struct Normalizer<'a> {
     /// Whether interpolation is off, in which case a text that contains a variable cannot be parsed.
     pub(super) is_raw: bool,
     pub(super) warnings: &'a mut Vec<Warning>,
+    /// Gets [`crate::Project::relative_binds`].
+    pub(super) relative_binds: &'a mut Texts,
 }
 
 impl Normalizer<'_> {
@@ -168,7 +170,12 @@ impl Normalizer<'_> {
                         short::mount(node, text, warn).map_err(|why| node.error(path, why))?;
                 }
                 if node.text_of("type") == "bind" {
+                    let written = node.text_of("source").to_owned();
                     self.resolve_key(node, "source");
+                    if !written.starts_with('/') {
+                        self.relative_binds
+                            .insert(node.text_of("source").into(), written);
+                    }
                 }
             }
             (["volumes", _, "target"], Some(text)) if text.starts_with('/') => {

@@ -90,6 +90,10 @@ impl<'a> Loader<'a> {
     fn load(&mut self) -> Result<(), Error> {
         let mut root = self.tree()?;
         if self.options.is_stack {
+            let services = root.get("services").into_iter().flat_map(Node::entries);
+            let modes =
+                services.map(|(name, it)| (name.clone(), it.text_of("network_mode").into()));
+            self.project.network_modes = modes.collect();
             stack::accept_tree(&mut root, &self.options.environment, &mut self.warnings);
         }
         defaults::fill(

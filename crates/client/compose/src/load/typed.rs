@@ -149,7 +149,7 @@ impl Loader<'_> {
                 outer: &outer,
                 warnings: &mut self.warnings,
                 values: Texts::new(),
-                dialect: match self.options.is_stack && key == "env_file" {
+                dialect: match self.options.compares_with_docker() && key == "env_file" {
                     true => dotenv::Dialect::StackEnvFile(&self.options.environment),
                     false => dotenv::Dialect::Compose,
                 },

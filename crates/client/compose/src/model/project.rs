@@ -35,6 +35,10 @@ pub struct Project {
     pub configs: BTreeMap<String, SecretOrConfig>,
     /// Models by key, including unused ones.
     pub models: BTreeMap<String, Model>,
+    /// In a stack, the sources of binds that were not written as absolute paths: the spelling of each absolute one.
+    pub relative_binds: Texts,
+    /// In a stack, each service's `network_mode` as it was written.
+    pub network_modes: Texts,
     /// The top-level extensions.
     pub extensions: Extensions,
 }

@@ -15,7 +15,7 @@ mod schedule;
 mod secrets_and_configs;
 mod service;
 
-pub use mounts::unmounted_volumes;
+pub use mounts::{unmounted_volumes, unprotected};
 pub use networks::{WantedNetwork, is_predefined};
 pub use plan::{Action, DeployPlan, Found, Image, Step, plan};
 pub use secrets_and_configs::{Kind, WantedSecretOrConfig};
@@ -33,6 +33,7 @@ pub const IMAGE: &str = "com.docker.stack.image";
 const PLATFORM: &str = "starling.stack.platform";
 
 /// The desired state of a project in a cluster.
+#[derive(Clone)]
 pub struct Stack {
     /// Its name.
     pub name: String,
@@ -74,8 +75,9 @@ pub fn convert(
     })
 }
 
-fn full_name(project: &Project, service: &str) -> String {
-    format!("{}_{service}", project.name)
+/// A service's name in the swarm, which cannot have dots. Its key still resolves, as an alias.
+pub fn full_name(project: &Project, service: &str) -> String {
+    format!("{}_{}", project.name, service.replace('.', "-"))
 }
 
 fn labelled(project: &Project, mut labels: Texts) -> Texts {

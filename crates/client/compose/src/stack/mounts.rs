@@ -10,7 +10,7 @@ use crate::{
 };
 
 const SHARED_MEMORY: &str = "/dev/shm";
-const ANONYMOUS: &str = "each new task gets an empty one, so an update or a restart loses its data: mount a named volume there, or a tmpfs if that is intended";
+const ANONYMOUS: &str = "each new task gets an empty one, so an update or a restart loses its data: mount a named volume there, or a tmpfs if that is intended, or deploy with --protect";
 
 /// Warns of the paths that the service's image `declares` as volumes, and at which it mounts nothing.
 pub fn unmounted_volumes<'a>(
@@ -31,6 +31,40 @@ pub fn unmounted_volumes<'a>(
     };
     let unmounted = declares.filter(|it| !mounted.contains(&clean(it)));
     unmounted.map(warning).collect()
+}
+
+/// Warns of the mounts that `--protect` would change.
+pub fn unprotected(project: &Project, warnings: &mut Vec<Warning>) {
+    let places = super::protect::places::Places::of(project);
+    for (name, service) in &project.services {
+        let mut remarks = Remarks::new(format!("services.{name}"), warnings);
+        for Mount {
+            r#type,
+            source,
+            target,
+            read_only,
+            ..
+        } in &service.volumes
+        {
+            if r#type == "bind" && places.get(source).is_local() {
+                let cure = match read_only {
+                    true => "--protect uploads it",
+                    false => {
+                        "--protect uploads a file, and makes a directory a volume, which keeps data with its service"
+                    }
+                };
+                remarks.warn(
+                    "volumes",
+                    format!("{source} must be on each node that runs a task; {cure}"),
+                );
+            } else if r#type == "volume" && source.is_empty() && !read_only {
+                remarks.warn(
+                    "volumes",
+                    format!("{target} is an anonymous volume; {ANONYMOUS}"),
+                );
+            }
+        }
+    }
 }
 
 pub(super) fn convert(
@@ -91,19 +125,6 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
                 create_host_path,
                 recursive,
             } = bind;
-            if format!("{}/", mount.source).starts_with(&format!("{}/", project.directory)) {
-                let advice = match mount.read_only {
-                    true => "files in `configs` are distributed automatically",
-                    false => {
-                        "a named volume keeps data with its service, and files in `configs` are distributed automatically"
-                    }
-                };
-                let why = format!(
-                    "{} must be on each node that runs a task; {advice}",
-                    mount.source
-                );
-                remarks.warn("volumes", why);
-            }
             mount.bind_options = given(api::BindOptions {
                 propagation,
                 create_mountpoint: create_host_path,
@@ -113,10 +134,6 @@ fn mount(project: &Project, mount: Mount, remarks: &mut Remarks) -> Result<api::
             });
         }
         "volume" => {
-            if mount.source.is_empty() && !mount.read_only {
-                let why = format!("{} is an anonymous volume; {ANONYMOUS}", mount.target);
-                remarks.warn("volumes", why);
-            }
             let VolumeOptions {
                 labels,
                 nocopy,

@@ -8,6 +8,7 @@ use crate::load::port_range;
 use crate::{Attachment, Error, Ipam, Network, Pool, Port, Project, Remarks, Service, Warning};
 
 /// A network that services of a stack are on.
+#[derive(Clone)]
 pub struct WantedNetwork {
     /// The request that creates the network.
     pub request: CreateRequest,

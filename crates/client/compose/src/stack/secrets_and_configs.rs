@@ -16,7 +16,7 @@ use crate::{Error, FileUse, Files, Project, Remarks, SecretOrConfig, Service, Wa
 /// The label on a later version that holds the name of the first version.
 const VERSION_OF: &str = "starling.stack.version-of";
 /// The bytes of a name that later versions keep. A name has at most 64, and `.v` and the number need room.
-const STEM_BYTES: usize = 56;
+pub(super) const STEM_BYTES: usize = 56;
 
 /// Whether an object is a secret or a config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,6 +48,7 @@ impl Kind {
 }
 
 /// A secret or a config of a stack.
+#[derive(Clone)]
 pub struct WantedSecretOrConfig {
     /// Whether this is a secret or a config.
     pub kind: Kind,

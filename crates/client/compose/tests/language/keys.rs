@@ -57,6 +57,7 @@ fn convert_to_stack(
     files: &Texts,
     warnings: &mut Vec<Warning>,
 ) -> Result<String, Error> {
+    stack::unprotected(project, warnings);
     Ok(super::scenarios::render_stack(&stack::convert(
         project, files, warnings,
     )?))

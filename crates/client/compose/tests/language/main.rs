@@ -7,6 +7,7 @@ mod keys;
 mod names;
 mod own_keys;
 mod properties;
+mod protect;
 mod routes;
 mod scenarios;
 mod schedules;

@@ -83,7 +83,10 @@ impl Case {
                 );
                 lines("", &printed.to_json(), 3)
             }
-            "stack" => render_stack(&stack::convert(&project, &self.files, &mut warnings)?),
+            "stack" => {
+                stack::unprotected(&project, &mut warnings);
+                render_stack(&stack::convert(&project, &self.files, &mut warnings)?)
+            }
             _ => self.deploy(
                 &stack::convert(&project, &self.files, &mut warnings)?,
                 verb == "prune",

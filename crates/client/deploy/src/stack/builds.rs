@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api_types::image::Image;
 use api_types::service::ServiceSpec;
 use compose::Texts;
+use compose::stack::protect::PROTECTED;
 use compose::stack::{Found, IMAGE, Stack};
 use futures_util::future::join_all;
 use notation::reference::never_a_short_id;
@@ -20,6 +21,8 @@ pub(super) struct Builds {
     names: BTreeSet<String>,
     /// The IDs that this deploy has built, by name. Another build may have taken a name since.
     ids: Texts,
+    /// In a dry run, those that the deploy would build.
+    planned: BTreeSet<String>,
     pub(super) taken: Taken,
 }
 
@@ -52,6 +55,7 @@ impl Builds {
         let ids = ids.into_iter();
         Builds {
             taken,
+            planned: BTreeSet::new(),
             names: names.filter_map(|it| with_tag(&it)).collect(),
             ids: (ids.filter_map(|(name, id)| Some((with_tag(&name)?, id)))).collect(),
         }
@@ -66,6 +70,17 @@ impl Builds {
         self.ids.get(&name).map(String::as_str)
     }
 
+    /// Whether the service's image comes from a build, and not from a registry.
+    pub(super) fn is_own(&self, spec: &ServiceSpec) -> bool {
+        let name = spec.labels.get(IMAGE).and_then(|it| with_tag(it));
+        self.id_for(spec).is_some() || name.is_some_and(|it| self.planned.contains(&it))
+    }
+
+    /// Names the images that a real deploy would build.
+    pub(super) fn plan(&mut self, names: impl Iterator<Item = String>) {
+        self.planned = names.filter_map(|it| with_tag(&it)).collect();
+    }
+
     pub(super) async fn source(&self, session: &Session, image: &Reference) -> Result<Source> {
         let name = image.to_string();
         if let Some(id) = self.ids.get(&name) {
@@ -74,6 +89,9 @@ impl Builds {
             let digest = pushed.find(|it| it.name == image.name);
             let digest = digest.and_then(|it| it.digest);
             return Ok(digest.map_or(Source::Manager, Source::Pushed));
+        }
+        if self.planned.contains(&name) {
+            return Ok(Source::Manager);
         }
         if !self.names.contains(&name) {
             return Ok(Source::Registry);
@@ -103,7 +121,10 @@ impl Builds {
             let Some(config) = image.ok().and_then(|it| it.config) else {
                 continue;
             };
-            let users = stack.services.iter();
+            let users = stack
+                .services
+                .iter()
+                .filter(|it| !it.labels.contains_key(PROTECTED));
             for spec in users.filter(|it| image_of(it).as_ref() == Some(name)) {
                 let warnings = compose::stack::unmounted_volumes(spec, config.volumes.keys());
                 crate::project::warn(session, &warnings);

@@ -3,13 +3,13 @@
 use api_types::network::CreateResponse;
 use api_types::routing::{UNHEALTHY_LABEL, route_name};
 use api_types::service::{Service, ServiceSpec};
-use compose::Project;
 use compose::stack::{self, Stack};
+use compose::{Project, Warning};
 
 use super::builds::Builds;
-use super::survey::{Survey, survey};
+use super::survey::{self, Survey};
 use super::taken::{self, Taken};
-use super::{DeployArgs, about, history, label, outcome, trial, write};
+use super::{DeployArgs, about, history, label, outcome, protect, trial, warnings, write};
 use crate::project::{self, Disk, invalid};
 use api_types::stack::StackDeployResponse;
 use api_types::standby::STANDBY_LABEL;
@@ -19,25 +19,47 @@ use console::session::{Session, object};
 /// How many managers build in turn. A build that ends its host must not reach all of them.
 const MAX_BUILDS: usize = 2;
 
+/// All that precedes the write of the services.
+struct Prepared {
+    /// With the changes of `--protect` and `--https`.
+    stack: Stack,
+    survey: Survey,
+    outcomes: trial::Outcomes,
+    /// The last revision.
+    after: Option<u64>,
+}
+
 pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<()> {
+    session.console.hold_warnings();
+    let outcome = run(session, args).await;
+    warnings::flush(session);
+    session.console.take_warnings();
+    outcome
+}
+
+async fn run(session: &mut Session, args: &DeployArgs) -> Result<()> {
     label(&args.stack)?;
-    let project =
-        project::load(session, &args.files.options(Some(&args.stack))?).map_err(invalid)?;
+    let is_protected = args.protect.is_on(session, &args.stack).await;
+    let loading = compose::Options {
+        is_protected: matches!(is_protected, Ok(true)),
+        ..args.files.options(Some(&args.stack))?
+    };
+    let project = project::load(session, &loading).map_err(invalid)?;
     // The file may have been found in a parent directory.
     if args.files.compose_file.is_empty() {
         session
             .console
             .line_err(format!("Using {}", project.files.join(", ")));
     }
-    let mut warnings = Vec::new();
-    let mut stack = stack::convert(&project, &Disk, &mut warnings).map_err(invalid)?;
+    let mut remarks = Vec::new();
+    let mut stack = stack::convert(&project, &Disk, &mut remarks).map_err(invalid)?;
     let built = project.services.iter().filter(|it| it.1.build.is_some());
     let built: Vec<String> = built.map(|it| it.0.clone()).collect();
-    if args.build || args.images_from.is_some() {
-        let keys = Vec::from_iter(built.iter().map(|name| format!("services.{name}.build")));
-        warnings.retain(|it| !keys.contains(&it.about));
-    }
-    project::warn(session, &warnings);
+    let keys = Vec::from_iter(built.iter().map(|name| format!("services.{name}.build")));
+    let unbuilt = Vec::from_iter(remarks.extract_if(.., |it| keys.contains(&it.about)));
+    project::warn(session, &remarks);
+    // A mistake in the files is reported even without a daemon.
+    is_protected?;
     if let Some(label) = stack.services.iter().find_map(routing_label) {
         commands::route::require(session, &format!("the label {label}")).await?;
     }
@@ -52,8 +74,22 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
         source.get_or_insert_default().message.clone_from(message);
     }
     let mut builds = 1;
-    let (survey, outcomes, after) = loop {
-        match prepare(session, args, &project, &stack, &built, &taken).await {
+    let Prepared {
+        stack,
+        survey,
+        outcomes,
+        after,
+    } = loop {
+        match prepare(
+            session,
+            args,
+            &project,
+            stack.clone(),
+            (&built, &unbuilt),
+            &taken,
+        )
+        .await
+        {
             Ok(Some(prepared)) => break prepared,
             Ok(None) => return Ok(()),
             Err(err) => {
@@ -101,30 +137,67 @@ pub(super) async fn deploy(session: &mut Session, args: &DeployArgs) -> Result<(
     survey.secrets_and_configs.sweep(session, &stack.name).await
 }
 
-/// Does all that precedes the write of the services, which is safe to repeat. Also returns the last revision. A dry run
-/// ends here, with `None`.
+/// It is safe to repeat. A dry run ends here, with `None`. `built` has the keys of the services with `build`, and
+/// `unbuilt` the warnings for those that are not built.
 async fn prepare(
     session: &mut Session,
     args: &DeployArgs,
     project: &Project,
-    stack: &Stack,
-    built: &[String],
+    mut own: Stack,
+    (built, unbuilt): (&[String], &[Warning]),
     taken: &Taken,
-) -> Result<Option<(Survey, trial::Outcomes, Option<u64>)>> {
+) -> Result<Option<Prepared>> {
     let mut after = last_revision(session, args).await?;
+    // This also keeps a build from being wasted on a worker.
+    let mut deployed = survey::deployed(session, args).await?;
+    let options = args.protect.options(project, &own, &deployed)?;
+    let to_build = match (args.build, &args.images_from, options.mode) {
+        (true, ..) => built.to_vec(),
+        (_, None, Some(_)) => protect::unbuilt(session, project, built, &deployed).await,
+        _ => Vec::new(),
+    };
+    let is_built = |it: &&Warning| {
+        to_build
+            .iter()
+            .any(|key| it.about == format!("services.{key}.build"))
+    };
+    let unbuilt = unbuilt
+        .iter()
+        .filter(|it| args.images_from.is_none() && !is_built(it));
+    project::warn(session, &Vec::from_iter(unbuilt.cloned()));
     let mut ids = compose::Texts::new();
-    if args.build {
-        // A build on a worker would be wasted.
-        super::parts::<Service>(session, "/services", &stack.name).await?;
-        ids = crate::compose::build_for_stack(session, project, built.to_vec(), args.quiet).await?;
+    if !to_build.is_empty() && !args.dry_run {
+        warnings::flush(session);
+        ids =
+            crate::compose::build_for_stack(session, project, to_build.clone(), args.quiet).await?;
         after = last_revision(session, args).await?;
+        deployed = survey::deployed(session, args).await?;
     }
-    let built = Builds::new(
+    let mut built = Builds::new(
         built.iter().map(|it| project.image_of(it)),
         ids,
         taken.clone(),
     );
-    let mut survey = survey(session, args, stack, built).await?;
+    built.plan(
+        to_build
+            .iter()
+            .filter(|_| args.dry_run)
+            .map(|it| project.image_of(it)),
+    );
+    let report = protect::apply(
+        session,
+        project,
+        &mut own,
+        (&args.protect, &options),
+        &deployed,
+        &built,
+    )
+    .await?;
+    if !options.https.is_empty() {
+        commands::route::require(session, "--https").await?;
+    }
+    let stack = &own;
+    let mut survey = survey::survey(session, args, stack, deployed, built).await?;
     let plan = stack::plan(stack, &survey.found, args.prune).map_err(invalid)?;
     let outcomes = trial::try_all(session, args, &survey, &plan).await?;
     taken::ensure_pinned(&survey, &outcomes)?;
@@ -135,7 +208,7 @@ async fn prepare(
     }
     crate::project::warn(session, &plan.warnings);
     if !args.prune && !plan.orphans.is_empty() {
-        session.console.line_err(format!(
+        session.console.warn(format!(
             "WARNING: not in the files, and left running without --prune: {}",
             plan.orphans.join(", ")
         ));
@@ -157,18 +230,31 @@ async fn prepare(
         whole
             .warnings
             .iter()
-            .for_each(|warning| session.console.line_err(warning));
-        let shown = trial::show(session, args, &survey, &plan, &outcomes).await;
+            .for_each(|warning| session.console.warn(warning));
+        let found = trial::Findings {
+            report: &report,
+            builds: &to_build,
+            warnings: warnings::flush(session),
+            worse: whole.worse.as_ref(),
+        };
+        let shown = trial::show(session, args, &survey, &plan, &outcomes, found).await;
         super::traefik_labels::show(session, stack).await;
         return shown
             .and(trial::show_worse(session, args, whole.worse))
             .map(|()| None);
     }
     for task in outcomes.values().filter_map(|it| it.unplaced.first()) {
-        session.console.line_err(format!(
+        session.console.warn(format!(
             "WARNING: service {}: {}",
             task.service_name, task.reason
         ));
+    }
+    warnings::flush(session);
+    if options.mode.is_some() {
+        trial::ensure_all_can_start(&plan, &outcomes)?;
+    }
+    if !args.quiet {
+        session.console.text(&protect::table(&report))?;
     }
     if args.backup && !outcomes.is_empty() {
         let before = Vec::from_iter(survey.found.services.iter().map(|it| &it.spec));
@@ -181,7 +267,12 @@ async fn prepare(
         }
     }
     create_shared(session, &mut survey).await?;
-    Ok(Some((survey, outcomes, after)))
+    Ok(Some(Prepared {
+        stack: own,
+        survey,
+        outcomes,
+        after,
+    }))
 }
 
 /// Returns the number of the last revision, or `None` if the swarm keeps none. Fails if it would refuse the deploy.

@@ -54,7 +54,7 @@ pub(super) async fn resolve(
         };
         if is_of_manager {
             if *source == Source::Missing && !only_here.contains(&name) {
-                session.console.line_err(format!(
+                session.console.warn(format!(
                     "image {name} is not on this manager, so its services keep the one that was built: to take a registry's instead, pull it first, or name its digest"
                 ));
             }
@@ -91,7 +91,7 @@ pub(super) async fn resolve(
             && !args.with_registry_auth
             && services.iter().any(|it| found.service(it).is_none())
         {
-            session.console.line_err(spec::needs_login(&name));
+            session.console.warn(spec::needs_login(&name));
         }
         let is_pinned = |service: &&String| {
             found
@@ -107,17 +107,17 @@ pub(super) async fn resolve(
                     .extend(services.into_iter().map(|it| (it.clone(), image.clone())));
             }
             Err(err) if services.iter().all(is_pinned) => {
-                session.console.line_err(format!(
+                session.console.warn(format!(
                     "image {name} could not be looked up ({err}): it keeps its current digest"
                 ));
             }
             Err(_) if spec::is_only_here(session, &image).await => only_here.extend([name]),
             Err(err) if is_built(found, &name) => {
-                session.console.line_err(format!(
+                session.console.warn(format!(
                     "image {name} could not be looked up ({err}): its services keep the code that was built on a manager"
                 ));
             }
-            Err(err) => session.console.line_err(spec::not_pinned(&image, &err)),
+            Err(err) => session.console.warn(spec::not_pinned(&image, &err)),
         }
     }
     Ok(only_here)

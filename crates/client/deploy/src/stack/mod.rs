@@ -2,12 +2,14 @@
 
 mod backup;
 mod builds;
+mod checkout;
 mod deploy;
 mod disposable;
 mod history;
 mod images;
 mod list;
 mod outcome;
+mod protect;
 mod rebuilt;
 mod remove;
 mod secrets_and_configs;
@@ -18,6 +20,7 @@ mod taken;
 mod traefik_labels;
 mod trial;
 mod versions;
+mod warnings;
 mod write;
 
 use api_types::Filters;
@@ -118,13 +121,15 @@ pub struct FileFlags {
 /// Flags of `stack deploy`.
 #[derive(Debug, Clone, Args)]
 #[command(
-    after_help = "Examples:\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build --atomic shop\n  starling stack deploy --images-from staging --backup --atomic shop"
+    after_help = "Examples:\n  starling stack deploy --protect --https web=shop.example.com shop\n  starling stack deploy -c compose.yaml --dry-run shop\n  starling stack deploy -c compose.yaml --detach=false --prune shop\n  starling stack deploy --build --atomic shop\n  starling stack deploy --images-from staging --backup --atomic shop"
 )]
 pub struct DeployArgs {
     /// Stack name
     stack: String,
     #[command(flatten)]
     files: FileFlags,
+    #[command(flatten)]
+    protect: protect::Flags,
     /// Exit immediately (default without --atomic); with --detach=false, wait for the services to converge
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = commands::parse::flag)]
     detach: Option<bool>,
@@ -164,6 +169,9 @@ pub struct DeployArgs {
     /// With --dry-run: also exit with code 3 if the loss of a host would do more harm afterwards
     #[arg(long, requires = "dry_run")]
     strict: bool,
+    /// With --dry-run: print the plan as 'json'
+    #[arg(long, value_name = "FORMAT", requires = "dry_run", value_parser = ["json"])]
+    format: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, ValueEnum)]

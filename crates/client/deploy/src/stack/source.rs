@@ -6,8 +6,9 @@ use api_types::stack::StackSource;
 use notation::release::MAX_MESSAGE_CHARS;
 use tokio::process::Command;
 
-async fn git(directory: &str, arguments: &[&str]) -> Option<String> {
-    let mut git = Command::new("git");
+/// Git, without the hooks and locks that a query does not need.
+pub(super) fn command(directory: &str) -> std::process::Command {
+    let mut git = std::process::Command::new("git");
     git.args([
         "--no-optional-locks",
         "-c",
@@ -15,7 +16,13 @@ async fn git(directory: &str, arguments: &[&str]) -> Option<String> {
         "-C",
         directory,
     ]);
-    git.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
+    git.stdin(Stdio::null());
+    git
+}
+
+async fn git(directory: &str, arguments: &[&str]) -> Option<String> {
+    let mut git = Command::from(command(directory));
+    git.args(arguments).kill_on_drop(true);
     let output = git.output().await.ok().filter(|it| it.status.success())?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -26,12 +26,8 @@ pub(super) struct Survey {
     pub(super) secrets_and_configs: SecretsAndConfigs,
 }
 
-pub(super) async fn survey(
-    session: &Session,
-    args: &DeployArgs,
-    stack: &Stack,
-    builds: Builds,
-) -> Result<Survey> {
+/// The stack's services.
+pub(super) async fn deployed(session: &Session, args: &DeployArgs) -> Result<Vec<Service>> {
     // Other daemons would execute a dry run for real.
     let daemon: VersionInfo = session.client.get("/version", &[]).await?;
     if daemon.platform.name != console::program::OUR_PLATFORM || daemon.version.starts_with("0.1.")
@@ -40,8 +36,18 @@ pub(super) async fn survey(
             "`stack deploy` needs a daemon of Starling 0.2 or later: use Docker's client with this one",
         ));
     }
+    services(session, &args.stack, args.dry_run).await
+}
+
+pub(super) async fn survey(
+    session: &Session,
+    args: &DeployArgs,
+    stack: &Stack,
+    services: Vec<Service>,
+    builds: Builds,
+) -> Result<Survey> {
     let mut found = Found {
-        services: services(session, &stack.name, args.dry_run).await?,
+        services,
         ..Found::default()
     };
     // Only an alias beside the service's own name can depend on it.

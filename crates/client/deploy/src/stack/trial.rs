@@ -5,8 +5,11 @@ use std::collections::BTreeMap;
 
 use api_types::starling::DryRunPlan as Outcome;
 use api_types::swarm_images::{IMAGE_ID, ImageNote};
+use api_types::what_if::WhatIf;
 use compose::Warning;
+use compose::stack::protect::Report;
 use compose::stack::{Action, DeployPlan, Step};
+use serde_json::json;
 
 use super::survey::Survey;
 use super::write::{Notes, send};
@@ -69,7 +72,7 @@ pub(super) async fn try_all(
                     notes.find(|it| ImageNote::reason_of(it, sent) == Some(ImageReason::Kept));
                 if let Some(note) = kept {
                     let warning = format!("WARNING: {}: {note}", spec.name);
-                    session.console.line_err(warning);
+                    session.console.warn(warning);
                 }
                 continue;
             }
@@ -107,6 +110,42 @@ pub(super) fn waits(plan: &DeployPlan, outcomes: &Outcomes) -> Vec<Warning> {
     warnings
 }
 
+/// Fails if a new service could start nowhere, or a service lacks the source of a bind.
+pub(super) fn ensure_all_can_start(plan: &DeployPlan, outcomes: &Outcomes) -> Result<()> {
+    for Step { action, spec, .. } in &plan.steps {
+        let Some(outcome) = outcomes.get(&spec.name).filter(|it| it.fails) else {
+            continue;
+        };
+        let containers = spec.task_template.container_spec.iter();
+        let has_bind = containers
+            .flat_map(|it| &it.mounts)
+            .any(|it| it.kind == "bind");
+        // A service that is removed may make room.
+        let has_no_node =
+            *action == Action::Create && outcome.start.is_empty() && plan.orphans.is_empty();
+        let why = match outcome.unplaced.first() {
+            Some(task) if has_no_node => task.reason.clone(),
+            None if has_bind => outcome.notes.join("\n"),
+            _ => continue,
+        };
+        return Err(Error::Failed(format!(
+            "service {} would fail to run, and nothing was changed: {why}",
+            spec.name
+        )));
+    }
+    Ok(())
+}
+
+/// What a dry run shows besides the steps.
+pub(super) struct Findings<'a> {
+    pub(super) report: &'a Report,
+    /// The keys of the services whose images would be built.
+    pub(super) builds: &'a [String],
+    /// As they were printed.
+    pub(super) warnings: Vec<String>,
+    pub(super) worse: Option<&'a WhatIf>,
+}
+
 /// `--dry-run`.
 pub(super) async fn show(
     session: &mut Session,
@@ -114,48 +153,17 @@ pub(super) async fn show(
     survey: &Survey,
     plan: &DeployPlan,
     outcomes: &Outcomes,
+    found: Findings<'_>,
 ) -> Result<()> {
-    let mut text = format!(
-        "Plan for the stack {}; nothing was changed.\n\n",
-        args.stack
-    );
-    for network in &survey.networks {
-        text += &format!("create network {}\n", network.name);
-    }
-    for write in &survey.secrets_and_configs.writes {
-        let (kind, name) = (write.kind.name(), &write.spec.name);
-        text += &match write.current {
-            Some(_) => format!("update {kind} {name}: its labels have changed\n"),
-            None if write.first == *name => format!("create {kind} {name}\n"),
-            None => format!(
-                "create {kind} {name}: the content of {} has changed\n",
-                write.first
-            ),
-        };
-    }
-    for name in plan.orphans.iter().filter(|_| args.prune) {
-        text += &format!("remove service {name}\n");
-    }
-    let mut notes = Notes::default();
-    for Step { action, spec, .. } in &plan.steps {
-        let (name, outcome) = (&spec.name, outcomes.get(&spec.name));
-        text += &match action {
-            Action::Create => format!("create service {name}\n"),
-            Action::Retry(why) => format!("update service {name}: {why}\n"),
-            _ if outcome.is_some() => format!("update service {name}\n"),
-            _ => format!("keep service {name}\n"),
-        };
-        if let Some(outcome) = outcome {
-            let lines = outcome.diff.iter().map(plan::changed).chain(notes.unseen(
-                outcome,
-                outcome.notes.clone(),
-                outcome.image_note.as_ref(),
-            ));
-            text.extend(lines.map(|line| format!("  {line}\n")));
-            text += &plan::tasks(session, outcome).await?;
+    match args.format {
+        Some(_) => {
+            (session.console).verbatim(json(args, survey, plan, outcomes, found).to_string())?
+        }
+        None => {
+            let text = text(session, args, survey, plan, outcomes, &found).await?;
+            session.console.text(&text)?;
         }
     }
-    session.console.text(&text)?;
     let failing: Vec<&str> = outcomes
         .iter()
         .filter(|it| it.1.fails)
@@ -170,11 +178,130 @@ pub(super) async fn show(
     }
 }
 
+fn json(
+    args: &DeployArgs,
+    survey: &Survey,
+    plan: &DeployPlan,
+    outcomes: &Outcomes,
+    found: Findings<'_>,
+) -> serde_json::Value {
+    let change = |kind: &str, name: &str, action: &str| json!({"Kind": kind, "Name": name, "Action": action});
+    let builds = found.builds.iter().map(|key| change("image", key, "build"));
+    let networks = survey
+        .networks
+        .iter()
+        .map(|it| change("network", &it.name, "create"));
+    let secrets = survey.secrets_and_configs.writes.iter().map(|it| {
+        let action = it.current.as_ref().map_or("create", |_| "update");
+        change(it.kind.name(), &it.spec.name, action)
+    });
+    let removed = plan.orphans.iter().filter(|_| args.prune);
+    let removed = removed.map(|name| change("service", name, "remove"));
+    let services = plan.steps.iter().map(|Step { action, spec, .. }| {
+        let outcome = outcomes.get(&spec.name);
+        let mut step = change(
+            "service",
+            &spec.name,
+            match action {
+                Action::Create => "create",
+                _ => outcome.map_or("keep", |_| "update"),
+            },
+        );
+        step["Plan"] = json!(outcome);
+        step
+    });
+    let notes = super::warnings::merged(outcomes.values().flat_map(|it| it.notes.clone()));
+    json!({
+        "Stack": args.stack,
+        "Decisions": found.report.decisions,
+        "Summary": found.report.summary,
+        "Warnings": ([found.warnings, notes].concat()),
+        "Changes": Vec::from_iter(builds.chain(networks).chain(secrets).chain(removed).chain(services)),
+        "Worse": found.worse,
+        "Fails": outcomes.values().any(|it| it.fails),
+    })
+}
+
+async fn text(
+    session: &mut Session,
+    args: &DeployArgs,
+    survey: &Survey,
+    plan: &DeployPlan,
+    outcomes: &Outcomes,
+    found: &Findings<'_>,
+) -> Result<String> {
+    let mut text = format!(
+        "Plan for the stack {}; nothing was changed.\n\n{}",
+        args.stack,
+        super::protect::table(found.report)
+    );
+    text.extend(
+        found
+            .builds
+            .iter()
+            .map(|key| format!("build the image of {key}\n")),
+    );
+    for network in &survey.networks {
+        text += &format!("create network {}\n", network.name);
+    }
+    for write in &survey.secrets_and_configs.writes {
+        let (kind, name) = (write.kind.name(), &write.spec.name);
+        let upload = found
+            .report
+            .decisions
+            .iter()
+            .find(|it| it.name == write.first);
+        let source = upload.map_or("", |it| &it.source);
+        text += &match write.current {
+            None if !source.is_empty() => format!("upload {source} as secret {name}\n"),
+            Some(_) => format!("update {kind} {name}: its labels have changed\n"),
+            None if write.first == *name => format!("create {kind} {name}\n"),
+            None => format!(
+                "create {kind} {name}: the content of {} has changed\n",
+                write.first
+            ),
+        };
+    }
+    for name in plan.orphans.iter().filter(|_| args.prune) {
+        text += &format!("remove service {name}\n");
+    }
+    let mut notes = Notes::default();
+    let mut shown = BTreeMap::new();
+    for (name, outcome) in plan
+        .steps
+        .iter()
+        .filter_map(|it| outcomes.get_key_value(&it.spec.name))
+    {
+        let own = notes.unseen(outcome, outcome.notes.clone(), outcome.image_note.as_ref());
+        shown.insert(name, own);
+    }
+    // A note that several services have stands at the first of them.
+    let in_order = plan.steps.iter().filter_map(|it| shown.get(&it.spec.name));
+    let mut merged = super::warnings::merged(in_order.flatten().cloned());
+    for Step { action, spec, .. } in &plan.steps {
+        let (name, outcome) = (&spec.name, outcomes.get(&spec.name));
+        text += &match action {
+            Action::Create => format!("create service {name}\n"),
+            Action::Retry(why) => format!("update service {name}: {why}\n"),
+            _ if outcome.is_some() => format!("update service {name}\n"),
+            _ => format!("keep service {name}\n"),
+        };
+        if let Some(outcome) = outcome {
+            let own =
+                merged.extract_if(.., |line| shown[name].iter().any(|it| line.starts_with(it)));
+            let lines = outcome.diff.iter().map(plan::changed).chain(own);
+            text.extend(lines.map(|line| format!("  {line}\n")));
+            text += &plan::tasks(session, outcome).await?;
+        }
+    }
+    Ok(text)
+}
+
 /// Warns of what the deploy changes in the answer of `swarm what-if`.
 pub(super) fn show_worse(
     session: &mut Session,
     args: &DeployArgs,
-    worse: Option<api_types::what_if::WhatIf>,
+    worse: Option<WhatIf>,
 ) -> Result<()> {
     let failure = match worse.filter(|answer| answer.unexamined == 0) {
         Some(answer) if answer.hosts.is_empty() => return Ok(()),

@@ -102,12 +102,13 @@ pub(super) async fn services(
             }
         };
         for warning in notes.unseen(&outcomes[name], warnings, note.as_ref()) {
-            session.console.line_err(warning);
+            session.console.warn(warning);
         }
     }
     for warning in recorded.iter().flat_map(|it| &it.warnings) {
-        session.console.line_err(warning);
+        session.console.warn(warning);
     }
+    super::warnings::flush(session);
     let revision = recorded.map(|it| it.revision);
     if let Some(number) = revision.filter(|_| !args.quiet && revision != after) {
         session.console.line_err(format!(

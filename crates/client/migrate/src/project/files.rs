@@ -152,7 +152,7 @@ pub(super) fn name_the_rest(
         let inside = Vec::from_iter(inside.iter().map(|it| relative(directory, it)));
         let command = fetch_command(&old.daemon.address(), directory, &inside);
         let text = format!(
-            "the deploy takes these from your checkout. If that lacks some, run there: {command}"
+            "the deploy takes these from your checkout. If that lacks some, or has older ones, run there: {command}"
         );
         report.add(Level::Step, "files", text);
     }

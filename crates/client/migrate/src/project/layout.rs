@@ -12,19 +12,6 @@ use notation::path::{absolute, clean};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Directories that belong to a host, with all that is below them.
-const SYSTEM_TREES: [&str; 10] = [
-    "/dev",
-    "/proc",
-    "/sys",
-    "/run",
-    "/var/run",
-    "/var/log",
-    "/lib/modules",
-    "/var/lib/docker",
-    "/var/lib/containerd",
-    "/var/lib/starling",
-];
 /// Directories that belong to a host, and below which an application may keep data, as in `/etc/letsencrypt`.
 const SYSTEM_DIRECTORIES: [&str; 8] = [
     "/etc", "/usr", "/lib", "/lib64", "/bin", "/sbin", "/boot", "/tmp",
@@ -249,7 +236,7 @@ impl Project {
         }
         let holds = |system: &&str| is_within(system, path);
         let is_below = |system: &&str| is_within(path, system);
-        SYSTEM_TREES.iter().any(|it| holds(it) || is_below(it))
+        !notation::mounts::has_user_files(path)
             || (SYSTEM_DIRECTORIES.iter())
                 .any(|it| holds(it) || (is_below(it) && !bind.is_writable))
     }
@@ -279,7 +266,7 @@ impl Project {
             let path = match as_written(source) {
                 Some(path) => path.clone(),
                 None if is_relative(source) => relative(&self.directory, source),
-                None => source.trim_start_matches('/').to_owned(),
+                None => source.clone(),
             };
             let name = directory_volume(&self.name, &path);
             if written.is_none() && !is_relative(source) {
@@ -287,7 +274,7 @@ impl Project {
                 report.add(Level::Step, &object, format!(
                     "unless the Compose file has this absolute path, write {key} as the source, and add the line '{key}:' to the top-level volumes"
                 ));
-            } else if written.is_some() && is_relative(source) && as_written(source).is_none() {
+            } else if is_relative(source) && as_written(source).is_none() {
                 let text = format!("if the Compose file has this absolute path, write ./{path}");
                 report.add(Level::Step, &object, text);
             }

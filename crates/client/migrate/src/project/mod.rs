@@ -101,7 +101,7 @@ impl<'a> Run<'a> {
         let default = verdict::default_node(target, &old.info, &self.args.node);
         let default = default.map_err(Error::Usage)?;
         let data = self.survey().await?;
-        self.examine_containers(&data).await?;
+        let revived = self.examine_containers(&data).await?;
         let mut stacks = target.services.iter().map(|it| &it.spec.labels);
         if stacks.any(|it| it.get(NAMESPACE) == Some(name)) {
             self.compare_with_stack(&data).await?;
@@ -134,6 +134,9 @@ impl<'a> Run<'a> {
                 old.program()
             ))?;
         }
+        for container in &revived {
+            old.daemon.stay_stopped(container).await?;
+        }
         if let Err(error) = self.switch(&copied, &steps, starts).await {
             let state = match old.start().await {
                 Ok(()) if is_stopped => String::new(),
@@ -144,8 +147,15 @@ impl<'a> Run<'a> {
                 "{error}.{state} The copy is incomplete: repeat the command before you deploy"
             )));
         }
+        let first = match self
+            .own_node()
+            .is_some_and(|it| it.manager_status.is_some())
+        {
+            true => format!("'starling compose -p {name} down', and then "),
+            false => String::new(),
+        };
         Ok(format!(
-            "The data is here after {}, and the project is stopped on {host}. In its checkout, run 'starling stack deploy --protect {name}'.",
+            "The data is here after {}, and the project is stopped on {host}. In its checkout, run {first}'starling stack deploy --protect {name}'.",
             duration(began.elapsed())
         ))
     }

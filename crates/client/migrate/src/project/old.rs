@@ -229,10 +229,11 @@ impl Old {
 
     /// Undoes [`Old::stop`].
     pub(super) async fn start(&self) -> Result<()> {
+        let mut outcome = Ok(());
         for name in self.running() {
-            self.daemon.start_or_stop(name, "start").await?;
+            outcome = outcome.and(self.daemon.start_or_stop(name, "start").await);
         }
-        Ok(())
+        outcome
     }
 
     /// Fails if a container runs that can write to the data.

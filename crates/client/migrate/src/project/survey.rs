@@ -62,7 +62,8 @@ impl Run<'_> {
     }
 
     /// Names the files in no volume, the containers that a reboot would start, and the writers that this command does not stop.
-    pub(super) async fn examine_containers(&mut self, data: &[Data]) -> Result<()> {
+    /// Returns those of the second kind that would then write beside the stack's tasks.
+    pub(super) async fn examine_containers(&mut self, data: &[Data]) -> Result<Vec<String>> {
         let (old, program, mut revived) = (self.old, self.old.program(), Vec::new());
         let (own, host) = (&old.project.containers, &old.info.name);
         for container in own {
@@ -78,6 +79,23 @@ impl Run<'_> {
                 revived.push(name);
             }
         }
+        if self
+            .own_node()
+            .is_some_and(|it| it.manager_status.is_some())
+        {
+            self.report.add(Level::Step, "networks", format!(
+                "the stack needs the names of the project's networks. After the copy, run on {host}, without -v: starling compose -p {} down",
+                old.project.name
+            ));
+        }
+        let mut beside = Vec::new();
+        if data.iter().any(|it| self.is_in_place(it)) {
+            beside.extend(revived.drain(..).map(str::to_owned));
+        }
+        if !beside.is_empty() {
+            let text = "it becomes unless-stopped, so that no reboot starts a second writer on the stack's volumes";
+            self.report.add(Level::Note, "restart: always", text);
+        }
         if !revived.is_empty() {
             self.report.add(Level::Step, "restart: always", format!(
                 "a reboot would start the old project again. To prevent that, run on {host}: {program} update --restart unless-stopped {}",
@@ -85,8 +103,10 @@ impl Run<'_> {
             ));
         }
         for other in old.containers().await?.iter().filter(|it| is_up(it)) {
-            let mut copied = data.iter().filter(|it| !self.is_in_place(it));
-            if let Some(data) = copied.find(|it| it.is_written_by(other))
+            // Once the stack runs, its tasks write there.
+            let is_task = other.labels.contains_key("com.docker.swarm.task.id");
+            let mut checked = data.iter().filter(|it| !(is_task && self.is_in_place(it)));
+            if let Some(data) = checked.find(|it| it.is_written_by(other))
                 && !own.iter().any(|it| it.id == other.id)
             {
                 self.report.add(Level::Error, &format!("volume {}", data.name), format!(
@@ -95,6 +115,6 @@ impl Run<'_> {
                 ));
             }
         }
-        Ok(())
+        Ok(beside)
     }
 }

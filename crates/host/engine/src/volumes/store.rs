@@ -494,13 +494,15 @@ impl Store {
             return Ok(content);
         }
         let at = self.paths.mounts().join(format!("{container}.{number}"));
-        subpath::mount("volume", &content, &mount.subpath, &at).map_err(|source| {
-            VolumeError::Subpath {
-                name: mount.name.clone(),
-                subpath: mount.subpath.clone(),
-                source,
-            }
-        })?;
+        let failed = |source| VolumeError::Subpath {
+            name: mount.name.clone(),
+            subpath: mount.subpath.clone(),
+            source,
+        };
+        if mount.labels.contains_key(notation::mounts::DIRECTORY_LABEL) {
+            subpath::create(&content, &mount.subpath).map_err(failed)?;
+        }
+        subpath::mount("volume", &content, &mount.subpath, &at).map_err(failed)?;
         Ok(at)
     }
 

@@ -17,6 +17,25 @@ fn open(root: &Path, subpath: &str, flags: OFlags) -> rustix::io::Result<OwnedFd
     rooted::open(&root, subpath, flags, rooted::Links::Beneath)
 }
 
+/// Creates the directory `subpath` of `root` with its parents, unless something has that path.
+pub(super) fn create(root: &Path, subpath: &str) -> io::Result<()> {
+    if open(root, subpath, OFlags::PATH).err() != Some(Errno::NOENT) {
+        return Ok(());
+    }
+    let root = rustix::fs::open(root, rooted::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    rooted::enter(&root, subpath.as_bytes(), |parent, name, _| {
+        let mode = Mode::from_raw_mode(0o755);
+        match rustix::fs::mkdirat(parent, name, mode) {
+            Err(Errno::EXIST) => return Ok(()),
+            made => made?,
+        }
+        // The daemon's umask has applied.
+        let flags = copy::LIST | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        rustix::fs::fchmod(rustix::fs::openat(parent, name, flags, mode)?, mode)
+    })?;
+    Ok(())
+}
+
 /// Copies the image's directory at `target` into `subpath` of the volume, if that is an empty directory. A failed copy
 /// is removed, unless others may have written there: running containers, or hosts that share the volume's device.
 pub(super) fn fill(

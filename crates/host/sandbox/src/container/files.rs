@@ -67,7 +67,18 @@ pub(super) fn mount(
         return Ok(());
     }
     let memory = write(files, users).context(|| "cannot store secrets and configs in memory")?;
-    // Only an attached mount can be cloned.
+    staged(dev, &memory, || {
+        let mut numbered = files.iter().enumerate();
+        numbered.try_for_each(|(number, file)| bind(root, &memory, number, file))
+    })
+}
+
+/// Attaches `memory` for the time of `work`, because only an attached mount can be cloned.
+pub(super) fn staged(
+    dev: &OwnedFd,
+    memory: &OwnedFd,
+    work: impl FnOnce() -> Result<(), SetupError>,
+) -> Result<(), SetupError> {
     let stage = || -> rustix::io::Result<()> {
         rustix::fs::mkdirat(dev, STAGING_DIR, Mode::from_raw_mode(0o700))?;
         let flags = OFlags::PATH | OFlags::CLOEXEC;
@@ -75,9 +86,7 @@ pub(super) fn mount(
         attach(memory.as_fd(), mount_point.as_fd())
     };
     stage().context(|| "cannot mount secrets and configs")?;
-    for (number, file) in files.iter().enumerate() {
-        bind(root, &memory, number, file)?;
-    }
+    work()?;
     let leave = || -> rustix::io::Result<()> {
         // The container's own /dev, through this process's descriptor of it.
         let path = format!("/proc/self/fd/{}/{STAGING_DIR}", dev.as_raw_fd());
@@ -87,15 +96,12 @@ pub(super) fn mount(
     leave().context(|| "cannot unmount the staging directory of secrets and configs")
 }
 
-/// A detached, read-only tmpfs with the files, each named by its number.
-fn write(files: &[InjectedFile], users: &Users<'_>) -> std::io::Result<OwnedFd> {
-    let pages: usize = files
-        .iter()
-        .map(|file| file.data.len().div_ceil(PAGE).max(1))
-        .sum();
-    let size = (pages * PAGE).to_string();
+/// A detached tmpfs with room for files of these lengths.
+pub(super) fn memory_for(lengths: impl Iterator<Item = usize>) -> rustix::io::Result<OwnedFd> {
+    let pages = Vec::from_iter(lengths.map(|length| length.div_ceil(PAGE).max(1)));
+    let size = (pages.iter().sum::<usize>() * PAGE).to_string();
     // One more for the root directory.
-    let inodes = (files.len() + 1).to_string();
+    let inodes = (pages.len() + 1).to_string();
     let options = [
         ("mode", "700"),
         ("size", size.as_str()),
@@ -109,7 +115,12 @@ fn write(files: &[InjectedFile], users: &Users<'_>) -> std::io::Result<OwnedFd> 
         true => Err(Errno::INVAL),
         false => new_mount("tmpfs", &unswapped, attributes),
     };
-    let memory = best.or_else(|_| new_mount("tmpfs", &options, attributes))?;
+    best.or_else(|_| new_mount("tmpfs", &options, attributes))
+}
+
+/// A detached, read-only tmpfs with the files, each named by its number.
+fn write(files: &[InjectedFile], users: &Users<'_>) -> std::io::Result<OwnedFd> {
+    let memory = memory_for(files.iter().map(|file| file.data.len()))?;
     for (number, file) in files.iter().enumerate() {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mode = Mode::from_raw_mode(0o600);

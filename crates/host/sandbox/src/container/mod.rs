@@ -23,6 +23,7 @@ mod process;
 pub(crate) mod program;
 mod propagation;
 mod root;
+mod trees;
 mod user;
 mod userns;
 pub(crate) mod view;
@@ -222,6 +223,7 @@ fn build_root(
     for mount in prepared {
         mount.for_users(users)?.attach(&root)?;
     }
+    let trees = trees::mount(&root, &mounted.dev, spec, users)?;
     files::mount(&root, &mounted.dev, &spec.files, users)?;
     // After the files, which may include `/etc/passwd`.
     devices::make(&root, devices, &spec.user, users)?;
@@ -238,6 +240,7 @@ fn build_root(
     if !spec.cwd.is_empty() && spec.cwd != "/" {
         root.target(Path::new(&spec.cwd), Kind::Directory)?;
     }
+    trees.seal()?;
     if spec.readonly_root {
         root.make_readonly()?;
     }

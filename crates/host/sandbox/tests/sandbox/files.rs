@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::common::{Host, output};
 use sandbox::StartError;
-use sandbox::spec::{InjectedFile, Mount};
+use sandbox::spec::{EntryKind, InjectedFile, InjectedTree, Mount, TreeEntry};
 use test_support::eventually;
 
 const SECRET: &str = "hush-4f1c99-this-must-not-be-on-a-disk";
@@ -165,4 +165,54 @@ async fn scripts_from_configs_are_executed() {
         );
         assert_eq!(error.exit_code(), 127);
     }
+}
+
+#[tokio::test]
+async fn a_tree_is_the_user_s_and_read_only_but_reaches_nothing_of_the_kernel() {
+    let entry = |path: &str, kind, data: &str| TreeEntry {
+        path: path.into(),
+        kind,
+        mode: 0o750,
+        data: data.into(),
+    };
+    let tree = |last: TreeEntry| InjectedTree {
+        target: "/app".into(),
+        entries: vec![
+            entry("", EntryKind::Directory, ""),
+            entry("link", EntryKind::Link, "/proc/irq"),
+            last,
+        ],
+    };
+    let tmpfs = |target: &str| Mount::Tmpfs {
+        target: target.into(),
+        size: None,
+        mode: None,
+        options: Vec::new(),
+    };
+    let mut host = Host::new().await;
+    let mut spec = host.shell(
+        "stat -c '%a %u' /app/a /data; cat /app/a /app/key; touch /app/cache/b; touch /app/c 2>/dev/null || echo readonly",
+    );
+    spec.trees = vec![tree(entry("a", EntryKind::File, "one\n"))];
+    (spec.user, spec.user_directories) = ("1000".into(), vec!["/data".into()]);
+    (spec.mounts, spec.files) = (vec![tmpfs("/app/cache")], vec![file("/app/key", "two\n")]);
+    let printed = host.output(&spec).await;
+    assert_eq!(printed, "750 1000\n755 1000\none\ntwo\nreadonly\n");
+
+    let mut spec = host.shell("true");
+    spec.trees = vec![tree(entry("link/a", EntryKind::File, ""))];
+    let error = host.start_error(&spec).await.to_string();
+    assert!(error.starts_with("cannot store /app in memory"), "{error}");
+
+    let mut spec = host.shell("true");
+    spec.trees = vec![tree(entry("a", EntryKind::File, ""))];
+    spec.mounts = vec![tmpfs("/app/link")];
+    let error = host.start_error(&spec).await.to_string();
+    assert_eq!(error, "it is inside /proc");
+
+    // The directory of the container's own first process, so that a failure of this test changes nothing of the host.
+    let mut spec = host.shell("true");
+    (spec.user, spec.user_directories) = ("1000".into(), vec!["/proc/1/attr".into()]);
+    let error = host.start_error(&spec).await.to_string();
+    assert!(error.starts_with("cannot give /proc/1/attr"), "{error}");
 }

@@ -73,7 +73,7 @@ fn target(kind: &str, name: &str, file: &FileTarget) -> Result<(), Invalid> {
             ));
         }
     }
-    if file.mode > 0o7777 {
+    if file.mode > 0o7777 && !(kind == SECRET.0 && file.is_archive()) {
         return invalid(format!(
             "malformed file {kind} reference '{name}': mode {:o} has more than permission bits",
             file.mode

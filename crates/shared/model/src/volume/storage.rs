@@ -3,33 +3,9 @@
 use crate::Labels;
 use crate::container::{Mount, MountKind};
 use crate::volume::claim::CLAIM_LABEL;
+use notation::mounts::{DIRECTORY_LABEL, NETWORK_FILE_SYSTEMS, has_user_files};
+pub use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, SHARED_MOUNTS_LABEL};
 use std::collections::BTreeSet;
-
-/// A service's label that lists the targets of the mounts whose files are the same on all hosts, as with NFS.
-pub const SHARED_MOUNTS_LABEL: &str = "starling.mounts.shared";
-/// The same for the mounts whose files may be lost.
-pub const DISPOSABLE_MOUNTS_LABEL: &str = "starling.mounts.disposable";
-
-/// The trees that belong to the system, which each host has for itself.
-#[rustfmt::skip]
-const SYSTEM_TREES: [&str; 22] = [
-    "/boot", "/dev", "/proc", "/run", "/sys", "/var/run", "/var/log", "/tmp/.X11-unix",
-    "/lib/modules", "/usr/lib/modules", "/usr/src/kernels", "/usr/share/zoneinfo", "/usr/share/ca-certificates",
-    "/etc/ssl/certs", "/etc/pki", "/etc/ca-certificates", "/etc/systemd",
-    "/var/lib/docker/containers", "/var/lib/starling/containers", "/var/lib/containerd", "/var/lib/dbus", "/var/lib/systemd",
-];
-/// The system's paths below which users keep files of their own.
-#[rustfmt::skip]
-const SYSTEM_PATHS: [&str; 18] = [
-    "/", "/etc", "/lib", "/usr", "/var", "/tmp", "/var/lib/docker", "/var/lib/docker/volumes", "/var/lib/starling",
-    "/etc/group", "/etc/hostname", "/etc/hosts", "/etc/localtime", "/etc/machine-id", "/etc/os-release", "/etc/passwd",
-    "/etc/resolv.conf", "/etc/timezone",
-];
-/// Where desktops mount removable disks.
-const REMOVABLE: &str = "/run/media";
-/// The file systems that several hosts mount at once.
-#[rustfmt::skip]
-const NETWORK_FILE_SYSTEMS: [&str; 10] = ["9p", "ceph", "cifs", "gfs2", "glusterfs", "lustre", "nfs", "nfs4", "ocfs2", "smb3"];
 
 /// Where a mount's files are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,18 +77,6 @@ impl<'a> Declared<'a> {
     }
 }
 
-fn has_user_files(path: &str) -> bool {
-    let parts = Vec::from_iter(path.split('/').filter(|it| !matches!(*it, "" | ".")));
-    let path = format!("/{}", parts.join("/"));
-    let is_in = |tree: &str| {
-        let rest = path.strip_prefix(tree);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
-    let is_system = SYSTEM_PATHS.contains(&path.as_str())
-        || (SYSTEM_TREES.into_iter().any(is_in) && !is_in(REMOVABLE) && !parts.contains(&".."));
-    !is_system && !path.ends_with(".sock") && !path.ends_with(".socket")
-}
-
 impl Mount {
     /// An option of a volume's driver; empty without it.
     pub fn option(&self, name: &str) -> &str {
@@ -121,6 +85,11 @@ impl Mount {
         };
         let value = options.driver.as_ref().and_then(|it| it.options.get(name));
         value.map_or("", String::as_str)
+    }
+
+    /// Whether it is a volume in the place of a project's directory.
+    pub fn replaces_directory(&self) -> bool {
+        matches!(&self.kind, MountKind::Volume(Some(options)) if options.labels.contains_key(DIRECTORY_LABEL))
     }
 
     /// Whether it is a volume whose options bind a path of the host.

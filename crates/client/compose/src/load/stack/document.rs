@@ -70,6 +70,7 @@ fn try_key(service: &str, key: &str, node: &Node) -> Result<(), Error> {
         variables: &Texts::new(),
         is_raw: false,
         warnings: &mut Vec::new(),
+        relative_binds: &mut Texts::new(),
     };
     normalizer.normalize(&mut root)?;
     defaults::fill(&mut root, None, true)?;

@@ -1,8 +1,201 @@
 //! `stack deploy --protect`: a file that was written for one host, changed so that it survives the loss of any.
+//!
+//! The stack's services remember the options in labels, so a rollback returns them too. Whether a directory is data or
+//! settings follows from the volumes that exist before it follows from the client's files, which differ between clients.
 
+mod binds;
+mod files;
+mod https;
+mod keys;
 mod names;
+mod options;
+pub(super) mod places;
+mod standbys;
+mod volumes;
 
+pub use files::{Checkout, Entry, FileKind};
+pub use https::{Https, route};
 pub use names::{anonymous_volume, directory_volume};
+pub use options::{Mode, Options, PROTECTED};
+pub use volumes::{ensure_none_is_dropped, ensure_none_is_left};
 
-/// The label of each service of a protected stack, by which later deploys keep the option.
-pub const PROTECTED: &str = "starling.stack.protect";
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::image::Declared;
+use api_types::mount::Mount;
+use api_types::service::{Service, ServiceSpec};
+use api_types::stack::StackProtection;
+use api_types::task::ContainerSpec;
+use serde::Serialize;
+
+use super::{Stack, full_name};
+use crate::{Error, Project, Warning};
+
+/// What the swarm and the registries have said.
+#[derive(Debug, Default)]
+pub struct Facts {
+    /// The stack's services.
+    pub deployed: Vec<Service>,
+    /// The swarm's hosts, and the stack's volumes.
+    pub swarm: StackProtection,
+    /// What the images declare, by the service's name in the swarm. One that could not be read is absent.
+    pub images: BTreeMap<String, Declared>,
+    /// Whether the stack's volumes are deleted with it.
+    pub is_disposable: bool,
+    /// Whether the hosts remap users, which rules out synchronous standbys.
+    pub remaps_users: bool,
+}
+
+/// A row of the table that a deploy prints.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Decision {
+    /// What the file has: a path, a volume, or a host name of `--https`.
+    pub source: String,
+    /// The keys of the services that use it.
+    pub services: BTreeSet<String>,
+    /// `volume`, `files`, `bind` or `route`.
+    pub kind: &'static str,
+    /// The name of the volume or the secret, or the route's label.
+    pub name: String,
+    /// The same in words.
+    pub detail: String,
+    /// For a volume, the label `starling.standby`; empty if it has none.
+    pub standby: String,
+    /// For a volume, the label `starling.backup`; empty if it has none.
+    pub backup: String,
+}
+
+/// What protects a stack.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// In the order of their kinds and sources.
+    pub decisions: Vec<Decision>,
+    /// Sentences about the default standbys and backups.
+    pub summary: Vec<String>,
+}
+
+/// The state of one conversion.
+struct Work<'a> {
+    project: &'a Project,
+    options: &'a Options,
+    facts: &'a Facts,
+    warnings: &'a mut Vec<Warning>,
+    /// All are reported together, so that one correction suffices.
+    refusals: Vec<Warning>,
+    /// The volumes that exist, or that a deployed service mounts.
+    known: BTreeSet<String>,
+    report: Report,
+}
+
+/// Changes the services of `stack`, which is the conversion of `project`.
+///
+/// # Errors
+/// Fails with everything that cannot be protected, one line for each.
+pub fn apply(
+    stack: &mut Stack,
+    project: &Project,
+    options: &Options,
+    facts: &Facts,
+    checkout: &dyn Checkout,
+    warnings: &mut Vec<Warning>,
+) -> Result<Report, Vec<Warning>> {
+    let mounted = facts.deployed.iter().flat_map(|it| mounts(&it.spec));
+    let mounted = mounted.filter(|it| it.kind == "volume" && !it.source.is_empty());
+    let known = mounted.map(|it| &it.source).chain(&facts.swarm.volumes);
+    let mut work = Work {
+        project,
+        options,
+        facts,
+        warnings,
+        refusals: Vec::new(),
+        known: known.cloned().collect(),
+        report: Report::default(),
+    };
+    keys::adapt(&mut work, stack);
+    binds::convert(&mut work, stack, checkout);
+    volumes::name_anonymous(&mut work, stack);
+    volumes::tie_to_one_host(&mut work, stack);
+    standbys::label(&mut work, stack);
+    options.remember(stack);
+    let mut report = work.report;
+    (report.decisions).sort_by_key(|it| (it.kind != "volume", it.kind, it.source.clone()));
+    match work.refusals.is_empty() {
+        true => Ok(report),
+        false => Err(work.refusals),
+    }
+}
+
+/// The key in the file of the service with this name in the swarm.
+fn key_of<'a>(project: &'a Project, spec: &ServiceSpec) -> &'a str {
+    let mut keys = project.services.keys();
+    let key = keys.find(|key| full_name(project, key) == spec.name);
+    key.map_or("", String::as_str)
+}
+
+fn container(spec: &mut ServiceSpec) -> &mut ContainerSpec {
+    spec.task_template.container_spec.get_or_insert_default()
+}
+
+fn mounts(spec: &ServiceSpec) -> &[Mount] {
+    let container = spec.task_template.container_spec.as_ref();
+    container.map_or(&[], |it| &it.mounts)
+}
+
+fn is_job(spec: &ServiceSpec) -> bool {
+    spec.mode.replicated_job.is_some() || spec.mode.global_job.is_some()
+}
+
+/// Whether the label `key` of the service lists the mount's target.
+fn is_listed(spec: &ServiceSpec, key: &str, mount: &Mount) -> bool {
+    let mut listed = spec
+        .labels
+        .get(key)
+        .into_iter()
+        .flat_map(|it| it.split(','));
+    listed.any(|it| it.trim().trim_end_matches('/') == mount.target.trim_end_matches('/'))
+}
+
+impl<'a> Work<'a> {
+    fn about(&self, spec: &ServiceSpec, key: &str, message: String) -> Warning {
+        let about = format!("services.{}.{key}", key_of(self.project, spec));
+        Warning { about, message }
+    }
+
+    fn warn(&mut self, spec: &ServiceSpec, key: &str, message: String) {
+        let warning = self.about(spec, key, message);
+        self.warnings.push(warning);
+    }
+
+    fn refuse(&mut self, spec: &ServiceSpec, key: &str, message: String) {
+        self.refusals.push(self.about(spec, key, message));
+    }
+
+    fn deployed(&self, spec: &ServiceSpec) -> Option<&'a ServiceSpec> {
+        let mut all = self.facts.deployed.iter().map(|it| &it.spec);
+        all.find(|it| it.name == spec.name)
+    }
+
+    /// What the running service has at `target`.
+    fn deployed_mount(&self, spec: &ServiceSpec, target: &str) -> Option<&'a Mount> {
+        let mut all = mounts(self.deployed(spec)?).iter();
+        all.find(|it| crate::paths::join("/", &it.target) == target)
+    }
+
+    /// Adds a row, or the service to the row that has the same name.
+    fn decide(&mut self, spec: &ServiceSpec, decision: Decision) -> &mut Decision {
+        let rows = &mut self.report.decisions;
+        let is_same = |it: &Decision| (it.kind, &it.name) == (decision.kind, &decision.name);
+        let index = rows.iter().position(is_same).unwrap_or(rows.len());
+        if index == rows.len() {
+            rows.push(decision);
+        }
+        let row = &mut rows[index];
+        row.services.insert(key_of(self.project, spec).into());
+        row
+    }
+}
+
+fn invalid<T>(message: String) -> Result<T, Error> {
+    Err(Error::new(message))
+}

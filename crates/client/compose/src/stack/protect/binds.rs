@@ -1,0 +1,321 @@
+//! Replaces the binds of the client's paths: settings travel as archives, and directories of data become volumes.
+
+mod uploads;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::mount::{Mount, VolumeOptions};
+use api_types::service::ServiceSpec;
+use notation::mounts::{
+    ARCHIVE_MODE, DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL, MAX_ARCHIVE_BYTES, MAX_ARCHIVE_MOUNTS,
+    MAX_TASK_ARCHIVE_BYTES, SHARED_MOUNTS_LABEL, has_user_files,
+};
+
+use super::files::{self, Checkout, FileKind};
+use super::places::{BindSource, Places, quoted};
+use super::{Decision, Work, container, is_listed, mounts, volumes};
+use crate::paths::join;
+use crate::stack::{Stack, WantedSecretOrConfig, labelled};
+use uploads::Packed;
+
+struct Binds<'a, 'w> {
+    work: &'a mut Work<'w>,
+    checkout: &'a dyn Checkout,
+    /// The directories that are volumes.
+    roots: BTreeSet<BindSource>,
+    /// By the source's path. Many services may mount it.
+    archives: BTreeMap<String, Result<Packed, String>>,
+    secrets: Vec<WantedSecretOrConfig>,
+}
+
+pub(super) fn convert(work: &mut Work<'_>, stack: &mut Stack, checkout: &dyn Checkout) {
+    let places = Places::of(work.project);
+    let mut binds = Binds {
+        work,
+        checkout,
+        roots: BTreeSet::new(),
+        archives: BTreeMap::new(),
+        secrets: Vec::new(),
+    };
+    binds.find_roots(stack, &places);
+    for spec in &mut stack.services {
+        let (mut bytes, mut count) = (0, 0);
+        for mount in std::mem::take(&mut container(spec).mounts) {
+            let place = places.get(&mount.source);
+            if !is_converted(spec, &mount, &place) {
+                if let Err(why) = volumes::check_named(binds.work, spec, &mount) {
+                    binds.work.refuse(spec, "volumes", why);
+                }
+                binds.keep(spec, mount);
+                continue;
+            }
+            match binds.convert(spec, mount, &place) {
+                Ok(packed) => (bytes, count) = (bytes + packed.bytes, count + packed.mounts),
+                Err(why) => (binds.work).refuse(spec, "volumes", format!("{}: {why}", place.shown)),
+            }
+        }
+        if bytes > MAX_TASK_ARCHIVE_BYTES || count > MAX_ARCHIVE_MOUNTS {
+            let why = format!(
+                "its files exceed {} MiB or {MAX_ARCHIVE_MOUNTS} mounts: copy some into the image",
+                MAX_TASK_ARCHIVE_BYTES >> 20
+            );
+            binds.work.refuse(spec, "volumes", why);
+        }
+    }
+    let (roots, secrets) = (binds.roots, binds.secrets);
+    let outdated = &work.facts.swarm.outdated;
+    let needs_new_nodes = !(roots.is_empty() && secrets.is_empty());
+    if let Some(spec) = (stack.services.first()).filter(|_| needs_new_nodes && !outdated.is_empty())
+    {
+        let why =
+            format!("node {outdated} is too old for the files of a project: upgrade it first");
+        work.refuse(spec, "volumes", why);
+    }
+    volumes::ensure_none_is_missed(work, stack, &roots);
+    stack.secrets_and_configs.extend(secrets);
+}
+
+/// Whether a mount is a bind whose files must reach every host.
+fn is_converted(spec: &ServiceSpec, mount: &Mount, place: &BindSource) -> bool {
+    let is_disposable = is_listed(spec, DISPOSABLE_MOUNTS_LABEL, mount);
+    mount.kind == "bind"
+        && !is_listed(spec, SHARED_MOUNTS_LABEL, mount)
+        && (place.is_local() || (has_user_files(&place.path) && !is_disposable))
+}
+
+/// Whether a path that does not exist is probably meant to be a file.
+fn looks_like_file(place: &BindSource) -> bool {
+    let name = place.path.rsplit('/').next().unwrap_or_default();
+    let ending = name.rsplit_once('.').filter(|(stem, _)| !stem.is_empty());
+    let is_word = |it: &str| it != "d" && it.len() <= 5 && it.starts_with(char::is_alphabetic);
+    name == ".env" || name.ends_with("file") || ending.is_some_and(|(_, it)| is_word(it))
+}
+
+impl Binds<'_, '_> {
+    fn kind(&self, place: &BindSource) -> Result<Option<FileKind>, String> {
+        Ok(self.checkout.stat(&place.path, true)?.map(|(kind, _)| kind))
+    }
+
+    fn may_be_empty(&self, place: &BindSource) -> bool {
+        self.work.options.empty.contains(&place.shown)
+    }
+
+    /// Whether the running service has an archive at `target`.
+    fn had_files(&self, spec: &ServiceSpec, target: &str) -> bool {
+        let containers = self.work.deployed(spec).into_iter();
+        let containers = containers.flat_map(|it| &it.task_template.container_spec);
+        let mut files = containers
+            .flat_map(|it| &it.secrets)
+            .flat_map(|it| &it.file);
+        files.any(|it| it.mode == ARCHIVE_MODE && it.name == target)
+    }
+
+    /// A volume that exists keeps its directory. Of the other writable directories, the outermost ones get a volume.
+    fn find_roots(&mut self, stack: &Stack, places: &Places<'_>) {
+        let mut new = BTreeSet::new();
+        for spec in &stack.services {
+            for mount in mounts(spec) {
+                let place = places.get(&mount.source);
+                let is_uploaded = self.work.options.upload.contains(&place.shown);
+                if !is_converted(spec, mount, &place) || is_uploaded {
+                    continue;
+                }
+                let exists = |it: &BindSource| self.work.known.contains(&it.volume(&stack.name));
+                self.roots.extend(place.outwards().filter(exists));
+                let is_written = !mount.read_only || self.has_disabled_writer(&place);
+                let is_data = match self.kind(&place) {
+                    _ if !place.is_local() => self.may_be_empty(&place),
+                    Ok(Some(kind)) => kind == FileKind::Directory,
+                    Ok(None) => self.may_be_empty(&place) || !looks_like_file(&place),
+                    Err(_) => false,
+                };
+                new.extend((is_data && is_written).then_some(place));
+            }
+        }
+        // Outer directories come first.
+        for place in new {
+            if self.root_of(&place).is_none() {
+                self.roots.insert(place);
+            }
+        }
+    }
+
+    /// Whether a service that profiles leave out writes to a directory, in which Git tracks no settings.
+    fn has_disabled_writer(&self, place: &BindSource) -> bool {
+        let mut mounts = self
+            .work
+            .project
+            .disabled
+            .values()
+            .flat_map(|it| &it.volumes);
+        let is_setting = |path: &String| !files::is_placeholder(path);
+        mounts.any(|it| it.source == place.path && !it.read_only)
+            && !(self.checkout.tracked(&place.path)).is_some_and(|all| all.iter().any(is_setting))
+    }
+
+    fn root_of(&self, place: &BindSource) -> Option<BindSource> {
+        let mut innermost_first = self.roots.iter().rev();
+        innermost_first
+            .find(|it| place.below(it).is_some())
+            .cloned()
+    }
+
+    fn keep(&mut self, spec: &mut ServiceSpec, mount: Mount) {
+        if mount.kind == "bind" && mount.source.ends_with("/docker.sock") {
+            let why = "through the socket, it sees only the containers of its own host: a proxy that finds services that way needs its provider for swarms, or use --https instead";
+            self.work.warn(spec, "volumes", why.into());
+        } else if mount.kind == "bind" && has_user_files(&mount.source) {
+            let row = Decision {
+                source: mount.source.clone(),
+                kind: "bind",
+                name: mount.source.clone(),
+                detail: "stays a bind, which each host must have".into(),
+                ..Decision::default()
+            };
+            self.work.decide(spec, row);
+        }
+        container(spec).mounts.push(mount);
+    }
+
+    fn convert(
+        &mut self,
+        spec: &mut ServiceSpec,
+        mount: Mount,
+        place: &BindSource,
+    ) -> Result<Packed, String> {
+        let (shown, target) = (&place.shown, &mount.target);
+        let word = quoted(shown);
+        let is_uploaded = self.work.options.upload.contains(shown);
+        let root = self.root_of(place).filter(|_| !is_uploaded);
+        if !place.is_local() && !is_uploaded {
+            match root {
+                Some(root) => self.mount_volume(spec, &mount, place, &root)?,
+                None if mount.read_only => {
+                    self.keep(spec, mount.clone());
+                    self.mount_inner(spec, &mount, place)?;
+                }
+                None => {
+                    let key = super::key_of(self.work.project, spec);
+                    return Err(format!(
+                        "each host would have its own files there. Write `{key}-data:{target}` and declare that volume, or add `--empty {word}` for a new volume; if all hosts share the path, write `{SHARED_MOUNTS_LABEL}: {target}` below deploy.labels"
+                    ));
+                }
+            }
+            return Ok(Packed::default());
+        }
+        let (kind, may_be_empty) = (self.kind(place)?, self.may_be_empty(place));
+        let had_files = self.had_files(spec, target);
+        let had_volume =
+            (self.work.deployed_mount(spec, target)).is_some_and(|it| it.kind == "volume");
+        if !may_be_empty {
+            self.ensure_none_is_gone(spec, place, had_files && kind.is_none())?;
+        }
+        let is_file = kind == Some(FileKind::File);
+        let is_data = is_file
+            && (!mount.read_only || root.is_some())
+            && !(is_uploaded || self.is_tracked(place))
+            && !files::is_text(&self.checkout.content(&place.path, MAX_ARCHIVE_BYTES)?);
+        let is_missing_file =
+            kind.is_none() && (is_uploaded || looks_like_file(place)) && !may_be_empty;
+        // A file is a part of a volume only if that has it already, since a missing subpath becomes a directory.
+        let is_part = |root: &BindSource| match is_file {
+            true => had_volume || (is_data && self.exists(root)),
+            false => !is_missing_file || self.exists(root),
+        };
+        if let Some(root) = root.filter(is_part) {
+            if had_files && !had_volume && !may_be_empty {
+                return Err(format!(
+                    "the service has it read-only from an earlier deploy, and would now get a volume: add `--upload {word}` to keep that, or `--empty {word}`"
+                ));
+            }
+            if super::places::below(&self.work.project.directory, &root.path)
+                .is_some_and(|it| !it.is_empty())
+            {
+                return Err("it has the project's own directory, whose name differs between checkouts: mount the directories of data instead".into());
+            }
+            self.mount_volume(spec, &mount, place, &root)?;
+            return match kind {
+                Some(FileKind::Directory) => self.mount_settings(spec, &mount, place, &root),
+                _ => Ok(Packed::default()),
+            };
+        }
+        if is_missing_file && !self.was_absent(spec, place) {
+            return Err(format!(
+                "it does not exist: create it, or add `--empty {word}` if it is a directory"
+            ));
+        }
+        if is_data {
+            return Err(format!(
+                "it looks like data, and a single file cannot be a volume: mount a directory at {} instead, or add `--upload {word}` if the service only reads it",
+                join(target, "..")
+            ));
+        }
+        let packed = self.mount_whole(spec, &mount, place, kind.is_some())?;
+        self.mount_inner(spec, &mount, place)?;
+        Ok(packed)
+    }
+
+    fn exists(&self, root: &BindSource) -> bool {
+        (self.work.known).contains(&root.volume(&self.work.project.name))
+    }
+
+    fn is_tracked(&self, file: &BindSource) -> bool {
+        let (directory, name) = file.path.rsplit_once('/').unwrap_or_default();
+        (self.checkout.tracked(directory)).is_some_and(|all| all.contains(name))
+    }
+
+    /// Mounts `place` as a part of the volume of `root`.
+    fn mount_volume(
+        &mut self,
+        spec: &mut ServiceSpec,
+        bind: &Mount,
+        place: &BindSource,
+        root: &BindSource,
+    ) -> Result<(), String> {
+        let labels = [(DIRECTORY_LABEL.to_owned(), root.shown.clone())];
+        let mount = Mount {
+            kind: "volume".into(),
+            source: root.volume(&self.work.project.name),
+            target: bind.target.clone(),
+            read_only: bind.read_only,
+            volume_options: Some(VolumeOptions {
+                // A bind hides what the image has there.
+                no_copy: true,
+                labels: labelled(self.work.project, labels.into()),
+                subpath: place.below(root).unwrap_or_default().into(),
+                driver_config: None,
+            }),
+            ..Mount::default()
+        };
+        let flag = if self.may_be_empty(root) { root } else { place };
+        volumes::check(self.work, spec, &mount, &flag.shown, false)?;
+        volumes::add(self.work, spec, mount, &root.shown);
+        self.mount_inner(spec, bind, place)
+    }
+
+    /// Mounts the volumes of the directories inside of `place`, where the bind showed those.
+    fn mount_inner(
+        &mut self,
+        spec: &mut ServiceSpec,
+        bind: &Mount,
+        place: &BindSource,
+    ) -> Result<(), String> {
+        let project = self.work.project;
+        let written = &project.services[super::key_of(project, spec)].volumes;
+        for root in &self.roots.clone() {
+            let Some(rest) = root.below(place).filter(|it| !it.is_empty()) else {
+                continue;
+            };
+            let target = join(&bind.target, rest);
+            let is_mounted = mounts(spec).iter().any(|it| it.target == target);
+            if !is_mounted && !written.iter().any(|it| it.target == target) {
+                let inner = Mount {
+                    target,
+                    ..bind.clone()
+                };
+                self.mount_volume(spec, &inner, root, root)?;
+            }
+        }
+        Ok(())
+    }
+}

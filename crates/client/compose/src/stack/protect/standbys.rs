@@ -1,0 +1,261 @@
+//! Labels the services for standbys and backups, and refuses the volumes that can have neither.
+
+use std::collections::BTreeSet;
+
+use api_types::mount::Mount;
+use api_types::service::ServiceSpec;
+use api_types::standby::STANDBY_LABEL;
+use notation::mounts::{DISPOSABLE_MOUNTS_LABEL, NETWORK_FILE_SYSTEMS, SHARED_MOUNTS_LABEL};
+
+use super::{Decision, Mode, PROTECTED, Work, is_listed, mounts};
+use crate::Warning;
+use crate::stack::Stack;
+
+const BACKUP_LABEL: &str = "starling.backup";
+const SNAPSHOT_LABEL: &str = "starling.snapshot";
+const CLAIM_LABEL: &str = "starling.claim";
+
+/// The database is unknown, and may not sync its commits.
+const SYNC: &str = "sync=write,failover=auto";
+const ROUNDS: &str = "every=1m,failover=auto";
+const BACKUPS: &str = "every=1h,keep-hourly=24,keep-daily=14,keep-weekly=8";
+
+/// The round trip from which hosts get rounds, in nanoseconds. With `sync`, a client would get under 100 writes a second.
+const DISTANT: i64 = 10_000_000;
+/// Rounds stay down to this one, so that hosts near the limit do not replace their tasks with each deploy.
+const CLOSE: i64 = DISTANT / 2;
+/// The hosts that keep a majority of managers when one is lost.
+const ENOUGH_HOSTS: u64 = 3;
+
+/// Whether a mount has a volume that can be claimed. Refuses one whose data would stay on its host.
+fn is_claimable(work: &mut Work<'_>, spec: &ServiceSpec, mount: &Mount) -> bool {
+    let options = mount.volume_options.clone().unwrap_or_default();
+    let driver = options.driver_config.unwrap_or_default().options;
+    let kind = driver.get("type").map_or("", String::as_str);
+    let is_declared =
+        [SHARED_MOUNTS_LABEL, DISPOSABLE_MOUNTS_LABEL].map(|key| is_listed(spec, key, mount));
+    let is_per_task = [".Task.ID", ".Task.Name"].map(|it| mount.source.contains(it));
+    if mount.kind != "volume"
+        || mount.source.is_empty()
+        || is_declared.contains(&true)
+        || is_per_task.contains(&true)
+        || options
+            .labels
+            .get(CLAIM_LABEL)
+            .is_some_and(|it| it == "false")
+        || matches!(kind, "tmpfs" | "ramfs")
+        || NETWORK_FILE_SYSTEMS.contains(&kind)
+    {
+        return false;
+    }
+    let is_shared = !mount.source.contains(".Task.Slot");
+    let (why, cure) = if driver.contains_key("device") {
+        ("has a device of its host", "remove its driver_opts")
+    } else if spec.mode.global.is_some() || spec.mode.global_job.is_some() {
+        ("is another one on each host", "remove `mode: global`")
+    } else if mount.source.contains(".Node.") {
+        (
+            "is another one on each host",
+            "remove the node from its name",
+        )
+    } else if is_shared && needs_several_hosts(spec) {
+        let cure = "write `replicas: 1`, or remove the placement or the port in host mode that spreads the tasks";
+        ("is another one on each host", cure)
+    } else {
+        return true;
+    };
+    let (volume, target) = (&mount.source, &mount.target);
+    if !mount.read_only {
+        let why = format!(
+            "volume {volume} {why}, so it cannot be protected: {cure}; if its files may be lost, write `{DISPOSABLE_MOUNTS_LABEL}: {target}` below deploy.labels"
+        );
+        work.refuse(spec, "volumes", why);
+    }
+    false
+}
+
+fn needs_several_hosts(spec: &ServiceSpec) -> bool {
+    let tasks = (spec.mode.replicated.as_ref())
+        .and_then(|it| it.replicas)
+        .unwrap_or(1);
+    let placement = spec.task_template.placement.clone().unwrap_or_default();
+    let mut ports = spec.endpoint_spec.iter().flat_map(|it| &it.ports);
+    tasks > 1
+        && ((1..tasks).contains(&placement.max_replicas)
+            || !placement.preferences.is_empty()
+            || ports.any(|it| it.publish_mode == "host" && it.published_port != 0))
+}
+
+/// The volumes of a service.
+#[derive(Default)]
+struct Uses {
+    all: BTreeSet<String>,
+    writes: bool,
+}
+
+pub(super) fn label(work: &mut Work<'_>, stack: &mut Stack) {
+    // A volume that services only read has a claim if it was imported.
+    let mut written = BTreeSet::from_iter(work.facts.swarm.volumes.iter().cloned());
+    let mut uses = Vec::new();
+    for spec in &stack.services {
+        let mut own = Uses::default();
+        for mount in mounts(spec)
+            .iter()
+            .filter(|it| is_claimable(work, spec, it))
+        {
+            own.all.insert(mount.source.clone());
+            own.writes |= !mount.read_only;
+            written.extend((!mount.read_only).then(|| mount.source.clone()));
+        }
+        uses.push(own);
+    }
+    for own in &mut uses {
+        own.all.retain(|volume| written.contains(volume));
+    }
+    let Some(first) = uses.iter().position(|it| !it.all.is_empty()) else {
+        return;
+    };
+    if !work.facts.swarm.has_claims {
+        let why = "the swarm does not keep tasks with their volumes: run `starling swarm update --volume-claims`";
+        return work.refuse(&stack.services[first], "volumes", why.into());
+    }
+    if work.facts.is_disposable {
+        let text = "The stack is disposable, so its volumes get no standbys or backups.";
+        return work.report.summary.push(text.into());
+    }
+    let (standby, in_file) = (choose(work), stack.services.clone());
+    for (spec, own) in stack.services.iter_mut().zip(&uses) {
+        // The strictest label of a group counts, so a default would override the file's.
+        let group = group_of(own, &uses);
+        let of_group = |key: &str| {
+            group
+                .iter()
+                .find_map(|index| in_file[*index].labels.get(key))
+        };
+        let stops = of_group(SNAPSHOT_LABEL).is_some_and(|it| it.contains("mode=stop"));
+        let standby = of_group(STANDBY_LABEL)
+            .map(String::as_str)
+            .or((!stops).then_some(standby));
+        let backup = of_group(BACKUP_LABEL).map_or(BACKUPS, String::as_str);
+        // A reader follows one writer's volumes by itself. Its label would join those of several.
+        let follows = uses
+            .iter()
+            .any(|it| it.writes && own.all.is_subset(&it.all));
+        if let Some(text) = standby.filter(|_| own.writes || !(follows || own.all.is_empty())) {
+            spec.labels
+                .entry(STANDBY_LABEL.into())
+                .or_insert(text.into());
+        }
+        if own.writes {
+            spec.labels
+                .entry(BACKUP_LABEL.into())
+                .or_insert(backup.into());
+        }
+        for volume in &own.all {
+            let prefix = format!("{}_", stack.name);
+            let row = Decision {
+                source: volume.strip_prefix(&prefix).unwrap_or(volume).into(),
+                kind: "volume",
+                name: volume.clone(),
+                detail: format!("volume {volume}"),
+                ..Decision::default()
+            };
+            let row = work.decide(spec, row);
+            row.standby = standby.unwrap_or_default().into();
+            let note = ", without backups, because no service writes to it";
+            if uses.iter().any(|it| it.writes && it.all.contains(volume)) {
+                row.backup = backup.into();
+            } else if !row.detail.contains(note) {
+                row.detail += note;
+            }
+            if in_file
+                .iter()
+                .enumerate()
+                .any(|(index, it)| group.contains(&index) && has_own_labels(it))
+            {
+                let note = ", with the file's labels";
+                row.detail += if row.detail.contains(note) { "" } else { note };
+            }
+        }
+        let replicas = spec.mode.replicated.as_ref().and_then(|it| it.replicas);
+        if replicas > Some(1) && own.all.iter().any(|it| !it.contains(".Task.Slot")) {
+            let why = "they share a volume, so all run on its host, and fail over together";
+            work.warn(spec, "deploy.replicas", why.into());
+        }
+    }
+    summarize(work, standby);
+}
+
+fn has_own_labels(spec: &ServiceSpec) -> bool {
+    [STANDBY_LABEL, BACKUP_LABEL, SNAPSHOT_LABEL]
+        .iter()
+        .any(|key| spec.labels.contains_key(*key))
+}
+
+/// The indexes of the services that volumes connect with this one.
+fn group_of(own: &Uses, uses: &[Uses]) -> BTreeSet<usize> {
+    let (mut volumes, mut group) = (own.all.clone(), BTreeSet::new());
+    let next = |volumes: &BTreeSet<String>, group: &BTreeSet<usize>| {
+        (0..uses.len()).find(|it| !group.contains(it) && !uses[*it].all.is_disjoint(volumes))
+    };
+    while let Some(index) = next(&volumes, &group) {
+        volumes.extend(uses[index].all.iter().cloned());
+        group.insert(index);
+    }
+    group
+}
+
+/// A measurement never takes `sync` away, since that would lose commits without anybody's decision.
+fn choose(work: &Work<'_>) -> &'static str {
+    let protected = work.facts.deployed.iter().map(|it| &it.spec.labels);
+    let protected = Vec::from_iter(protected.filter(|it| it.contains_key(PROTECTED)));
+    let had = |text: &str| {
+        protected
+            .iter()
+            .any(|it| it.get(STANDBY_LABEL).is_some_and(|it| it == text))
+    };
+    let round_trip = work.facts.swarm.round_trip;
+    match work.options.mode {
+        Some(Mode::Sync) => SYNC,
+        Some(Mode::Rounds) => ROUNDS,
+        _ if had(SYNC) => SYNC,
+        _ if work.facts.remaps_users || round_trip >= DISTANT => ROUNDS,
+        _ if had(ROUNDS) && !(1..CLOSE).contains(&round_trip) => ROUNDS,
+        _ => SYNC,
+    }
+}
+
+fn summarize(work: &mut Work<'_>, standby: &str) {
+    let (swarm, rows) = (&work.facts.swarm, &work.report.decisions);
+    let apart = format!("the hosts are {} ms apart", swarm.round_trip / 1_000_000);
+    let is_chosen = work.options.mode != Some(Mode::Auto);
+    let mut warnings = Vec::new();
+    if rows.iter().any(|it| it.standby == standby) {
+        work.report.summary.push(match standby {
+            SYNC => "Standbys get every write, and take over by themselves. Writing many small files is about 8 times slower; --protect=rounds avoids that.".into(),
+            _ => "Standbys get a copy each minute, and take over by themselves. A lost host loses the writes since then, at most those of 5 minutes.".into(),
+        });
+        warnings.extend(match standby {
+            _ if is_chosen => None,
+            SYNC => (swarm.round_trip >= DISTANT).then(|| format!("{apart}, and each write waits that long: --protect=rounds is faster, but a lost host then loses up to 5 minutes")),
+            _ if work.facts.remaps_users => Some("with userns-remap, standbys cannot get every write".into()),
+            _ => Some(format!("{apart}, so standbys do not get every write: --protect=sync loses none, but each then waits that long")),
+        });
+    }
+    if rows.iter().any(|it| it.backup == BACKUPS) {
+        let text = "Backups are made each hour, and kept for up to 8 weeks.";
+        work.report.summary.push(text.into());
+    }
+    if swarm.hosts < ENOUGH_HOSTS {
+        warnings.push(format!(
+            "the swarm has {} of the {ENOUGH_HOSTS} hosts that a failover needs: standbys begin as soon as hosts join as managers, as with `starling machine create --role manager`",
+            swarm.hosts
+        ));
+    }
+    let about = format!("stack {}", work.project.name);
+    work.warnings
+        .extend(warnings.into_iter().map(|message| Warning {
+            about: about.clone(),
+            message,
+        }));
+}

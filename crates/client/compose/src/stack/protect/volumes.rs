@@ -1,0 +1,384 @@
+//! The volumes that a deploy adds, and the checks that none of them takes the place of data.
+
+use std::collections::BTreeSet;
+
+use api_types::mount::{Mount, VolumeOptions};
+use api_types::service::{Service, ServiceSpec};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use notation::mounts::{DIRECTORY_LABEL, DISPOSABLE_MOUNTS_LABEL};
+
+use super::places::{BindSource, quoted};
+use super::{
+    Decision, PROTECTED, Work, container, invalid, is_job, is_listed, key_of, mounts, names,
+};
+use crate::paths::join;
+use crate::stack::{IMAGE, NAMESPACE, Stack, labelled};
+use crate::{Error, Texts};
+
+/// Where services mount the volume that only keeps them on one host.
+const SAME_HOST: &str = "/.starling-same-host";
+
+/// How to fill a volume before the first deploy.
+pub(super) fn how_to_bring(work: &Work<'_>, shown: &str, volume: &str) -> String {
+    let word = quoted(shown);
+    format!(
+        "to bring data along, first run `starling migrate --from ssh://HOST {}`, or `tar -C {word} -c . | {}`",
+        work.project.name,
+        import(work, volume)
+    )
+}
+
+/// A deployer may mount only the volumes that have its stack's label.
+fn import(work: &Work<'_>, volume: &str) -> String {
+    format!(
+        "starling volume import --label {NAMESPACE}={} {volume}",
+        work.project.name
+    )
+}
+
+/// What a row says about the mount that it replaces.
+pub(super) fn was(old: &Mount) -> String {
+    match (old.kind.as_str(), old.source.as_str()) {
+        ("bind", source) => format!("; replaces the bind of {source}"),
+        ("volume", "") | ("tmpfs", _) => format!("; replaces a temporary {}", old.kind),
+        (_, source) => format!("; replaces volume {source}, which keeps its data"),
+    }
+}
+
+fn subpath(mount: &Mount) -> &str {
+    mount.volume_options.as_ref().map_or("", |it| &it.subpath)
+}
+
+/// Fails if the running service has data at the mount's target that the mount lacks, unless `--empty` has `flag`.
+/// `had_anonymous` says that its image may have put a volume there.
+pub(super) fn check(
+    work: &mut Work<'_>,
+    spec: &ServiceSpec,
+    mount: &Mount,
+    flag: &str,
+    had_anonymous: bool,
+) -> Result<(), String> {
+    let (volume, target) = (&mount.source, &mount.target);
+    let old = work.deployed_mount(spec, target);
+    let is_other = |old: &Mount| {
+        old.kind != "tmpfs" && (&old.source, subpath(old)) != (volume, subpath(mount))
+    };
+    if !old.map_or(had_anonymous, is_other) || work.options.empty.contains(flag) {
+        return Ok(());
+    }
+    let (kind, source) = old.map_or(("", ""), |it| (it.kind.as_str(), it.source.as_str()));
+    if work.known.contains(volume) && source != volume {
+        let why = format!(
+            "volume {volume} replaces what the running service has at {target}, and has only the data that was put into it"
+        );
+        work.warn(spec, "volumes", why);
+        return Ok(());
+    }
+    let (import, word) = (import(work, volume), quoted(flag));
+    // The archive must have the whole volume.
+    let whole = source
+        .strip_suffix(subpath(mount))
+        .filter(|_| kind == "bind");
+    let cure = match (whole, subpath(mount)) {
+        (Some(path), _) => format!(
+            "stop it, and run `ssh HOST tar -C {} -c . | {import}`",
+            quoted(&quoted(path))
+        ),
+        (_, "") if source.is_empty() => format!(
+            "stop its writes, and run `starling service cp {}:{target}/. - | {import}`",
+            spec.name
+        ),
+        (_, "") if source != volume => {
+            format!("stop it, and run `starling volume export {source} | {import}`")
+        }
+        (_, part) => format!(
+            "put it into ./{part} of volume {volume}, and confirm that with `--empty {word}`"
+        ),
+    };
+    Err(format!(
+        "the running service has data at {target}, and would start without it. To bring it along, {cure}; or add `--empty {word}`"
+    ))
+}
+
+/// The same for a volume that the file names. A change from one such volume to another is the user's own.
+pub(super) fn check_named(
+    work: &mut Work<'_>,
+    spec: &ServiceSpec,
+    mount: &Mount,
+) -> Result<(), String> {
+    let is_named = |it: &Mount| it.kind == "volume" && !it.source.is_empty();
+    let had_other_kind =
+        |old: &Mount| !old.read_only && (!is_named(old) || was_added(work.project, spec, old));
+    match is_named(mount)
+        && work
+            .deployed_mount(spec, &mount.target)
+            .is_some_and(had_other_kind)
+    {
+        true => check(work, spec, mount, &mount.source, false),
+        false => Ok(()),
+    }
+}
+
+fn was_added(project: &crate::Project, spec: &ServiceSpec, mount: &Mount) -> bool {
+    let anonymous = names::anonymous_volume(&project.name, key_of(project, spec), &mount.target);
+    let mut options = mount.volume_options.iter();
+    mount.source == anonymous || options.any(|it| it.labels.contains_key(DIRECTORY_LABEL))
+}
+
+/// Adds the mount of a volume that stands for `shown`.
+pub(super) fn add(work: &mut Work<'_>, spec: &mut ServiceSpec, mount: Mount, shown: &str) {
+    let volume = &mount.source;
+    let old = work.deployed_mount(spec, &mount.target);
+    let row = Decision {
+        source: shown.into(),
+        kind: "volume",
+        name: volume.clone(),
+        detail: format!("volume {volume}"),
+        ..Decision::default()
+    };
+    let row = work.decide(spec, row);
+    let was = old.filter(|it| it.source != *volume).map(was);
+    row.detail.extend(was.filter(|it| !row.detail.contains(it)));
+    container(spec).mounts.push(mount);
+}
+
+/// Refuses a new volume while one of an earlier directory is unused, because the path may only have another spelling.
+pub(super) fn ensure_none_is_missed(
+    work: &mut Work<'_>,
+    stack: &Stack,
+    roots: &BTreeSet<BindSource>,
+) {
+    let all = || {
+        stack
+            .services
+            .iter()
+            .flat_map(|spec| mounts(spec).iter().map(move |it| (spec, it)))
+    };
+    let prefix = names::directory_prefix(&stack.name);
+    let is_unused = |name: &&String| {
+        name.starts_with(&prefix)
+            && !name.contains(".retired-")
+            && !all().any(|(_, it)| it.source == **name)
+    };
+    let Some(unused) = work.known.iter().find(is_unused).cloned() else {
+        return;
+    };
+    for root in roots {
+        let (shown, volume) = (&root.shown, root.volume(&stack.name));
+        let word = quoted(shown);
+        let is_new = !work.known.contains(&volume) && !work.options.empty.contains(shown);
+        if let Some((spec, _)) = all().find(|(_, it)| is_new && it.source == volume) {
+            let why = format!(
+                "{shown} would start empty, while no service mounts volume {unused}. If that has its data, run `starling volume export {unused} | {}`; otherwise add `--empty {word}`",
+                import(work, &volume)
+            );
+            work.refuse(spec, "volumes", why);
+        }
+    }
+}
+
+/// Names the anonymous volumes, which Compose keeps when it replaces a container.
+pub(super) fn name_anonymous(work: &mut Work<'_>, stack: &mut Stack) {
+    for spec in stack.services.iter_mut().filter(|it| !is_job(it)) {
+        let key = key_of(work.project, spec);
+        let name = |target: &str| names::anonymous_volume(&stack.name, key, target);
+        let declared = work.facts.images.get(&spec.name);
+        if declared.is_none() {
+            let why = "it could not be read, so volumes that only the image declares stay anonymous, and a new task gets them empty: deploy again once its registry answers";
+            work.warn(spec, "image", why.into());
+        }
+        // The image may declare other volumes than the one that has filled these.
+        let deployed = work.deployed(spec).map_or(&[][..], mounts).iter();
+        let deployed = deployed.filter(|it| it.source == name(&it.target));
+        let copied =
+            (work.known.iter()).filter_map(|it| names::anonymous_target(&stack.name, key, it));
+        let declared = declared.iter().flat_map(|it| &it.volumes).cloned();
+        let all = declared
+            .chain(copied)
+            .chain(deployed.map(|it| it.target.clone()));
+        let mut targets = BTreeSet::from_iter(all.map(|it| join("/", &it)));
+        let written = &work.project.services[key].volumes;
+        let taken = mounts(spec).iter().map(|it| &it.target);
+        for target in taken.chain(written.iter().map(|it| &it.target)) {
+            targets.remove(&join("/", target));
+        }
+        let is_anonymous =
+            |it: &mut Mount| it.kind == "volume" && it.source.is_empty() && !it.read_only;
+        let mut anonymous = Vec::from_iter(container(spec).mounts.extract_if(.., is_anonymous));
+        anonymous.extend(targets.into_iter().map(|target| Mount {
+            kind: "volume".into(),
+            target,
+            ..Mount::default()
+        }));
+        // An earlier deploy may not have been able to read the image.
+        let had_this_image = work.deployed(spec).is_some_and(|old| {
+            !old.labels.contains_key(PROTECTED) || old.labels.get(IMAGE) == spec.labels.get(IMAGE)
+        });
+        for mut mount in anonymous {
+            let (volume, target) = (name(&mount.target), mount.target.clone());
+            let is_written = written.iter().any(|it| it.target == target);
+            let is_disposable = is_listed(spec, DISPOSABLE_MOUNTS_LABEL, &mount);
+            if is_single(spec) && !is_disposable {
+                mount.source = volume;
+                let options = mount.volume_options.get_or_insert_default();
+                options.labels.extend(labelled(work.project, Texts::new()));
+                let had_anonymous = had_this_image && !is_written;
+                if let Err(why) = check(work, spec, &mount, &name(&target), had_anonymous) {
+                    work.refuse(spec, "volumes", why);
+                }
+                add(work, spec, mount, &format!("anonymous {target}"));
+                continue;
+            }
+            let write = format!(
+                "write `{key}-data:{target}` and declare that volume, or list the path below tmpfs"
+            );
+            if work.known.contains(&volume) && !is_disposable {
+                let why = format!(
+                    "volume {volume} has the data of {target}, which several tasks would now share: {write}, with `name: {volume}` to keep the data"
+                );
+                work.refuse(spec, "volumes", why);
+            } else if !is_disposable {
+                let why = format!(
+                    "each of its tasks has its own anonymous volume at {target}, which is not protected: {write}"
+                );
+                work.warn(spec, "volumes", why);
+            }
+            container(spec).mounts.extend(is_written.then_some(mount));
+        }
+    }
+}
+
+fn is_single(spec: &ServiceSpec) -> bool {
+    let replicated = spec.mode.replicated.as_ref();
+    replicated.is_some_and(|it| it.replicas.unwrap_or(1) <= 1)
+}
+
+/// The numbers in a service's variables, command, secrets, configs and uploads.
+fn settings_of(spec: &ServiceSpec, stack: &Stack) -> BTreeSet<String> {
+    let container = spec
+        .task_template
+        .container_spec
+        .clone()
+        .unwrap_or_default();
+    let is_used = |name: &String| {
+        container.secrets.iter().any(|it| it.secret_name == *name)
+            || container.configs.iter().any(|it| it.config_name == *name)
+    };
+    let files = stack
+        .secrets_and_configs
+        .iter()
+        .filter(|it| is_used(&it.spec.name));
+    let files = files.filter_map(|it| BASE64_STANDARD.decode(&it.spec.data).ok());
+    let mut texts = [&container.env[..], &container.command, &container.args].concat();
+    texts.extend(files.map(|it| String::from_utf8_lossy(&it).into_owned()));
+    let numbers = texts
+        .iter()
+        .flat_map(|it| it.split(|it: char| !it.is_ascii_digit()));
+    numbers.map(str::to_owned).collect()
+}
+
+/// A service in the host's network reaches a port on 127.0.0.1 only on its own host. If its settings have the number of
+/// such a port, a shared volume keeps both services together, also in a failover.
+pub(super) fn tie_to_one_host(work: &mut Work<'_>, stack: &mut Stack) {
+    let singles = || stack.services.iter().filter(|it| is_single(it));
+    let mut tied = BTreeSet::new();
+    for client in singles().filter(|it| {
+        it.task_template
+            .networks
+            .iter()
+            .any(|it| it.target == "host")
+    }) {
+        let settings = settings_of(client, stack);
+        for server in singles() {
+            let ports = server.endpoint_spec.iter().flat_map(|it| &it.ports);
+            let mut local =
+                ports.filter(|it| it.host_ip.starts_with("127.") || it.host_ip == "::1");
+            if local.any(|it| settings.contains(&it.published_port.to_string())) {
+                tied.extend([client.name.clone(), server.name.clone()]);
+            }
+        }
+    }
+    let volume = format!("{}_same-host", stack.name);
+    for spec in stack
+        .services
+        .iter_mut()
+        .filter(|it| tied.contains(&it.name))
+    {
+        let row = Decision {
+            source: "network_mode: host".into(),
+            kind: "volume",
+            name: volume.clone(),
+            detail: format!("volume {volume}, which keeps these on one host"),
+            ..Decision::default()
+        };
+        work.decide(spec, row);
+        container(spec).mounts.push(Mount {
+            kind: "volume".into(),
+            source: volume.clone(),
+            target: SAME_HOST.into(),
+            volume_options: Some(VolumeOptions {
+                labels: labelled(work.project, Texts::new()),
+                ..VolumeOptions::default()
+            }),
+            ..Mount::default()
+        });
+    }
+}
+
+/// For a stack that is no longer to be protected.
+///
+/// # Errors
+/// Fails if a service would lose a volume that an earlier deploy has added.
+pub fn ensure_none_is_dropped(
+    project: &crate::Project,
+    stack: &Stack,
+    deployed: &[Service],
+) -> Result<(), Error> {
+    for spec in &stack.services {
+        let is_old =
+            |it: &&Service| it.spec.name == spec.name && it.spec.labels.contains_key(PROTECTED);
+        for mount in deployed
+            .iter()
+            .filter(is_old)
+            .flat_map(|it| mounts(&it.spec))
+        {
+            let (key, volume, target) = (key_of(project, spec), &mount.source, &mount.target);
+            let is_same = |it: &Mount| (&it.source, &it.target) == (volume, target);
+            if was_added(project, spec, mount) && !mounts(spec).iter().any(is_same) {
+                return invalid(format!(
+                    "services.{key}.volumes: without --protect, it would lose volume {volume}: mount a volume with `name: {volume}` at {target}"
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// For the first deploy of a stack without `--protect`, whose `volumes` exist.
+///
+/// # Errors
+/// Fails if `migrate` or a protected stack of that name has left one that no service would mount.
+pub fn ensure_none_is_left(
+    project: &crate::Project,
+    stack: &Stack,
+    volumes: &[String],
+) -> Result<(), Error> {
+    let is_added = |name: &str| {
+        let mut keys = project.services.keys();
+        name.starts_with(&names::directory_prefix(&stack.name))
+            || keys.any(|key| names::anonymous_target(&stack.name, key, name).is_some())
+    };
+    let is_mounted = |name: &str| {
+        stack
+            .services
+            .iter()
+            .flat_map(mounts)
+            .any(|it| it.source == name)
+    };
+    match volumes.iter().find(|it| is_added(it) && !is_mounted(it)) {
+        Some(volume) => invalid(format!(
+            "volume {volume} has data of this stack, and is mounted only with --protect: add that, or --protect=false to do without the data"
+        )),
+        None => Ok(()),
+    }
+}

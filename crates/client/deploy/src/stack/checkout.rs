@@ -1,0 +1,137 @@
+//! The client's disk and Git, for `--protect`.
+
+use std::cell::{OnceCell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Stdio;
+
+use compose::stack::protect::{Checkout, Entry, FileKind};
+use notation::mounts::{ARCHIVE_ROOT, MAX_PACKED_BYTES};
+
+/// The files of a project.
+pub(super) struct ProjectFiles<'a> {
+    directory: &'a str,
+    is_in_git: OnceCell<bool>,
+    /// Git's answers, by directory.
+    tracked: RefCell<BTreeMap<String, BTreeSet<String>>>,
+}
+
+impl<'a> ProjectFiles<'a> {
+    pub(super) fn of(directory: &'a str) -> Self {
+        ProjectFiles {
+            directory,
+            is_in_git: OnceCell::new(),
+            tracked: RefCell::default(),
+        }
+    }
+
+    /// The files below `directory` that Git tracks; none if it fails.
+    fn ask_git(&self, directory: &str) -> BTreeSet<String> {
+        let list = || {
+            let mut git = super::source::command(directory);
+            git.args(["ls-files", "-z", "--recurse-submodules"]);
+            let output = git.stderr(Stdio::null()).output().ok();
+            let listed = output.filter(|it| it.status.success()).map(|it| it.stdout);
+            let listed = String::from_utf8_lossy(&listed.unwrap_or_default()).into_owned();
+            listed.split_terminator('\0').map(str::to_owned).collect()
+        };
+        let mut known = self.tracked.borrow_mut();
+        known.entry(directory.into()).or_insert_with(list).clone()
+    }
+}
+
+fn failed(path: &str) -> impl FnOnce(io::Error) -> String {
+    move |err| format!("cannot read {path}: {err}")
+}
+
+impl Checkout for ProjectFiles<'_> {
+    fn stat(&self, path: &str, follows_link: bool) -> Result<Option<(FileKind, u32)>, String> {
+        let found = match follows_link {
+            true => std::fs::metadata(path),
+            false => std::fs::symlink_metadata(path),
+        };
+        let found = match found {
+            Err(err) if err.kind() == ErrorKind::NotFound => return Ok(None),
+            found => found.map_err(failed(path))?,
+        };
+        let kind = match found.file_type() {
+            kind if kind.is_file() => FileKind::File,
+            kind if kind.is_dir() => FileKind::Directory,
+            kind if kind.is_symlink() => FileKind::Link,
+            _ => FileKind::Special,
+        };
+        Ok(Some((kind, found.permissions().mode() & 0o777)))
+    }
+
+    fn names(&self, directory: &str) -> Result<Vec<String>, String> {
+        let name = |entry: io::Result<std::fs::DirEntry>| {
+            let name = entry?.file_name().into_string();
+            name.map_err(|name| io::Error::other(format!("the name {name:?} is not UTF-8")))
+        };
+        let names = std::fs::read_dir(directory).and_then(|all| all.map(name).collect());
+        let mut names: Vec<String> = names.map_err(failed(directory))?;
+        names.sort();
+        Ok(names)
+    }
+
+    fn content(&self, path: &str, limit: usize) -> Result<Vec<u8>, String> {
+        let mut bytes = Vec::new();
+        let read =
+            std::fs::File::open(path).and_then(|it| it.take(limit as u64).read_to_end(&mut bytes));
+        read.map(|_| bytes).map_err(failed(path))
+    }
+
+    fn link(&self, path: &str) -> Result<Vec<u8>, String> {
+        let target = std::fs::read_link(path).map_err(failed(path))?;
+        Ok(target.into_os_string().into_vec())
+    }
+
+    fn tracked(&self, directory: &str) -> Option<BTreeSet<String>> {
+        // A repository around the project, as of a home directory, may ignore all of it.
+        let is_in_git = || !self.ask_git(self.directory).is_empty();
+        (*self.is_in_git.get_or_init(is_in_git)).then(|| self.ask_git(directory))
+    }
+
+    fn pack(&self, entries: &[Entry]) -> Result<(Vec<u8>, usize), String> {
+        pack(entries).map_err(|err| format!("cannot pack it: {err}"))
+    }
+}
+
+/// Times and owners are left out, because they differ between checkouts.
+fn pack(entries: &[Entry]) -> io::Result<(Vec<u8>, usize)> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for Entry {
+        path,
+        kind,
+        mode,
+        data,
+    } in entries
+    {
+        let (mut header, path) = (tar::Header::new_gnu(), Path::new(ARCHIVE_ROOT).join(path));
+        let path = std::path::PathBuf::from_iter(path.components());
+        header.set_mode(*mode);
+        header.set_size(0);
+        match kind {
+            FileKind::Link => {
+                header.set_entry_type(tar::EntryType::Symlink);
+                archive.append_link(&mut header, path, std::ffi::OsStr::from_bytes(data))?;
+                continue;
+            }
+            FileKind::Directory => header.set_entry_type(tar::EntryType::Directory),
+            FileKind::File | FileKind::Special => header.set_size(data.len() as u64),
+        }
+        archive.append_data(&mut header, path, data.as_slice())?;
+    }
+    let plain = archive.into_inner()?;
+    let size = plain.len();
+    // Another client may compress differently, which would count as a change.
+    if size <= MAX_PACKED_BYTES {
+        return Ok((plain, size));
+    }
+    let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
+    packed.write_all(&plain)?;
+    Ok((packed.finish()?, size))
+}

@@ -1,0 +1,265 @@
+//! `stack deploy --protect` and `--https`: gathers the facts for `compose::stack::protect`, and prints its decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::image::{Declared, DistributionInspect};
+use api_types::service::{Service, ServiceSpec};
+use api_types::stack::StackProtection;
+use api_types::standby::STANDBY_LABEL;
+use api_types::system::Info;
+use clap::Args;
+use client::{Error, Result};
+use compose::stack::protect::{self, Facts, Https, Mode, Options, Report};
+use compose::stack::{IMAGE, Stack};
+use compose::{Project, Warning};
+use console::session::{Session, object};
+use futures_util::future::join_all;
+
+use super::builds::{self, Builds};
+use super::checkout::ProjectFiles;
+use super::{history, warnings};
+use crate::project::{self, invalid};
+
+/// The characters of the services that a row of the table names, so that it fits a terminal.
+const MAX_NAMED_CHARS: usize = 30;
+
+// The flags that adapt a file for one host to a swarm.
+#[derive(Debug, Clone, Args)]
+pub(super) struct Flags {
+    /// Upload the files that services bind, make their directories volumes, and give all volumes standbys and backups.
+    /// The stack remembers it. MODE is 'true', 'sync' (lose no write), 'rounds' (copy each minute) or 'false'
+    #[arg(long, value_name = "MODE", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = Mode::parse)]
+    protect: Option<Mode>,
+    /// Serve a service under this name with HTTPS. The stack remembers it; 'SERVICE=' removes its names
+    #[arg(long, value_name = "SERVICE=NAME[:PORT]", value_parser = Https::parse)]
+    https: Vec<Https>,
+    /// With --protect: upload all of this path as read-only settings, although it is mounted writable. The stack remembers it
+    #[arg(long, value_name = "PATH")]
+    upload: Vec<String>,
+    /// With --protect: let the volume of this path start without its present data
+    #[arg(long, value_name = "PATH")]
+    empty: Vec<String>,
+}
+
+impl Flags {
+    /// Whether the stack is protected, before its files are read.
+    pub(super) async fn is_on(&self, session: &Session, stack: &str) -> Result<bool> {
+        if let Some(mode) = self.protect {
+            return Ok(mode != Mode::Off);
+        }
+        let services: Vec<Service> = super::parts(session, "/services", stack).await?;
+        let is_protected = |it: &Service| it.spec.labels.contains_key(protect::PROTECTED);
+        Ok(services.iter().any(is_protected))
+    }
+
+    /// The flags, with those that the stack remembers.
+    pub(super) fn options(
+        &self,
+        project: &Project,
+        stack: &Stack,
+        deployed: &[Service],
+    ) -> Result<Options> {
+        let given = Options {
+            mode: self.protect,
+            https: self.https.clone(),
+            upload: self.upload.iter().cloned().collect(),
+            empty: self.empty.iter().cloned().collect(),
+        };
+        given.complete(project, stack, deployed).map_err(invalid)
+    }
+}
+
+/// The keys among `built` whose image Compose would build: no service runs it, and neither the manager nor a registry has it.
+pub(super) async fn unbuilt(
+    session: &Session,
+    project: &Project,
+    built: &[String],
+    deployed: &[Service],
+) -> Vec<String> {
+    let mut missing = Vec::new();
+    for key in built {
+        let (name, image) = (
+            compose::stack::full_name(project, key),
+            project.image_of(key),
+        );
+        let runs = |it: &Service| it.spec.name == name && it.spec.labels.get(IMAGE) == Some(&image);
+        let is_there = deployed.iter().any(runs)
+            || builds::inspect(session, &image).await.is_ok()
+            || (!project.services[key].image.is_empty()
+                && in_registry(session, &image).await.is_some());
+        missing.extend((!is_there).then(|| key.clone()));
+    }
+    missing
+}
+
+async fn ask_registry(session: &Session, image: &str) -> Result<DistributionInspect> {
+    let path = object("/distribution", image, "/json")?;
+    session.client.get(&path, &[("declared", "1")]).await
+}
+
+/// Asks with the user's credentials, if there are any.
+async fn in_registry(session: &Session, image: &str) -> Option<Declared> {
+    let header = session.registry_auth(image).ok();
+    if let Some(header) = header.filter(|it| it != console::registry::NONE) {
+        session.client.use_registry_auth_for_lookup(&header).ok()?;
+    }
+    let found = ask_registry(session, image).await;
+    session.client.forget_registry_auth();
+    found.ok()?.declared
+}
+
+async fn on_manager(session: &Session, image: &str) -> Option<Declared> {
+    let config = builds::inspect(session, image).await.ok()?.config;
+    let config = config.unwrap_or_default();
+    Some(Declared {
+        volumes: config.volumes.into_keys().collect(),
+        ports: config.exposed_ports.into_keys().collect(),
+    })
+}
+
+/// What the image of each service declares.
+async fn images(session: &Session, stack: &Stack, builds: &Builds) -> BTreeMap<String, Declared> {
+    let name = |spec: &ServiceSpec| match builds.taken.get(&spec.name) {
+        Some(taken) => taken.image.name.clone(),
+        None => spec.labels.get(IMAGE).cloned().unwrap_or_default(),
+    };
+    let asked = stack.services.iter().filter(|it| !builds.is_own(it));
+    let names = BTreeSet::from_iter(asked.map(name));
+    let answers = join_all(names.iter().map(|it| ask_registry(session, it))).await;
+    let mut remote = BTreeMap::new();
+    for (name, answer) in names.into_iter().zip(answers) {
+        let declared = match answer {
+            Err(Error::Api {
+                status: 401 | 403 | 404,
+                ..
+            }) => in_registry(session, &name).await,
+            answer => answer.ok().and_then(|it| it.declared),
+        };
+        remote.insert(name, declared);
+    }
+    let mut all = BTreeMap::new();
+    for spec in &stack.services {
+        let mut declared = remote.get(&name(spec)).cloned().flatten();
+        if declared.is_none() {
+            declared = on_manager(session, builds.id_for(spec).unwrap_or(&name(spec))).await;
+        }
+        all.extend(declared.map(|it| (spec.name.clone(), it)));
+    }
+    all
+}
+
+/// Applies the options to the stack. Without `--protect`, it warns where that would help.
+pub(super) async fn apply(
+    session: &Session,
+    project: &Project,
+    stack: &mut Stack,
+    (flags, options): (&Flags, &Options),
+    deployed: &[Service],
+    builds: &Builds,
+) -> Result<Report> {
+    let is_declined = flags.protect == Some(Mode::Off);
+    let mut facts = Facts {
+        deployed: deployed.to_vec(),
+        ..Facts::default()
+    };
+    if options.mode.is_some() {
+        let path = history::path(&stack.name, "/protection")?;
+        facts.swarm = match session.client.get(&path, &[]).await {
+            // An older daemon forbids the routes that it does not know to all but admins.
+            Err(Error::Api {
+                status: 403 | 404, ..
+            }) => {
+                return Err(Error::Failed(
+                    "--protect needs a manager of Starling 0.6.0 or later, and the right to deploy"
+                        .into(),
+                ));
+            }
+            answer => answer?,
+        };
+        let name = std::slice::from_ref(&stack.name);
+        facts.is_disposable = !super::disposable::among(session, name).await?.is_empty();
+        let info: Info = session.client.get("/info", &[]).await?;
+        facts.remaps_users = info.security_options.iter().any(|it| it == "name=userns");
+    }
+    if options.mode.is_some() || options.https.iter().any(Https::lacks_port) {
+        facts.images = images(session, stack, builds).await;
+        // What is yet to be built has nothing to read.
+        let unbuilt = stack.services.iter().filter(|it| builds.is_own(it));
+        for spec in unbuilt {
+            facts.images.entry(spec.name.clone()).or_default();
+        }
+    }
+    let routes = protect::route(stack, project, &options.https, &facts).map_err(invalid)?;
+    let (mut report, mut found) = (Report::default(), Vec::new());
+    if options.mode.is_some() {
+        let files = ProjectFiles::of(&project.directory);
+        report =
+            protect::apply(stack, project, options, &facts, &files, &mut found).map_err(refused)?;
+    } else {
+        protect::ensure_none_is_dropped(project, stack, deployed).map_err(invalid)?;
+        if deployed.is_empty() && !is_declined {
+            // An older daemon has no such volumes.
+            let path = history::path(&stack.name, "/protection")?;
+            let swarm: StackProtection = match session.client.get(&path, &[]).await {
+                Err(Error::Api {
+                    status: 403 | 404 | 501,
+                    ..
+                }) => StackProtection::default(),
+                answer => answer?,
+            };
+            protect::ensure_none_is_left(project, stack, &swarm.volumes).map_err(invalid)?;
+        }
+        compose::stack::unprotected(project, &mut found);
+        found.extend(hint(stack, deployed).filter(|_| !is_declined));
+    }
+    project::warn(session, &found);
+    report.decisions.extend(routes);
+    Ok(report)
+}
+
+fn refused(refusals: Vec<Warning>) -> Error {
+    let lines = warnings::merged(refusals.iter().map(Warning::to_string));
+    Error::Failed(format!(
+        "the stack cannot be protected, and nothing was changed:\n  {}",
+        lines.join("\n  ")
+    ))
+}
+
+/// Names the option at the first deploy of a stack whose file protects none of its volumes.
+fn hint(stack: &Stack, deployed: &[Service]) -> Option<Warning> {
+    let has_label = |spec: &ServiceSpec| {
+        let mut keys = [STANDBY_LABEL, "starling.backup"].into_iter();
+        keys.any(|key| spec.labels.contains_key(key))
+    };
+    let containers = stack
+        .services
+        .iter()
+        .flat_map(|it| &it.task_template.container_spec);
+    let mut mounts = containers.flat_map(|it| &it.mounts);
+    let has_data = mounts.any(|it| it.kind == "volume" && !it.source.is_empty() && !it.read_only);
+    (has_data && deployed.is_empty() && !stack.services.iter().any(has_label)).then(|| Warning {
+        about: format!("stack {}", stack.name),
+        message: "its volumes get no standbys or backups: --protect adds both".into(),
+    })
+}
+
+/// The decisions as a table, and what protects the volumes. It is empty if there are none.
+pub(super) fn table(report: &Report) -> String {
+    if report.decisions.is_empty() {
+        return String::new();
+    }
+    let mut table = "SOURCE\tSERVICES\tBECOMES\n".to_owned();
+    for row in &report.decisions {
+        let mut named = Vec::from_iter(row.services.iter().map(String::as_str));
+        while named.len() > 1 && named.join(", ").len() > MAX_NAMED_CHARS {
+            named.pop();
+        }
+        let services = match row.services.len() - named.len() {
+            0 => named.join(", "),
+            more => format!("{} and {more} more", named.join(", ")),
+        };
+        table += &format!("{}\t{services}\t{}\n", row.source, row.detail);
+    }
+    let summary = String::from_iter(report.summary.iter().map(|line| format!("{line}\n")));
+    format!("{}{summary}\n", console::table::align(&table))
+}

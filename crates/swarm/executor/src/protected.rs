@@ -1,0 +1,34 @@
+//! What a task of a protected stack gets because its file was written for another host.
+
+use engine::{ContainerConfig, Engine, Injected, MountKind, VolumeError};
+use model::assignment::AssignedTask;
+use notation::mounts::{DIRECTORY_LABEL, PROTECTED_LABEL};
+
+pub(crate) fn adapt(
+    engine: &Engine,
+    task: &AssignedTask,
+    config: &mut ContainerConfig,
+    injected: &mut Injected,
+) {
+    // Makers ask for generous limits, and a host that is itself a container cannot raise its own.
+    if task.service_labels.contains_key(PROTECTED_LABEL) {
+        for name in engine::lower_ulimits(&mut config.ulimits) {
+            tracing::warn!(service = %task.service_name, name, "a ulimit is lowered to this host's");
+        }
+    }
+    // Data that was brought along keeps its owners.
+    for mount in &config.mounts {
+        let MountKind::Volume(volume) = &mount.kind else {
+            continue;
+        };
+        let is_inside = |path: &std::path::PathBuf| path.starts_with(&mount.target);
+        if !volume.labels.contains_key(DIRECTORY_LABEL) {
+            continue;
+        }
+        let is_own = match engine.volume(&volume.name) {
+            Ok(found) => found.volume.labels.contains_key(DIRECTORY_LABEL),
+            Err(error) => matches!(error, VolumeError::NotFound(_)),
+        };
+        (injected.user_directories).retain(|path| is_own || !is_inside(path));
+    }
+}
