@@ -45,7 +45,8 @@ impl Operator<'_> {
 
     /// Checks that the script ends with this code and prints these texts in this order, and returns its output.
     fn ends(&self, code: i32, script: &str, texts: &[&str]) -> Result<String> {
-        let (limit, whole) = (DEADLINE.as_secs().to_string(), self.script(script));
+        // One deploy builds an image, and waits while a database initializes with a synchronous standby.
+        let (limit, whole) = ((3 * DEADLINE).as_secs().to_string(), self.script(script));
         let output = self
             .0
             .host("w1")
