@@ -323,6 +323,13 @@ fn distant_hosts_get_rounds_but_no_measurement_takes_sync_away() {
     swarm.facts.swarm.hosts = 1;
     swarm.deploy(&db, "").unwrap();
     has(&swarm.said, "standbys begin as soon as hosts join");
+    has(
+        &swarm.said,
+        "not in force yet: failovers need three hosts, and backups need",
+    );
+    (swarm.facts.swarm.hosts, swarm.facts.swarm.has_backups) = (3, true);
+    swarm.deploy(&db, "").unwrap();
+    assert!(!swarm.said.contains("not in force"), "{}", swarm.said);
     swarm.facts.swarm.has_claims = false;
     has(&swarm.deploy(&db, "").unwrap_err(), "--volume-claims");
 }

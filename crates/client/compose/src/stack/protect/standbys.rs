@@ -246,6 +246,15 @@ fn summarize(work: &mut Work<'_>, standby: &str) {
         let text = "Backups are made each hour, and kept for up to 8 weeks.";
         work.report.summary.push(text.into());
     }
+    let lacking = [
+        (swarm.hosts < ENOUGH_HOSTS).then_some("failovers need three hosts"),
+        (!swarm.has_backups).then_some("backups need `starling backup set`"),
+    ];
+    let lacking = Vec::from_iter(lacking.into_iter().flatten()).join(", and ");
+    if !lacking.is_empty() {
+        let text = format!("This is not in force yet: {lacking}.");
+        work.report.summary.push(text);
+    }
     if swarm.hosts < ENOUGH_HOSTS {
         warnings.push(format!(
             "the swarm has {} of the {ENOUGH_HOSTS} hosts that a failover needs: standbys begin as soon as hosts join as managers, as with `starling machine create --role manager`",
