@@ -160,7 +160,8 @@ fn results_go_to_directories_and_archives() -> Result<()> {
         file 'FROM scratch' 'LABEL no=layers'; build -t bare -o type=image -o nothing; same "$(ls -A nothing)" ''
         file 'FROM bare' 'COPY Dockerfile /'; build -t bare; same "$(starling history -q bare | wc -l)" 2
 
-        not to -o type=image,compression=estargz; logged 'compression=estargz is not supported'
+        to -o type=image,compression=estargz,annotation.a=b; logged 'ignored: annotations, compression=estargz'
+        not to -o type=image,push-by-digest=true; logged 'push-by-digest=true is not supported'
         not to --platform linux/amd64,linux/arm64; logged 'several platforms'"#,
     )
 }

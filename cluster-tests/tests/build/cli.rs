@@ -30,7 +30,12 @@ RUN false",
         "v more 1 2 kept proxy 99 127.0.0.9 db 0 2048 67108864",
     )?;
     shell.says(
-        r#"for flags in --squash --sbom=true '-t UPPER' --push '-o type=local' '-o app/a' '-o type=odd' '--add-host x' \
+        r#"$S build -q --target base --build-context more=more --annotation a=b --provenance mode=min --squash --allow '' app 2>said >id
+        grep -c '^WARNING' said"#,
+        "3",
+    )?;
+    shell.says(
+        r#"for flags in --policy=filename=p --sbom=true '-t UPPER' --push '-o type=local' '-o app/a' '-o type=odd' '--add-host x' \
             '--secret id=s,src=nope' '--ssh k=app/a' '-f nope' '--cache-to type=odd' '--build-context more=nope'; do
             $S build $flags app 2>said || echo $?; if grep '^#' said; then exit 1; fi
         done"#,

@@ -1,5 +1,6 @@
 //! Common calls of third-party Docker client libraries.
 
+mod ansible;
 #[cfg(feature = "bollard")]
 mod bollard;
 

@@ -19,36 +19,6 @@ fn inspect_returns_what_was_asked_for() -> Result<()> {
     cluster.take_down()
 }
 
-#[test]
-#[ignore = "needs Ansible; scripts/slow tools"]
-fn a_second_run_of_ansible_changes_nothing() -> Result<()> {
-    let python = std::env::var("STARLING_ANSIBLE")
-        .context("set STARLING_ANSIBLE to a Python with Ansible")?;
-    let cluster = Cluster::builder().without_swarm().start()?;
-    let host = cluster.host("m1");
-    let playbook = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/engine/ansible.yml");
-    let home = format!("ANSIBLE_HOME={}", host.dir().join("ansible").display());
-    for changed in ["changed=4 ", "changed=0 "] {
-        let output = host.exec(&[
-            "env",
-            "LC_ALL=C.UTF-8",
-            &home,
-            &python,
-            "-m",
-            "ansible",
-            "playbook",
-            "--diff",
-            playbook,
-        ])?;
-        let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
-        ensure!(
-            output.status.success() && printed.contains(changed),
-            "{printed}"
-        );
-    }
-    cluster.take_down()
-}
-
 /// Checks that `shown` has all fields of `sent`.
 fn ensure_echoed(sent: &Value, shown: &Value) -> Result<()> {
     for (name, value) in sent.as_object().context("no object")? {

@@ -7,6 +7,7 @@ mod hosts;
 mod images;
 mod inspect;
 mod life;
+mod like_docker;
 mod nets;
 mod options;
 mod reach;

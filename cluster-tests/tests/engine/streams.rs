@@ -2,6 +2,7 @@
 
 mod commands;
 mod faults;
+mod pauses;
 mod protocol;
 mod talk;
 

@@ -7,8 +7,8 @@ use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
 use serde_json::{Value, json};
 use test_support::DEADLINE;
 
-/// The fields of Docker's CLI 28.
-const CONTAINER: &str = "Command CreatedAt ID Image Labels LocalVolumes Mounts Names Networks Platform Ports RunningFor Size State Status";
+/// The fields of Docker's CLI 28, and `HealthStatus` of 29.
+const CONTAINER: &str = "Command CreatedAt HealthStatus ID Image Labels LocalVolumes Mounts Names Networks Platform Ports RunningFor Size State Status";
 const IMAGE_FIELDS: &str = "Containers CreatedAt CreatedSince Digest ID Repository SharedSize Size Tag UniqueSize VirtualSize";
 const VOLUME: &str = "Availability Driver Group Labels Links Mountpoint Name Scope Size Status";
 const CACHE: &str = "CacheType CreatedAt CreatedSince Description ID InUse LastUsedAt LastUsedSince Parent Shared Size UsageCount";

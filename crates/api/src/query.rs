@@ -60,9 +60,16 @@ impl Query {
 
     /// Parses the filters, and rejects keys that are not in `allowed`.
     pub(crate) fn filters(&self, allowed: &[&str]) -> Result<Filters, ApiError> {
-        let bad = |error: api_types::filters::FilterError| ApiError::bad_request(error.to_string());
-        let filters = Filters::parse(self.get("filters")).map_err(bad)?;
-        filters.allow(allowed).map_err(bad)?;
+        let filters = self.known_filters(allowed)?;
+        let known = filters.allow(allowed);
+        known.map_err(|error| ApiError::bad_request(error.to_string()))?;
+        Ok(filters)
+    }
+
+    /// Like [`Query::filters`], for a route that ignores all other filters.
+    pub(crate) fn known_filters(&self, allowed: &[&str]) -> Result<Filters, ApiError> {
+        let filters = Filters::parse(self.get("filters"));
+        let filters = filters.map_err(|error| ApiError::bad_request(error.to_string()))?;
         let count: usize = allowed.iter().map(|it| filters.values(it).count()).sum();
         if count > MAX_FILTER_VALUES {
             return Err(ApiError::bad_request(format!(

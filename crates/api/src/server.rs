@@ -189,8 +189,10 @@ fn spawn_connection(
     );
     let grpc = crate::build::native::Services::default();
     let service = service_fn(move |mut request: Request<Incoming>| {
-        if request.version() <= http::Version::HTTP_11 {
-            request.extensions_mut().insert(connection.clone());
+        let own = (request.version() <= http::Version::HTTP_11).then(|| connection.clone());
+        if let Some(own) = &own {
+            own.set_handling(true);
+            request.extensions_mut().insert(own.clone());
         } else {
             request.extensions_mut().insert(grpc.clone());
         }
@@ -200,7 +202,11 @@ fn spawn_connection(
         request.extensions_mut().insert(sums.clone());
         served.store(true, Ordering::Release);
         let api = api.clone();
-        async move { Ok::<_, Infallible>(answer(api, peer, request).await) }
+        async move {
+            let response = answer(api, peer, request).await;
+            own.inspect(|own| own.set_handling(false));
+            Ok::<_, Infallible>(response)
+        }
     });
     let connection = server
         .serve_connection_with_upgrades(stream, service)

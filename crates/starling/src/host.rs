@@ -252,6 +252,9 @@ impl api::backend::Host for Host {
             system_time: api_types::Timestamp::from_unix_nanos(unix_nanos()).to_string(),
             logging_driver: config.defaults.log.name().into(),
             cgroup_driver: "cgroupfs".into(),
+            firewall_backend: Some(api_types::system::FirewallInfo {
+                driver: "nftables".into(),
+            }),
             cgroup_version: cgroup_version().into(),
             kernel_version: kernel_release(),
             operating_system,

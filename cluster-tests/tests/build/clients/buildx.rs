@@ -240,12 +240,17 @@ fn errors_and_warnings_are_shown() -> Result<()> {
             "! echo FORM x | docker buildx build --check -",
             &["unknown instruction", "1 | >>> FORM"],
         )?;
+        let annotated = "echo FROM scratch | docker buildx build -o type=image,annotation.a=b -";
+        ensure_prints(host, annotated, &["ignored: annotations"])?;
         for (flags, expected) in [
             (
                 "--build-arg BUILDKIT_SYNTAX=other/frontend",
                 "other/frontend",
             ),
-            ("-o type=image,odd=1", "odd=1 is not supported"),
+            (
+                "-o type=image,push-by-digest=true",
+                "push-by-digest=true is not supported",
+            ),
             ("--call outline", "--call=outline is not supported"),
         ] {
             ensure_prints(

@@ -213,7 +213,7 @@ fn progress(app: &App<'_>) -> Result<()> {
     assert_eq!(app.changes("stop --dry-run")?, "Stopping");
     assert_eq!(app.changes("restart --dry-run")?, "Restarting");
     assert_eq!(app.changes("down --dry-run")?, "Removing");
-    let pulls = app.records("pull --dry-run")?;
+    let pulls = app.records("pull --dry-run --ignore-pull-failures")?;
     ensure!(pulls.iter().any(|it| it["text"] == "Pulling"), "{pulls:?}");
     ensure!(pulls.iter().any(|it| it["level"] == "warning"), "{pulls:?}");
     assert_eq!(app.states()?, "app-web-1=running");

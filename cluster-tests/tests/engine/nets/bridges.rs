@@ -14,7 +14,7 @@ fn the_default_bridge_host_none_and_another_containers_network() -> Result<()> {
         run("--network host", "ip addr")?,
         &[&host.address().to_string()],
     )?;
-    ensure!(!on_host(host, "ip link; nft list tables")?.contains("starling"));
+    ensure!(!on_host(host, "ip link")?.contains(" se-"));
 
     serve(
         host,

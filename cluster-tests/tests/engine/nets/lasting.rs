@@ -53,10 +53,10 @@ fn networks_survive_restarts_and_are_removed_cleanly() -> Result<()> {
     eventually("nothing is left", DEADLINE, || {
         let all = on_host(
             host,
-            "ip -o link; nft list tables; find /run -path '*/starling/netns/*' ! -name '*.used'",
+            "ip -o link; nft list ruleset; find /run -path '*/starling/netns/*' ! -name '*.used'",
         )?;
         ensure!(
-            ["shop0", " se-", "starling"]
+            ["shop0", " se-", "starling/netns", "8080"]
                 .iter()
                 .all(|name| !all.contains(name)),
             "{all}"
@@ -69,7 +69,7 @@ fn networks_survive_restarts_and_are_removed_cleanly() -> Result<()> {
 fn local_networks_coexist_with_a_swarm() -> Result<()> {
     let cluster = hosts(0, &[])?;
     let host = cluster.host("m1");
-    // This network has the subnet that tasks would use, and no device yet.
+    // This network has the subnet that tasks would use.
     docker(host, "network create --subnet 172.18.0.0/16 shop")?;
     cluster.form_swarm()?;
     docker(

@@ -67,6 +67,7 @@ pub(super) fn read(query: &Query) -> Result<(Request, Export)> {
     };
     let export = Export {
         outputs: outputs(query)?,
+        ignored: ignored(query)?,
         ..Export::default()
     };
     export.check()?;
@@ -126,6 +127,12 @@ fn outputs(query: &Query) -> Result<Vec<Output>> {
         Output::parse(&exporter.r#type, &attributes)
     };
     exporters.into_iter().map(output).collect()
+}
+
+fn ignored(query: &Query) -> Result<std::collections::BTreeSet<String>> {
+    let exporters: Vec<Exporter> = json(query, "outputs")?;
+    let attributes = exporters.iter().filter_map(|it| it.attrs.as_ref());
+    Ok(attributes.flat_map(Output::ignored).collect())
 }
 
 /// Parses a JSON parameter. Go clients send `null` for empty values.

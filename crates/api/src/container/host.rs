@@ -84,10 +84,7 @@ fn check(asked: &HostConfig) -> Result<(), ApiError> {
             asked.isolation
         ));
     }
-    refuse_unbuilt(&[
-        (!asked.storage_opt.is_empty(), "--storage-opt"),
-        (!asked.cgroup.is_empty(), "HostConfig.Cgroup"),
-    ])
+    refuse_unbuilt(&[(!asked.storage_opt.is_empty(), "--storage-opt")])
 }
 
 pub(crate) fn restart_policy(asked: &json::RestartPolicy) -> Result<RestartPolicy, ApiError> {
@@ -128,7 +125,7 @@ fn read_namespaces(asked: &HostConfig, config: &mut ContainerConfig) -> Result<(
         other => return invalid(format!("invalid cgroup namespace mode: {other}")),
     };
     config.host_userns = match asked.userns_mode.as_str() {
-        "" => false,
+        "" | "private" => false,
         "host" => true,
         other => return invalid(format!("invalid USER mode: {other}")),
     };

@@ -2,6 +2,7 @@
 //! fills a [`ContainerConfig`] and `show` converts it back, so that `create` accepts what `inspect` returns.
 
 mod device_requests;
+pub(crate) mod discarded;
 mod host;
 mod inspect;
 mod mounts;

@@ -60,7 +60,7 @@ pub(crate) fn read(request: &CreateRequest, config: &mut ContainerConfig) -> Res
             NetworkMode::Loopback
         }
         None => {
-            read_mac(&request.config.mac_address, mode, &mut networking.endpoints)?;
+            read_mac(&request.config.mac_address, mode, &mut networking.endpoints);
             let is_plain = |e: &EndpointConfig| {
                 *e == EndpointConfig {
                     network: mode.into(),
@@ -84,7 +84,7 @@ pub(crate) fn read(request: &CreateRequest, config: &mut ContainerConfig) -> Res
 }
 
 /// Older clients send a single MAC address, which applies to the first network.
-fn read_mac(mac: &str, mode: &str, endpoints: &mut Vec<EndpointConfig>) -> Result<(), ApiError> {
+fn read_mac(mac: &str, mode: &str, endpoints: &mut Vec<EndpointConfig>) {
     if !mac.is_empty() {
         if endpoints.is_empty() {
             endpoints.push(EndpointConfig {
@@ -100,12 +100,6 @@ fn read_mac(mac: &str, mode: &str, endpoints: &mut Vec<EndpointConfig>) -> Resul
             first.mac = mac.into();
         }
     }
-    if [HOST_NETWORK, NO_NETWORK].contains(&mode) && endpoints.iter().any(|e| !e.mac.is_empty()) {
-        return Err(ApiError::bad_request(
-            "conflicting options: mac-address and the network mode",
-        ));
-    }
-    Ok(())
 }
 
 /// Rejects settings that belong to the container whose network is shared. A generated host name, as `inspect` shows it,
@@ -126,15 +120,8 @@ fn check_shared(request: &CreateRequest, other: &str) -> Result<(), ApiError> {
             .is_some_and(|all| !all.is_empty());
     let conflicts = [
         (!hostname.is_empty() && !is_id, "hostname and the"),
-        (
-            has(&host.dns) || has(&host.dns_search) || has(&host.dns_options),
-            "dns and the",
-        ),
+        (has(&host.dns), "dns and the"),
         (has(&host.extra_hosts), "custom host-to-IP mapping and the"),
-        (
-            !request.config.mac_address.is_empty(),
-            "mac-address and the",
-        ),
         (publishes, "port publishing and the container type"),
     ];
     match conflicts.iter().find(|(is, _)| *is) {

@@ -53,9 +53,12 @@ const HOST_CONFIG: &str = r#"{
 
 /// Values of `HostConfig` that are refused, since they could not be applied.
 const REFUSED: &str = r#"{
-    "Cgroup": "container:a", "StorageOpt": {"size": "1g"}, "BlkioWeightDevice": [{"Path": "/d", "Weight": 10}],
-    "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "CpuCount": 1, "CpuPercent": 1,
-    "IOMaximumIOps": 1, "IOMaximumBandwidth": 1
+    "StorageOpt": {"size": "1g"}, "CpuRealtimePeriod": 1, "CpuRealtimeRuntime": 1, "IOMaximumIOps": 1, "IOMaximumBandwidth": 1
+}"#;
+/// Values of `HostConfig` that are discarded with a warning.
+const DISCARDED: &str = r#"{
+    "Cgroup": "container:a", "BlkioWeightDevice": [{"Path": "/d", "Weight": 10}], "CpuCount": 1, "CpuPercent": 1,
+    "KernelMemory": 1, "KernelMemoryTCP": 1
 }"#;
 
 /// Some of the fields, each with one of its values.
@@ -138,22 +141,21 @@ fn field_names<T: DeserializeOwned>() -> &'static [&'static str] {
 }
 
 #[test]
-fn every_field_comes_back_or_is_refused() {
-    let [config, host, refused]: [Value; 3] =
-        [CONFIG, HOST_CONFIG, REFUSED].map(|text| serde_json::from_str(text).unwrap());
+fn every_field_comes_back_is_refused_or_causes_a_warning() {
+    let [config, host, refused, discarded]: [Value; 4] =
+        [CONFIG, HOST_CONFIG, REFUSED, DISCARDED].map(|text| serde_json::from_str(text).unwrap());
     for name in field_names::<Config>() {
         assert!(config.get(name).is_some(), "{name} has no values to test");
     }
     for name in field_names::<HostConfig>()
         .iter()
         .filter(|name| host.get(name).is_none())
-        // These are discarded with a warning.
-        .filter(|name| !name.starts_with("KernelMemory"))
     {
-        let request =
-            CreateRequest::from_value(json!({"HostConfig": {*name: refused[name]}})).unwrap();
-        let result = read(&request, &ContainerDefaults::default());
-        assert!(result.is_err(), "{name} has no values to test");
+        let value = discarded.get(name).unwrap_or(&refused[name]);
+        let request = CreateRequest::from_value(json!({"HostConfig": {*name: value}})).unwrap();
+        let is_refused = read(&request, &ContainerDefaults::default()).is_err();
+        let warns = super::discarded::of_resources(&request.host_config).count() == 1;
+        assert!(is_refused != warns, "{name} has no values to test");
     }
 }
 

@@ -27,7 +27,7 @@ pub(crate) fn read(asked: &HostConfig, limits: &mut ResourceConfig) -> Result<()
     set(&mut tuning.cpuset_mems, asked.cpuset_mems.clone());
     set(
         &mut tuning.memory_reservation,
-        unsigned("MemoryReservation", asked.memory_reservation)?,
+        asked.memory_reservation.max(0).unsigned_abs(),
     );
     set(&mut tuning.memory_swap, asked.memory_swap.max(-1));
     set(&mut tuning.disk_weight, asked.blkio_weight);
@@ -67,16 +67,9 @@ fn set<T: Default + PartialEq>(slot: &mut T, value: T) {
 
 /// Rejects limits that are not implemented.
 pub(crate) fn check(asked: &HostConfig) -> Result<(), ApiError> {
-    let weighs_disks = asked
-        .blkio_weight_device
-        .as_ref()
-        .is_some_and(|it| !it.is_empty());
     refuse_unbuilt(&[
-        (weighs_disks, "--blkio-weight-device"),
         (asked.cpu_realtime_period != 0, "--cpu-rt-period"),
         (asked.cpu_realtime_runtime != 0, "--cpu-rt-runtime"),
-        (asked.cpu_count != 0, "--cpu-count"),
-        (asked.cpu_percent != 0, "--cpu-percent"),
         (asked.io_maximum_iops != 0, "--io-maxiops"),
         (asked.io_maximum_bandwidth != 0, "--io-maxbandwidth"),
     ])

@@ -47,19 +47,24 @@ fn device(asked: &DeviceMapping) -> DeviceConfig {
 
 fn read_option(option: &str, config: &mut ContainerConfig) -> Result<(), ApiError> {
     match option.split_once(['=', ':']).unwrap_or((option, "")) {
-        ("no-new-privileges", "" | "true" | "True" | "1") => config.no_new_privileges = true,
-        ("no-new-privileges", "false" | "False" | "0") => config.no_new_privileges = false,
+        ("no-new-privileges", "" | "true" | "True" | "TRUE" | "t" | "T" | "1") => {
+            config.no_new_privileges = true
+        }
+        ("no-new-privileges", "false" | "False" | "FALSE" | "f" | "F" | "0") => {
+            config.no_new_privileges = false
+        }
         ("seccomp", "unconfined") => config.seccomp = SeccompConfig::Unconfined,
         ("seccomp", "builtin") => config.seccomp = SeccompConfig::Default,
         ("seccomp", profile) => config.seccomp = SeccompConfig::Custom(profile.into()),
-        ("apparmor", "docker-default") => config.apparmor = None,
-        ("apparmor", profile) if !profile.is_empty() => config.apparmor = Some(profile.into()),
+        ("apparmor", "" | "docker-default") => config.apparmor = None,
+        ("apparmor", profile) => config.apparmor = Some(profile.into()),
         ("label", "disable") | ("disable", "") => config.selinux = None,
         ("label", part) => config.selinux = Some(label(config.selinux.as_deref(), part)?),
         ("systempaths", "unconfined") => {
             config.masked_paths = Some(Vec::new());
             config.readonly_paths = Some(Vec::new());
         }
+        ("writable-cgroups", "false") => {}
         ("writable-cgroups", _) => {
             return Err(ApiError::not_built("--security-opt writable-cgroups"));
         }

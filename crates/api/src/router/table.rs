@@ -50,7 +50,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     HEAD "/_ping"     "system.ping_head"  Read System   Tunnel |call| Ok(system::ping(&call, true));
     GET  "/version"   "system.version"    Read System   Client |call| Ok(system::version(&call));
     GET  "/info"      "system.info"       Read System   Client |call| system::info(call).await;
-    GET  "/events"    "system.events"     Read System   Client |call| events::stream(call);
+    GET  "/events"    "system.events"     Read System   Client |call| events::stream(call).await;
     GET  "/audit"     "system.audit"      Read System   Client |call| audit::list(call).await;
     GET  "/system/df" "system.disk_usage" Read System   Client |call| disk_usage::measure(call).await;
     POST "/auth"      "registry.login"    Read Registry Client |call| login::login(call).await;
@@ -62,7 +62,8 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/containers/prune"            "container.prune"     Write  Container Client |call| life::prune(call).await;
     GET    "/containers/{id..}/json"      "container.inspect"   Read   Container Tunnel
         |call, id| containers::inspect(call, id).await;
-    GET    "/containers/{id..}/logs"      "container.logs"      Read   Container Client |call, id| container_logs::read(&call, id);
+    GET    "/containers/{id..}/logs"      "container.logs"      Read   Container Client
+        |call, id| container_logs::read(call, id).await;
     GET    "/containers/{id..}/top"       "container.top"       Read   Container Tunnel
         |call, id| container_usage::top(call, id).await;
     GET    "/containers/{id..}/stats"     "container.stats"     Read   Container Tunnel
@@ -89,7 +90,7 @@ pub(super) static ROUTES: &[Route] = routes! {
     POST   "/containers/{id..}/kill"      "container.kill"      Write  Container Client |call, id| life::kill(call, id).await;
     POST   "/containers/{id..}/pause"     "container.pause"     Write  Container Client |call, id| life::pause(call, id).await;
     POST   "/containers/{id..}/unpause"   "container.unpause"   Write  Container Client |call, id| life::unpause(call, id).await;
-    POST   "/containers/{id..}/wait"      "container.wait"      Read   Container Tunnel |call, id| life::wait(&call, id);
+    POST   "/containers/{id..}/wait"      "container.wait"      Read   Container Tunnel |call, id| life::wait(call, id).await;
     POST   "/containers/{id..}/rename"    "container.rename"    Write  Container Client |call, id| life::rename(call, id).await;
     POST   "/containers/{id..}/take-over" "container.take_over" Write  Container Client |call, id| life::take_over(call, id).await;
     DELETE "/containers/{id}/checkpoints/{name}" "container.remove_checkpoint" Write Container Client

@@ -24,7 +24,7 @@ pub(crate) async fn attach(call: Call, id: &str) -> Response<Body> {
 async fn try_attach(mut call: Call, id: &str) -> Result<Response<Body>, ApiError> {
     let engine = call.engine()?;
     let hijack = Hijack::of(&mut call)?;
-    let record = engine.inspect(id)?.record;
+    let record = engine.inspect_recent(id)?.record;
     let relay = engine.attach(&record.id, &options(&call.query)).await?;
     Ok(hijack.answer(relay, record.config.tty))
 }

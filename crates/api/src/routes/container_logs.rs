@@ -11,11 +11,14 @@ use engine::{ContainerRecord, ContainerView, LogError};
 use futures_util::StreamExt;
 use http::{Response, StatusCode};
 
-pub(crate) fn read(call: &Call, id: &str) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn read(call: Call, id: &str) -> Result<Response<Body>, ApiError> {
+    // Docker takes any word for "all".
+    let tail = super::logs::tail(&call).unwrap_or_default();
     // Docker returns 400 here, and 500 for services.
-    let mut options = options(call).map_err(|error| ApiError::bad_request(error.message))?;
+    let mut options = options(&call, tail).map_err(|error| ApiError::bad_request(error.message))?;
     let engine = call.engine()?;
-    let ContainerView { record, state } = engine.inspect(id)?;
+    engine.finish_starting(id).await;
+    let ContainerView { record, state } = engine.inspect_recent(id)?;
     // As in Docker, do not follow a container that is not running, or when `until` has already passed.
     options.follow &= state.is_up()
         && options
@@ -28,7 +31,7 @@ pub(crate) fn read(call: &Call, id: &str) -> Result<Response<Body>, ApiError> {
     };
     let batches = engine.log_batches(&record.id, &options)?;
     Ok(body::stream(
-        content_type(call, layout.is_terminal),
+        content_type(&call, layout.is_terminal),
         batches.map(move |lines| Ok(layout.bytes(&lines))),
     ))
 }

@@ -5,7 +5,7 @@ mod list;
 pub(crate) use list::list;
 
 use crate::body::{Body, json, json_with, malformed, read_json, read_json_if_any};
-use crate::container::{self, signed};
+use crate::container::{self, discarded, signed};
 use crate::convert::own_labels::{self, Labelled};
 use crate::error::image_error;
 use crate::router::Call;
@@ -32,12 +32,13 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         ));
     };
     values::fill_defaults(&mut request.host_config, call.version);
+    let mut warnings = discarded::of_network(&mut request);
     let mut config = container::read(&request, &engine.defaults())?;
     let image = engine
         .images()
         .inspect(&config.image)
         .map_err(CreateError::from)?;
-    let mut warnings = config.discard_unsupported();
+    warnings.extend(config.discard_unsupported());
     warnings.extend(own_labels::check(
         Labelled::Container,
         &request.config.labels,
@@ -49,7 +50,7 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         &image,
         call.query.get("platform"),
     )?);
-    warnings.extend(values::kernel_memory_warning(&request.host_config));
+    warnings.extend(discarded::of_resources(&request.host_config));
     warnings.extend(config.mounts.iter().filter_map(|mount| match &mount.kind {
         engine::MountKind::Bind { source, .. } => call.api.host.bind_warning(source),
         _ => None,
@@ -116,9 +117,14 @@ pub(crate) async fn inspect(call: Call, id: &str) -> Result<Response<Body>, ApiE
     let engine = call
         .engine()
         .map_err(|_| engine::FindError::NotFound(id.into()))?;
-    let mut shown = container::inspected(&engine, &engine.inspect(id)?);
+    let view = engine.inspect_recent(id)?;
+    let is_removed = view.state.phase == engine::Phase::Removed;
+    if is_removed {
+        engine.removal_was_seen(&view.record.id);
+    }
+    let mut shown = container::inspected(&engine, &view);
     values::add_aliases(&mut shown, call.version);
-    if call.query.flag("size") {
+    if call.query.flag("size") && !is_removed {
         let size = engine.container_size(&shown.id).await?;
         shown.size_rw = Some(signed(size.writable));
         shown.size_root_fs = Some(signed(size.total));
@@ -132,7 +138,7 @@ pub(crate) async fn update(call: Call, id: &str) -> Result<Response<Body>, ApiEr
     container::resources::check(&asked)?;
     let restart = Some(&asked.restart_policy).filter(|policy| !policy.name.is_empty());
     let restart = restart.map(container::restart_policy).transpose()?;
-    let discarded = values::kernel_memory_warning(&asked);
+    let discarded = discarded::of_resources(&asked);
     let edit = move |limits: &mut ResourceConfig| {
         limits.pids_updated |= asked.pids_limit.is_some();
         container::resources::read(&asked, limits).map_err(|error| error.message)

@@ -3,7 +3,7 @@
 use super::logs::point;
 use crate::ApiError;
 use crate::body::{self, Body};
-use crate::events::{AUDIT, EventsExpired, Replay, TASK};
+use crate::events::{AUDIT, EventHub, EventsExpired, Replay, TASK};
 use crate::router::Call;
 use crate::version::Version;
 use api_types::Filters;
@@ -12,28 +12,12 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, future, stream};
 use http::{HeaderMap, Response, StatusCode, header};
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_util::sync::CancellationToken;
-
-const FILTERS: [&str; 15] = [
-    "config",
-    "container",
-    "daemon",
-    "event",
-    "image",
-    "label",
-    "network",
-    "node",
-    "plugin",
-    "scope",
-    "secret",
-    "service",
-    "type",
-    "volume",
-    "reload",
-];
 
 /// RFC 7464: each event starts with a record separator.
 const JSON_SEQUENCE: &str = "application/json-seq";
@@ -47,8 +31,8 @@ const CONTENT_TYPES: [&str; 3] = ["application/x-ndjson", "application/jsonl", J
 /// - Query `sinceIndex` (`u64`): Continues after this `Starling.Index`, on any manager.
 /// - Response 200 (`events::Event`): A stream of events.
 /// - Response 410 (`ErrorResponse`): The events after `sinceIndex` are no longer kept: list the objects again.
-pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
-    let filters = call.query.filters(&FILTERS)?;
+pub(crate) async fn stream(call: Call) -> Result<Response<Body>, ApiError> {
+    let filters = call.query.known_filters(&api_types::events::FILTERS)?;
     let since = point(call.query.get("since"))?.map(|t| t.0);
     let until = point(call.query.get("until"))?.map(|t| t.0);
     if since.zip(until).is_some_and(|(since, until)| since > until) {
@@ -78,6 +62,8 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
         true => call.api.events.next_gap(),
         false => CancellationToken::new(),
     };
+    // The events of calls that have returned are in the past.
+    call.api.events.flush().await;
     let (past, receiver) = call.api.events.subscribe(past, wants_tasks).map_err(gone)?;
     // A reader that is too slow would miss events, so its stream ends and it can reconnect.
     let coming = BroadcastStream::new(receiver)
@@ -86,7 +72,7 @@ pub(crate) fn stream(call: Call) -> Result<Response<Body>, ApiError> {
         .take_until(gap.cancelled_owned());
     let wait = until.map(|until| until - call.api.host.now());
     // The deadline applies only to new events. Past events are always sent, even if it has already passed.
-    let events = stream::iter(past).chain(end_at(coming, wait));
+    let events = stream::iter(past).chain(end_at(coming, wait, call.api.events.clone()));
     let actor = call.api.actor;
     let knows_image_create = call.version >= Version(1, 46);
     // Trim before filtering, so that a filter cannot test for hidden text.
@@ -148,16 +134,29 @@ fn line(event: &Arc<Event>, content_type: &str) -> io::Result<Bytes> {
     Ok(line.into())
 }
 
-/// Ends the stream after `nanos` nanoseconds, or immediately if that is not positive.
-fn end_at<T>(items: impl Stream<Item = T>, nanos: Option<i64>) -> impl Stream<Item = T> {
+/// Ends the stream after `nanos` nanoseconds, once all that has happened by then has been sent.
+fn end_at<T>(
+    items: impl Stream<Item = T>,
+    nanos: Option<i64>,
+    hub: EventHub,
+) -> impl Stream<Item = T> {
     let wait = nanos.map(|n| Duration::from_nanos(u64::try_from(n).unwrap_or(0)));
     let end = async move {
         match wait {
             Some(wait) => tokio::time::sleep(wait).await,
             None => future::pending().await,
         }
+        hub.flush().await;
     };
-    items.take_until(end)
+    let (mut items, mut end) = (Box::pin(items), Box::pin(future::maybe_done(end)));
+    stream::poll_fn(move |cx| {
+        let is_over = end.as_mut().poll(cx).is_ready();
+        // Without a budget, the channel is pending only if it is empty.
+        match pin!(tokio::task::unconstrained(items.next())).poll(cx) {
+            Poll::Pending if is_over => Poll::Ready(None),
+            next => next,
+        }
+    })
 }
 
 /// Whether an image's name is the wanted one, with or without its tag and digest.

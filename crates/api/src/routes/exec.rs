@@ -33,6 +33,7 @@ pub(crate) async fn create(call: Call, container: &str) -> Result<Response<Body>
         },
         detach_keys: request.detach_keys,
     };
+    engine.finish_starting(container).await;
     let id = engine.create_exec(container, config)?;
     Ok(body::json_with(
         StatusCode::CREATED,

@@ -69,6 +69,16 @@ fn users(api: &Api, id: &images::ImageId) -> Vec<images::ContainerUse> {
     engine.map(|engine| engine.users_of(id)).unwrap_or_default()
 }
 
+/// The directories of an image's layers, by Docker's names. Layers are never mounted for an image alone.
+fn layer_directories(api: &Api, id: &images::ImageId) -> api_types::StringMap {
+    let layers = api.images.layer_directories(id);
+    let mut layers = layers.iter().map(|it| it.display().to_string());
+    let top = layers.next().map(|top| ("UpperDir".to_owned(), top));
+    let lower = Some(Vec::from_iter(layers).join(":")).filter(|it| !it.is_empty());
+    let lower = lower.map(|lower| ("LowerDir".to_owned(), lower));
+    top.into_iter().chain(lower).collect()
+}
+
 pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let record = find(&call, name)?;
     let config = serde_json::to_value(&record.config).and_then(serde_json::from_value);
@@ -106,7 +116,7 @@ pub(crate) fn inspect(call: Call, name: &str) -> Result<Response<Body>, ApiError
         os_version: record.os_version.clone(),
         size,
         graph_driver: out::DriverData {
-            data: None,
+            data: Some(layer_directories(&call.api, &record.id)),
             name: "overlay2".into(),
         },
         root_fs: out::RootFs {

@@ -7,7 +7,7 @@ use crate::query::Query;
 use crate::router::Call;
 use api_types::life::{ContainerPruneResponse, WaitError, WaitResponse};
 use engine::{
-    ContainerRecord, ContainerView, CreateError, PauseError, RemoveError, RemoveOptions,
+    ContainerRecord, ContainerView, CreateError, FindError, PauseError, RemoveError, RemoveOptions,
     RenameError, RestartError, StartError, StopError, StopOptions, WaitCondition, signal,
 };
 use http::{Response, StatusCode, header};
@@ -58,10 +58,18 @@ fn refuse_task(view: &ContainerView) -> Result<(), ApiError> {
 
 pub(crate) async fn stop(call: Call, name: &str) -> HandlerResult {
     let (options, engine) = (stop_options(&call.query)?, call.engine()?);
-    let view = engine.inspect(name)?;
+    let view = engine.inspect_recent(name)?;
     // Also stop a container that is not running yet, because its start may be in progress.
-    let stopped = engine.stop_with(&view.record.id, options).await;
-    stopped.map_err(|error| with_context(&format!("cannot stop container: {name}"), error))?;
+    match engine.stop_with(&view.record.id, options).await {
+        // It was removed when it exited.
+        Ok(()) | Err(StopError::Find(FindError::NotFound(_))) => {}
+        Err(error) => {
+            return Err(with_context(
+                &format!("cannot stop container: {name}"),
+                error,
+            ));
+        }
+    }
     match view.state.is_up() {
         true => done(),
         false => Ok(body::empty(StatusCode::NOT_MODIFIED)),
@@ -83,7 +91,13 @@ pub(crate) async fn restart(call: Call, name: &str) -> HandlerResult {
 
 pub(crate) async fn kill(call: Call, name: &str) -> HandlerResult {
     let signal = requested_signal(&call.query)?.unwrap_or(signal::KILL);
-    let killed = call.engine()?.kill(name, signal).await;
+    let engine = call.engine()?;
+    let killed = engine.kill(name, signal).await.map_err(|error| {
+        match (error, engine.inspect_recent(name)) {
+            (StopError::Find(_), Ok(removed)) => StopError::NotRunning(removed.record.id.clone()),
+            (error, _) => error,
+        }
+    });
     killed.map_err(|error| with_context(&format!("cannot kill container: {name}"), error))?;
     done()
 }
@@ -99,7 +113,7 @@ pub(crate) async fn unpause(call: Call, name: &str) -> HandlerResult {
 }
 
 /// The headers are sent immediately. They signal that the client can start the container without missing its exit.
-pub(crate) fn wait(call: &Call, name: &str) -> HandlerResult {
+pub(crate) async fn wait(call: Call, name: &str) -> HandlerResult {
     let condition = match call.query.get("condition") {
         "" | "not-running" => WaitCondition::NotRunning,
         "next-exit" => WaitCondition::NextExit,
@@ -110,7 +124,11 @@ pub(crate) fn wait(call: &Call, name: &str) -> HandlerResult {
             )));
         }
     };
-    let met = call.engine()?.wait_for(name, condition)?;
+    let engine = call.engine()?;
+    if condition == WaitCondition::NotRunning {
+        engine.finish_starting(name).await;
+    }
+    let met = engine.wait_for(name, condition)?;
     let answer = futures_util::stream::once(async {
         let state = met.await;
         let mut line = serde_json::to_vec(&WaitResponse {

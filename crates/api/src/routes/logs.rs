@@ -37,7 +37,7 @@ async fn stream(
     selector: LogSelector,
     is_terminal: bool,
 ) -> Result<Response<Body>, ApiError> {
-    let options = options(&call)?;
+    let options = options(&call, tail(&call)?)?;
     let details = call.query.flag("details");
     let timestamps = call.query.flag("timestamps");
     let messages = call.api.swarm.logs(selector, options).await?;
@@ -79,24 +79,25 @@ fn line(message: &LogMessage, details: bool, timestamps: bool) -> Bytes {
     line.into()
 }
 
-pub(super) fn options(call: &Call) -> Result<LogOptions, ApiError> {
+/// How many of the last lines are wanted, or `None` for all.
+pub(super) fn tail(call: &Call) -> Result<Option<u64>, ApiError> {
+    match call.query.get("tail") {
+        "" | "all" => Ok(None),
+        text => match text.parse::<i64>() {
+            Ok(lines) => Ok(u64::try_from(lines).ok()),
+            Err(_) => Err(ApiError::bad_request(format!(
+                "tail value must be a positive integer or \"all\", not '{text}'"
+            ))),
+        },
+    }
+}
+
+pub(super) fn options(call: &Call, tail: Option<u64>) -> Result<LogOptions, ApiError> {
     let (stdout, stderr) = (call.query.flag("stdout"), call.query.flag("stderr"));
     if !stdout && !stderr {
         let text = "Bad parameters: you must choose at least one stream";
         return Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, text));
     }
-    let tail = match call.query.get("tail") {
-        "" | "all" => None,
-        text => match text.parse::<i64>() {
-            Ok(lines) if lines < 0 => None,
-            Ok(lines) => Some(lines.unsigned_abs()),
-            Err(_) => {
-                return Err(ApiError::bad_request(format!(
-                    "tail value must be a positive integer or \"all\", not '{text}'"
-                )));
-            }
-        },
-    };
     Ok(LogOptions {
         stdout,
         stderr,

@@ -11,7 +11,7 @@ use crate::version::Version;
 use crate::{Api, ApiError, convert};
 use api_types::network::{CreateRequest, CreateResponse, Network, PruneReport};
 use api_types::{Filters, Timestamp};
-use engine::networks::{NetworkError, NetworkSandbox};
+use engine::networks::{NetworkError, NetworkSandbox, TASKS_GATEWAY_ID};
 use http::{Response, StatusCode};
 use model::NetworkId;
 use model::control::{ControlError, Query, Selector, Write, Written};
@@ -26,7 +26,11 @@ const PRUNE_FILTERS: [&str; 3] = ["label", "label!", "until"];
 /// The local networks.
 fn local(api: &Api) -> Vec<Network> {
     let networks = match &api.engine {
-        Some(engine) => engine.networks().list(),
+        Some(engine) => {
+            let mut networks = engine.networks().list();
+            networks.extend(engine.networks().tasks_gateway().map(Arc::new));
+            networks
+        }
         None => engine::networks::Network::predefined().map(Arc::new).into(),
     };
     networks
@@ -40,7 +44,8 @@ fn is_local(network: &Network) -> bool {
 }
 
 fn is_predefined(network: &Network) -> bool {
-    is_local(network) && PREDEFINED.contains(&network.name.as_str())
+    network.id == TASKS_GATEWAY_ID
+        || (is_local(network) && PREDEFINED.contains(&network.name.as_str()))
 }
 
 /// `host` and `bridge` are offered to services, too.
@@ -236,7 +241,9 @@ pub(crate) async fn create(call: Call) -> Result<Response<Body>, ApiError> {
         OVERLAY => local(&call.api),
         _ => all(&call.api).await.unwrap_or_default(),
     };
-    if others.iter().any(|other| other.name == *name) {
+    // Creating a network with the gateway's name chooses its subnet.
+    let is_taken = |other: &Network| other.name == *name && other.id != TASKS_GATEWAY_ID;
+    if others.iter().any(is_taken) {
         return Err(ApiError::new(
             StatusCode::CONFLICT,
             format!("network with name {name} already exists"),

@@ -2,7 +2,7 @@
 
 use super::nodes;
 use crate::body::{self, Body, RequestBody};
-use crate::hijack::{LINGER, PROBE_INTERVAL, send};
+use crate::hijack::{LINGER, pass_output};
 use crate::router::Call;
 use crate::{Api, ApiError, query, scope, version};
 use futures_util::TryStreamExt;
@@ -15,11 +15,8 @@ use hyper_util::rt::TokioIo;
 use model::control::ControlError;
 use model::{Feature, NodeId};
 use std::io;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, sink, split};
+use tokio::io::{AsyncWriteExt, copy, sink, split};
 use tokio::time::timeout;
-
-/// The bytes of output forwarded at a time: the size of one tunnel message.
-const CHUNK_BYTES: usize = 64 << 10;
 
 /// The node that a request is for, and the URI to request there.
 #[derive(Debug, PartialEq, Eq)]
@@ -144,22 +141,6 @@ async fn splice(client: OnUpgrade, node: OnUpgrade, is_port: bool) {
         _ = pass_output(from_node, to_client) => {}
     }
     let _ = timeout(LINGER, copy(&mut from_client, &mut sink())).await;
-}
-
-/// Forwards output until it ends or the client disconnects, which is also detected while there is no output.
-async fn pass_output(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-) -> io::Result<()> {
-    let mut bytes = Vec::with_capacity(CHUNK_BYTES);
-    loop {
-        bytes.clear();
-        match timeout(PROBE_INTERVAL, from.read_buf(&mut bytes)).await {
-            Ok(Ok(1..)) => send(&mut to, &bytes).await?,
-            Ok(_) => return to.shutdown().await,
-            Err(_) => to.write(&[]).await.map(drop)?,
-        }
-    }
 }
 
 #[cfg(test)]

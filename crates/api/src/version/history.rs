@@ -58,6 +58,7 @@ const EMPTY: Former = Json("\"\"");
 #[rustfmt::skip]
 const INFO: &[Row] = &[
     ("", "DiscoveredDevices", Added(50)),
+    ("", "FirewallBackend", Added(49)),
     ("ContainerdCommit", "Expected", Before(49, CopyOf("ID"))),
     ("RuncCommit", "Expected", Before(49, CopyOf("ID"))),
     ("InitCommit", "Expected", Before(49, CopyOf("ID"))),

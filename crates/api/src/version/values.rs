@@ -11,13 +11,6 @@ pub(crate) fn fill_defaults(host: &mut HostConfig, version: Version) {
     }
 }
 
-/// The warning for limits of kernel memory. Docker accepts them in every version, and current kernels ignore them.
-pub(crate) fn kernel_memory_warning(host: &HostConfig) -> Option<String> {
-    (host.kernel_memory != 0 || host.kernel_memory_tcp != 0).then(|| {
-        "A limit on kernel memory is discarded: the memory limit includes kernel memory.".into()
-    })
-}
-
 /// Before 1.45, the aliases on a user-defined network include the short ID and the host name.
 pub(crate) fn add_aliases(container: &mut Container, version: Version) {
     if version >= Version(1, 45) {

@@ -159,10 +159,8 @@ async fn readers_resume_by_index() {
     read("sinceIndex=x").await.expect(400);
     read("sinceIndex=9&since=1").await.expect(400);
     server.get("/events?since=2&until=1").await.expect(400);
-    server
-        .get(r#"/events?filters={"colour":["red"]}"#)
-        .await
-        .expect(400);
+    let unknown = r#"sinceIndex=9&filters={"colour":["red"]}"#;
+    assert_eq!(indexes(unknown).await, [10, 12, 14]);
 }
 
 #[tokio::test]

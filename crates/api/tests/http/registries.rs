@@ -46,7 +46,7 @@ async fn a_pull_that_fails_immediately_returns_its_status() {
     let denied = format!("/distribution/{}/denied:1/json", mock.address);
     server.get(&denied).await.expect(403);
     let load = server.send("POST", "/images/load", &[], Some("PK\u{3}\u{4}".to_owned()));
-    let reported = load.await.expect(400).message();
+    let reported = load.await.expect(200).json()["error"].to_string();
     assert!(reported.contains("it is a zip archive"), "{reported}");
 }
 

@@ -47,7 +47,8 @@ pub(crate) fn read(
                     .contexts
                     .insert(name.to_owned(), named(value, &input)?);
             }
-            ("attest", kind) if !list(value).any(|part| part == "disabled=true") => {
+            // Pipelines add provenance unasked, so it only causes a warning.
+            ("attest", kind) if kind != "provenance" && is_enabled(value) => {
                 return Err(Error::unsupported(format!(
                     "attestations are not supported: build without {kind}"
                 )));
@@ -131,6 +132,17 @@ fn named(value: &str, input: impl Fn(&str) -> Result<Solved>) -> Result<NamedCon
         }
         _ => NamedContext::Files(remote(value)),
     })
+}
+
+fn is_enabled(attestation: &str) -> bool {
+    !list(attestation).any(|part| part == "disabled=true")
+}
+
+/// Whether the attributes ask for an attestation of provenance.
+pub(crate) fn has_provenance(attributes: &StringMap) -> bool {
+    attributes
+        .get("attest:provenance")
+        .is_some_and(|it| is_enabled(it))
 }
 
 #[cfg(test)]

@@ -130,10 +130,18 @@ impl Job {
             .map(|one| CacheTarget::parse(&one.kind, &one.attrs))
             .collect::<Result<_>>()?;
         let stack = solve_request.frontend_attrs.get(names::STACK).cloned();
+        let exporters = solve_request.exporters.iter().map(|one| &one.attrs);
+        let exporters = exporters.chain([&solve_request.exporter_attrs_deprecated]);
+        let has_provenance = attributes::has_provenance(&solve_request.frontend_attrs);
+        let provenance = has_provenance.then(|| "provenance".to_owned());
         let export = Export {
             outputs,
             caches,
             stack,
+            ignored: exporters
+                .flat_map(Output::ignored)
+                .chain(provenance)
+                .collect(),
         };
         export.check()?;
         Ok(export)
@@ -170,6 +178,8 @@ impl Job {
             match entitlement.as_str() {
                 "network.host" => request.run.allow_host_network = true,
                 "security.insecure" => request.run.allow_insecure = true,
+                // The right alone changes nothing, and `RUN --device` is refused.
+                other if other.split('=').next() == Some("device") => {}
                 other => {
                     return Err(Error::unsupported(format!(
                         "--allow {other} is not supported: use network.host or security.insecure"

@@ -8,33 +8,55 @@ use crate::{CacheDestination, CacheSource, CacheTarget, Error, Export, Output, R
 
 type Attributes = BTreeMap<String, String>;
 
-/// Attributes that clients add automatically, or that request the default behaviour. Each is listed with the values
-/// that have no effect; an empty list means all values.
-const WITHOUT_EFFECT: [(&str, &[&str]); 14] = [
+/// Attributes that change nothing that a user could miss, each with such values. An empty list means all values.
+const WITHOUT_EFFECT: [(&str, &[&str]); 28] = [
+    ("name", &[]),
+    ("push", &[]),
     ("dest", &[]),
     ("context", &[]),
     ("load", &[]),
     ("unpack", &[]),
+    ("buildinfo", &[]),
     ("buildinfo-attrs", &[]),
+    ("attestation-inline", &[]),
+    ("attestation-prefix", &[]),
+    ("dangling-name-prefix", &[]),
+    ("name-canonical", &[]),
     ("image-manifest", &[]),
+    ("oci-artifact", &[]),
+    ("oci-mediatypes", &[]),
     ("prefer-image-digest", &[]),
+    ("compression", &["gzip"]),
+    ("compression-level", &[]),
+    ("force-compression", &[]),
     ("store", &["true"]),
-    ("tar", &["true"]),
-    ("platform-split", &["false"]),
-    ("push-by-digest", &["false"]),
     ("rewrite-timestamp", &["false"]),
-    ("force-compression", &["false"]),
     ("ignore-error", &["false"]),
+    ("registry.insecure", &["false"]),
+    ("prefer-nondist-layers", &["false"]),
+    ("tar", &[]),
+    ("mode", &[]),
+    ("platform-split", &[]),
+    ("push-by-digest", &[]),
+];
+/// Attributes of an output with the only value that is supported. With another, ignoring it would move a tag, or put other
+/// files at the destination than were asked for.
+const BINDING: [(&str, &str); 4] = [
+    ("tar", "true"),
+    ("mode", "copy"),
+    ("platform-split", "false"),
+    ("push-by-digest", "false"),
 ];
 
-fn refuse_others(what: &str, kind: &str, attributes: &Attributes, known: &[&str]) -> Result<()> {
-    for (key, value) in attributes {
-        let harmless = |(name, values): &(&str, &[&str])| {
-            name == key && (values.is_empty() || values.contains(&value.as_str()))
-        };
-        if !known.contains(&key.as_str()) && !WITHOUT_EFFECT.iter().any(harmless) {
+fn refuse_binding(kind: &str, attributes: &Attributes) -> Result<()> {
+    let cannot_push = !["moby", "image", "registry"].contains(&kind);
+    let push = cannot_push.then_some(("push", "false"));
+    // Our CLI requests a tar when it writes a directory.
+    let kind = if kind == "tar" { "tar or local" } else { kind };
+    for (key, supported) in BINDING.into_iter().chain(push) {
+        if let Some(value) = attributes.get(key).filter(|value| *value != supported) {
             return Err(Error::unsupported(format!(
-                "{key}={value} is not supported for {what} of type {kind}: leave it out"
+                "{key}={value} is not supported for an output of type {kind}: leave it out"
             )));
         }
     }
@@ -78,24 +100,36 @@ impl Output {
             .map(str::to_owned)
             .collect();
         let push = switch(attributes, "push")?.unwrap_or(kind == "registry");
-        let (output, known): (_, &[&str]) = match kind {
+        let output = match kind {
             // For this type the client does the push itself.
-            "moby" => (Self::Image { names, push: false }, &["name", "push"]),
-            "image" | "registry" => (Self::Image { names, push }, &["name", "push"]),
-            "oci" | "docker" => (Self::Archive { names }, &["name"]),
-            "local" => (Self::Local, &["name"]),
-            "tar" => (Self::Tar, &["name"]),
-            "cacheonly" => (Self::CacheOnly, &["name"]),
+            "moby" => Self::Image { names, push: false },
+            "image" | "registry" => Self::Image { names, push },
+            "oci" | "docker" => Self::Archive { names },
+            "local" => Self::Local,
+            "tar" => Self::Tar,
+            "cacheonly" => Self::CacheOnly,
             _ => {
                 return Err(Error::unsupported(format!(
                     "an output of type {kind} is not supported: use image, registry, local, tar, oci, docker or cacheonly"
                 )));
             }
         };
-        // Our CLI requests a tar when it writes a directory.
-        let kind = if kind == "tar" { "tar or local" } else { kind };
-        refuse_others("an output", kind, attributes, known)?;
+        refuse_binding(kind, attributes)?;
         Ok(output)
+    }
+
+    /// What an exporter's attributes ask for in vain. Pipelines add such attributes unasked, and Docker ignores them.
+    pub fn ignored(attributes: &Attributes) -> impl Iterator<Item = String> {
+        attributes.iter().filter_map(|(key, value)| {
+            let is_harmless = |(name, values): &(&str, &[&str])| {
+                name == key && (values.is_empty() || values.contains(&value.as_str()))
+            };
+            match key.starts_with("annotation") {
+                true => Some("annotations".to_owned()),
+                false if WITHOUT_EFFECT.iter().any(is_harmless) => None,
+                false => Some(format!("{key}={value}")),
+            }
+        })
     }
 }
 
@@ -116,7 +150,8 @@ impl CacheSource {
 }
 
 impl CacheTarget {
-    /// Parses a `--cache-to` entry. Our client adds `output=NUMBER` to entries of type `local`.
+    /// Parses a `--cache-to` entry. Our client adds `output=NUMBER` to entries of type `local`. Attributes about
+    /// its format are ignored, because only Starling reads it.
     pub fn parse(kind: &str, attributes: &Attributes) -> Result<Self> {
         let destination = match kind {
             "inline" => CacheDestination::Inline,
@@ -134,8 +169,6 @@ impl CacheTarget {
             }
             _ => return Err(unknown_cache(kind)),
         };
-        let known = ["ref", "output", "mode", "ignore-error"];
-        refuse_others("a cache", kind, attributes, &known)?;
         let all_stages = match attributes.get("mode").map(String::as_str) {
             None | Some("min") => false,
             Some("max") => true,
@@ -200,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn an_output_is_refused_unless_all_its_attributes_are_honoured() {
+    fn an_output_is_refused_if_ignoring_an_attribute_would_do_harm() {
         for (kind, text, expected) in [
             ("image", "name=a,,b", Ok(image(&["a", "b"], false))),
             ("image", "name=a push=", Ok(image(&["a"], true))),
@@ -208,6 +241,12 @@ mod tests {
             ("moby", "name=a push=true", Ok(image(&["a"], false))),
             ("local", "dest=out platform-split=false", Ok(Output::Local)),
             ("local", "platform-split=true", Err(Unsupported)),
+            (
+                "image",
+                "annotation.a=b compression=zstd",
+                Ok(image(&[], false)),
+            ),
+            ("image", "push-by-digest=true", Err(Unsupported)),
             ("oci", "push=true", Err(Unsupported)),
             ("image", "push=yes", Err(Invalid)),
             ("zip", "", Err(Unsupported)),
@@ -218,13 +257,20 @@ mod tests {
     }
 
     #[test]
+    fn ignored_attributes_are_named_unless_they_change_nothing() {
+        let asked = attributes("name=a annotation-index.k=v compression=zstd oci-mediatypes=true");
+        let ignored = Vec::from_iter(Output::ignored(&asked));
+        assert_eq!(ignored, ["annotations", "compression=zstd"]);
+    }
+
+    #[test]
     fn a_cache_to_write_is_checked_but_one_to_read_is_skipped() {
         use CacheDestination::{File, Inline, Registry};
         for (kind, text, expected) in [
             ("inline", "", Ok((Inline, false, false))),
             (
                 "registry",
-                "ref=a mode=max",
+                "ref=a mode=max oci-mediatypes=true compression=zstd",
                 Ok((Registry("a".to_owned()), true, false)),
             ),
             (

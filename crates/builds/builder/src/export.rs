@@ -44,6 +44,12 @@ impl Exporter<'_> {
                 .caches
                 .iter()
                 .any(|cache| cache.destination == CacheDestination::Inline);
+        if !export.ignored.is_empty() {
+            let ignored = Vec::from_iter(export.ignored.iter().cloned()).join(", ");
+            let vertex = self.progress.start("checking the options");
+            vertex.warn(format!("not supported, and ignored: {ignored}"));
+            vertex.finish(Ok(()))?;
+        }
         let (image, mut exported) = (self.image(inline), Exported::default());
         for (number, output) in export.outputs.iter().enumerate() {
             let vertex = self.progress.expect(match output {

@@ -122,6 +122,8 @@ pub struct Export {
     pub caches: Vec<CacheTarget>,
     /// The stack whose deploy this build is part of. Its tags belong to that stack.
     pub stack: Option<String>,
+    /// What the client asked for and does not get, for a warning.
+    pub ignored: std::collections::BTreeSet<String>,
 }
 
 /// One `--output`. Names are as typed.

@@ -2,7 +2,7 @@
 
 use super::{Body, BoxedFuture, Client, Query, boxed, empty, refusal, request, transport};
 use crate::error::{Error, Result};
-use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::header::{CONNECTION, CONTENT_TYPE, HeaderName, UPGRADE};
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::upgrade::Upgraded;
@@ -53,6 +53,7 @@ impl Client {
                 (CONNECTION, "Upgrade"),
                 (UPGRADE, "tcp"),
                 (CONTENT_TYPE, "application/json"),
+                (HeaderName::from_static(api_types::IMMEDIATE_STREAM), "1"),
             ];
             request
                 .headers_mut()

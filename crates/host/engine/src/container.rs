@@ -46,6 +46,8 @@ pub(crate) struct Container {
     pub(crate) fencing: watch::Sender<(u64, sandbox::Fencing)>,
     /// Whether a [`Holder`](crate::streams::Holder) exists.
     pub(crate) is_held: watch::Sender<bool>,
+    /// Whether a start is in progress.
+    pub(crate) is_starting: watch::Sender<bool>,
     pending: Mutex<Pending>,
 }
 
@@ -95,6 +97,7 @@ impl Container {
             holds: watch::Sender::default(),
             fencing: watch::Sender::default(),
             is_held: watch::Sender::default(),
+            is_starting: watch::Sender::default(),
             pending: Mutex::default(),
         }
     }

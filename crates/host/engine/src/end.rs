@@ -4,7 +4,8 @@ use crate::container::Container;
 use crate::engine::Engine;
 use crate::error::FindError;
 use crate::events::ContainerAction;
-use crate::record::{Phase, State};
+use crate::record::{ContainerView, Phase, State};
+use futures_util::future::Either;
 use sandbox::{Exit, Started};
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +40,7 @@ impl Engine {
     }
 
     /// Returns the state in which the condition is met. The wait starts with this call, not at the first poll, because
-    /// clients request the wait and then the start.
+    /// clients request the wait and then the start. Others start first, so a recently removed container counts.
     ///
     /// # Errors
     /// When there is no such container.
@@ -48,7 +49,34 @@ impl Engine {
         reference: &str,
         condition: WaitCondition,
     ) -> Result<impl Future<Output = State> + use<>, FindError> {
-        Ok(self.0.find(reference)?.wait(condition))
+        let (id, met) = match (self.0.find(reference), self.0.removed.exited(reference)) {
+            (Err(FindError::NotFound(_)), Some(ContainerView { record, state })) => {
+                (record.id.clone(), Either::Left(std::future::ready(state)))
+            }
+            (found, _) => {
+                let container = found?;
+                let met = container.wait(condition);
+                (container.id.clone(), Either::Right(met))
+            }
+        };
+        let engine = Arc::downgrade(&self.0);
+        Ok(async move {
+            let state = met.await;
+            if let (WaitCondition::Removed, Some(engine)) = (condition, engine.upgrade()) {
+                Engine(engine).hide_removed(&id);
+            }
+            state
+        })
+    }
+
+    /// Waits for a start that is in progress. Docker locks a container meanwhile, so its clients never see that it has
+    /// not run yet. A task may wait long for its volume, and no client starts one.
+    pub async fn finish_starting(&self, reference: &str) {
+        if let Ok(container) = self.0.find(reference)
+            && !container.record().config.managed
+        {
+            let _ = container.is_starting.subscribe().wait_for(|it| !it).await;
+        }
     }
 
     /// Handles an exit reported by the supervisor, possibly a duplicate. Notifies all waiters and persists the exit

@@ -56,6 +56,7 @@ pub(crate) struct Inner {
     /// Notified when the trash is not empty.
     pub(crate) trash: Arc<Notify>,
     pub(crate) execs: crate::streams::Execs,
+    pub(crate) removed: crate::removed::Removed,
 }
 
 #[derive(Default)]
@@ -142,6 +143,7 @@ impl Inner {
             return Err(owner.clone());
         }
         index.by_name.insert(name.into(), id.into());
+        self.removed.forget_name(name);
         Ok(Reservation {
             inner: self,
             name: Some(name.into()),
@@ -275,6 +277,7 @@ impl Engine {
                 closing: AtomicBool::new(false),
                 trash: Arc::new(Notify::new()),
                 execs: crate::streams::Execs::default(),
+                removed: crate::removed::Removed::default(),
             }));
             // This must precede the auto-removal of containers that exited while the daemon was down.
             for container in engine.0.all() {
@@ -293,6 +296,7 @@ impl Engine {
             isolation::plain::spawn(crate::remove::empty_trash(
                 Arc::downgrade(&engine.0),
                 engine.0.paths.clone(),
+                engine.0.removed.clone(),
                 Arc::clone(&engine.0.trash),
             ));
             Ok(engine)

@@ -67,6 +67,7 @@ mod propagation;
 mod record;
 mod remap;
 mod remove;
+mod removed;
 mod rename;
 mod resources;
 mod restart;

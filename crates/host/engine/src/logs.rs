@@ -22,8 +22,8 @@ pub use marks::{attributes, check_marks};
 
 use crate::container::Container;
 use crate::engine::Engine;
-use crate::error::LogError;
-use crate::record::{Phase, State};
+use crate::error::{FindError, LogError};
+use crate::record::{ContainerView, Phase, State};
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use model::logs::LogOptions;
@@ -59,16 +59,23 @@ impl Engine {
         reference: &str,
         options: &LogOptions,
     ) -> Result<BoxStream<'static, Vec<LogLine>>, LogError> {
-        let container = self.0.find(reference)?;
-        let record = container.record();
+        let ContainerView { record, state } = self.inspect_recent(reference)?;
         if record.config.log.settings().unreadable {
             return Err(LogError::Unreadable);
         }
-        let (path, run) = (
-            record.log_path.clone(),
-            Watched::run(container.state.subscribe()),
-        );
-        let log = Log::open(&path, record.config.log.max_files);
+        let states = self.follow(&record.id);
+        let run = Watched::run(states.unwrap_or_else(|_| watch::channel(state).1));
+        let (path, max_files) = (record.log_path.clone(), record.config.log.max_files);
+        let log = match Log::open(&path, max_files) {
+            // Only a removal moves the directory.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let gone = || FindError::NotFound(reference.into());
+                let (_, directory) = self.0.removed.shown(&record.id).ok_or_else(gone)?;
+                let directory = directory.try_clone();
+                directory.map(|directory| Log::within(directory, &path, max_files))
+            }
+            opened => opened,
+        };
         match log.and_then(|log| self.0.logs.read(log, options.clone(), run)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Ok(futures_util::stream::empty().boxed())

@@ -15,7 +15,7 @@ pub use network::HostAccess;
 pub use network::local::{
     AddressPool, Binding, Cidr, ContainerPort, Driver, Endpoint, EndpointConfig, Lease,
     LocalNetworks, Network, NetworkDefaults, NetworkError, NetworkEvent, NetworkSandbox, Pool,
-    PortConfig,
+    PortConfig, TASKS_GATEWAY_ID,
 };
 
 use crate::config::{EngineConfig, NetworkMode};

@@ -32,6 +32,8 @@ pub(crate) const MOUNT_POINTS: [&str; 6] = [
     "etc/hosts",
     "etc/resolv.conf",
 ];
+/// A link that images leave out, because Docker adds it to every container.
+const MOUNT_TABLE: &str = "etc/mtab";
 static TRASH_NUMBER: AtomicU64 = AtomicU64::new(0);
 /// The suffix of a removed container's directory until all of its resources are removed.
 const REMOVED: &str = ".removed";
@@ -152,7 +154,10 @@ impl Paths {
                 None => make(name)?,
             }
         }
-        Ok(())
+        match std::os::unix::fs::symlink("/proc/mounts", self.mount_points.join(MOUNT_TABLE)) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            made => made,
+        }
     }
 
     /// A layer with the mount points that every container needs. Below the image's layers it hides nothing, and saves
@@ -293,12 +298,15 @@ impl Paths {
         Ok(())
     }
 
-    /// Deletes the trash. Entries that cannot be deleted are retried next time.
-    pub(crate) fn empty_trash(&self) {
-        let Ok(entries) = std::fs::read_dir(&self.trash) else {
-            return;
-        };
-        for entry in entries.flatten() {
+    /// Deletes the trash. Entries that cannot be deleted are retried next time. `needed_until` keeps an entry by its
+    /// inode, and the earliest of its times is returned.
+    pub(crate) fn empty_trash<T: Ord>(&self, needed_until: impl Fn(u64) -> Option<T>) -> Option<T> {
+        let mut kept = Vec::new();
+        for entry in std::fs::read_dir(&self.trash).ok()?.flatten() {
+            if let Some(until) = entry.metadata().ok().and_then(|it| needed_until(it.ino())) {
+                kept.push(until);
+                continue;
+            }
             let path = entry.path();
             match rooted::remove_tree(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -307,5 +315,6 @@ impl Paths {
                 _ => {}
             }
         }
+        kept.into_iter().min()
     }
 }

@@ -6,11 +6,14 @@ use crate::error::{RemoveError, StopError};
 use crate::events::ContainerAction;
 use crate::paths::Paths;
 use crate::record::{ContainerRecord, ContainerView, Phase};
+use crate::removed::Removed;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
+use std::fs::File;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 /// The trash is also emptied at this interval without a notification, to retry failed deletions.
 const TRASH_PERIOD: Duration = Duration::from_secs(60);
@@ -49,13 +52,17 @@ impl Engine {
     ) -> BoxFuture<'a, Result<(), RemoveError>> {
         Box::pin(async move {
             let _timer = metrics::RECORDED.container_actions.time("delete");
-            let (engine, container) = (self.clone(), self.0.find(reference)?);
+            let (engine, container) = match self.0.find(reference) {
+                Err(_) if self.hide_removed(reference) => return Ok(()),
+                found => (self.clone(), found?),
+            };
             if std::mem::replace(&mut container.pending().removal, true) {
                 return Err(RemoveError::InProgress(reference.into()));
             }
             run_to_completion(async move {
                 let result = engine.end_and_forget(&container, options).await;
                 container.pending().removal = false;
+                engine.hide_removed(&container.id);
                 result
             })
             .await
@@ -122,7 +129,17 @@ impl Engine {
         let is_due = container.record().config.auto_remove
             && matches!(container.phase(), Phase::Created | Phase::Exited)
             && container.pending().restarts == 0;
-        if is_due && let Err(error) = self.forget(container, true).await {
+        if !is_due {
+            return;
+        }
+        if !crate::step::is_step(&container.id) {
+            // Whoever failed to start it has the error, and Docker removes it before it answers.
+            let has_run = container.phase() == Phase::Exited;
+            let directory = has_run.then(|| File::open(self.0.paths.container(&container.id)));
+            let directory = directory.and_then(Result::ok);
+            self.0.removed.add(container.view(), directory);
+        }
+        if let Err(error) = self.forget(container, true).await {
             tracing::error!(container = container.id, %error, "cannot auto-remove the container");
             container.state.send_modify(|state| {
                 state.dead = true;
@@ -171,14 +188,22 @@ impl Engine {
 }
 
 /// Empties the trash until the engine is dropped.
-pub(crate) async fn empty_trash(engine: Weak<Inner>, paths: Paths, full: Arc<Notify>) {
+pub(crate) async fn empty_trash(
+    engine: Weak<Inner>,
+    paths: Paths,
+    removed: Removed,
+    full: Arc<Notify>,
+) {
     while engine.strong_count() > 0 {
-        let paths = paths.clone();
-        let deleted = isolation::plain::spawn_blocking(move || paths.empty_trash()).await;
-        if let Err(error) = deleted {
+        let (paths, removed) = (paths.clone(), removed.clone());
+        let delete = move || paths.empty_trash(|inode| removed.needs(inode));
+        let deleted = isolation::plain::spawn_blocking(delete).await;
+        let next = deleted.unwrap_or_else(|error| {
             tracing::warn!(%error, "the trash could not be emptied");
-        }
+            None
+        });
         // A delay is harmless: nothing waits for the deletion.
-        let _ = tokio::time::timeout(TRASH_PERIOD, full.notified()).await;
+        let next = next.unwrap_or_else(|| Instant::now() + TRASH_PERIOD);
+        let _ = timeout_at(next, full.notified()).await;
     }
 }

@@ -63,7 +63,8 @@ pub(crate) fn build(
     spec.user.clone_from(&process.user);
     spec.hostname.clone_from(&process.hostname);
     spec.hosts_file = Some(files.join("hosts"));
-    spec.hostname_file = Some(files.join("hostname"));
+    // As in BuildKit, a step may write this file of the image.
+    spec.hostname_file = (!crate::step::is_step(&record.id)).then(|| files.join("hostname"));
     spec.resolv_file = Some(files.join("resolv.conf"));
     spec.network = match &config.network {
         NetworkMode::Host => Network::Host,

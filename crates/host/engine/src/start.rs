@@ -16,6 +16,22 @@ use sandbox::Started;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// Marks a container as starting until it is dropped.
+struct Starting<'a>(&'a Container);
+
+impl Starting<'_> {
+    fn of(container: &Container) -> Starting<'_> {
+        container.is_starting.send_replace(true);
+        Starting(container)
+    }
+}
+
+impl Drop for Starting<'_> {
+    fn drop(&mut self) {
+        self.0.is_starting.send_replace(false);
+    }
+}
+
 impl Engine {
     /// Starts a container, even one that has run before, and returns once its command has been executed. Succeeds if it
     /// is already up. Runs to completion even if the caller is cancelled.
@@ -67,6 +83,7 @@ impl Engine {
 
     /// Starts the next run of a stopped container. The caller holds `busy`.
     pub(crate) async fn run(&self, container: &Arc<Container>) -> Result<(), StartError> {
+        let _starting = Starting::of(container);
         let result = self.launch(container).await;
         if let Err(error) = &result {
             self.release(container).await;

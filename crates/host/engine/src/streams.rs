@@ -15,6 +15,7 @@ pub(crate) use execs::Execs;
 pub use execs::{ExecConfig, ExecPhase, ExecView};
 pub use held::Holder;
 pub use relay::{Piece, Relay};
+pub use sandbox::all_read;
 pub use sandbox::streams::{TerminalSize, Wanted};
 
 use crate::error::{FindError, LogError};

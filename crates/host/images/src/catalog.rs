@@ -108,6 +108,12 @@ impl Images {
         Ok(steps)
     }
 
+    /// The directories of an image's layers, topmost first. Nothing keeps them from being deleted.
+    pub fn layer_directories(&self, id: &ImageId) -> Vec<std::path::PathBuf> {
+        let state = self.inner.state();
+        state.get(id).map(|it| it.lower.clone()).unwrap_or_default()
+    }
+
     /// The layers of an image for a container's root.
     pub fn rootfs(&self, id: &ImageId) -> Result<RootfsLayers, LookupError> {
         // Take the hold while the image is known to exist: a removal checks for holds after it has deleted the image.

@@ -128,7 +128,9 @@ pub fn resolve_remote(text: &str) -> String {
 /// When there is none, or more than one.
 pub fn system_address(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
     let usable = interfaces.iter().filter(|i| i.up && !i.loopback);
-    // Containers' bridges have addresses too. A bridge counts only if it is where the host's own address must be.
+    let is_ours = |name: &str| name.starts_with("starling") || name.starts_with("sl-");
+    let usable = usable.filter(|i| !(i.bridge && is_ours(&i.name)));
+    // Other containers' bridges have addresses too. A bridge counts only if it is where the host's own address must be.
     let has_other = usable.clone().any(|i| !i.bridge && !i.addresses.is_empty());
     let usable = usable.filter(|i| !(i.bridge && has_other));
     let all: Vec<(IpAddr, &str)> = usable

@@ -1,13 +1,15 @@
 //! Local networks and their standalone containers: bridges, macvlan and ipvlan, DNS names and published ports.
 //!
-//! A network is only a file until a container needs it; then its device and rules are created. Each run of a container
-//! has a [`NetworkSandbox`], which is saved before anything is created, so that the next daemon can adopt or remove it.
+//! A network has its device and rules from the daemon's start on, because programs bind and call its gateway's address.
+//! Each run of a container has a [`NetworkSandbox`], which is saved before anything is created, so that the next daemon
+//! can adopt or remove it.
 //! The names of the devices and the nftables table differ from those of the cluster's data plane and of Docker.
 
 mod addresses;
 mod catalog;
 mod devices;
 mod error;
+mod gateway;
 mod joining;
 mod leaving;
 mod names;
@@ -25,6 +27,8 @@ pub(crate) use addresses::choose as choose_subnet;
 pub use addresses::{AddressPool, Cidr, Pool};
 pub(crate) use catalog::subnets_in_use;
 pub use error::NetworkError;
+pub(crate) use gateway::TasksGateway;
+pub use gateway::{TASKS_GATEWAY, TASKS_GATEWAY_ID};
 pub(crate) use names::Overlay;
 pub use network::{Driver, Network};
 pub use place::{Binding, Endpoint, NetworkSandbox};
@@ -40,7 +44,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::broadcast;
 use tokio_util::task::AbortOnDropHandle;
 
-/// The daemon's network settings. All but the first and the last apply to the default bridge.
+/// The daemon's network settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkDefaults {
     /// The pools that subnets are allocated from. A family without a pool here uses Docker's defaults.
@@ -53,6 +57,9 @@ pub struct NetworkDefaults {
     pub options: BTreeMap<String, String>,
     /// What `host-gateway` stands for; the default bridge's addresses when empty.
     pub host_gateway: Vec<IpAddr>,
+    /// Whether devices are created before a container needs them. Without this, an engine that runs nothing leaves the
+    /// host's network as it is.
+    pub is_eager: bool,
 }
 
 /// The directories and settings of local networks.
@@ -104,6 +111,7 @@ struct Snapshot {
     networks: BTreeMap<String, Arc<Network>>,
     /// By container ID.
     places: BTreeMap<String, Arc<NetworkSandbox>>,
+    tasks_gateway: Option<TasksGateway>,
 }
 
 #[derive(Default)]
@@ -112,6 +120,8 @@ struct State {
     sandboxes: BTreeMap<String, Sandbox>,
     /// Networks that have their device and rules, by id.
     active: BTreeSet<String>,
+    /// The networks that have had a container. Only these need the settings of the whole host, such as forwarding.
+    used: BTreeSet<String>,
     /// The endpoints of exited containers, by sandbox ID, until their veth pairs are removed.
     lingering: BTreeMap<String, Vec<Endpoint>>,
     /// By network ID.
@@ -123,6 +133,8 @@ struct State {
     /// The last port that was chosen.
     last_port: u16,
     guard: Option<AbortOnDropHandle<()>>,
+    /// See [`NetworkDefaults::is_eager`]. It is false beside another daemon, whose devices have the same names.
+    is_eager: bool,
     /// The errors of the last repair of devices and rules.
     faults: Vec<String>,
 }

@@ -41,6 +41,7 @@ use ipnet::Ipv4Net;
 use model::network::{Attachment, Facts, Port, TunnelKey};
 use model::routing::Egress;
 use model::{NetworkId, NodeId, TaskId};
+pub(crate) use outside::BRIDGE as GATEWAY_DEVICE;
 pub(crate) use plan::bridge as overlay_bridge;
 pub use problems::Diagnostics;
 use problems::Topic;

@@ -36,6 +36,7 @@ pub mod systemd;
 pub mod tcp;
 pub mod tuning;
 mod unprivileged;
+mod unread;
 
 const _: () = assert!(
     !rooted::IS_PORTABLE,
@@ -67,3 +68,4 @@ pub use supervisor::supervisor_main;
 pub use supervisor_dirs::SHUTDOWN_MARK;
 pub use sys::make_read_only;
 pub use unprivileged::drop_privileges;
+pub use unread::all_read;

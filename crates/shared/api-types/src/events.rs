@@ -4,6 +4,24 @@ use crate::StringMap;
 use crate::macros::go_json;
 use crate::starling::StarlingEvent;
 
+/// The filters of `/events`. Like Docker, the daemon ignores others.
+pub const FILTERS: [&str; 14] = [
+    "config",
+    "container",
+    "daemon",
+    "event",
+    "image",
+    "label",
+    "network",
+    "node",
+    "plugin",
+    "scope",
+    "secret",
+    "service",
+    "type",
+    "volume",
+];
+
 go_json! {
     /// One event, a line of JSON.
     pub struct Event {

@@ -67,6 +67,8 @@ pub const MIN_API_VERSION: &str = "1.24";
 pub const MEDIA_TYPE_RAW_STREAM: &str = "application/vnd.docker.raw-stream";
 /// Content type of a stream whose frames carry an eight byte header (logs without a terminal, from API 1.42).
 pub const MEDIA_TYPE_MULTIPLEXED_STREAM: &str = "application/vnd.docker.multiplexed-stream";
+/// The header of a client that loses no bytes of a hijacked stream that arrive with the response's head.
+pub const IMMEDIATE_STREAM: &str = "starling-immediate-stream";
 
 macros::go_json! {
     /// The body of every error response.

@@ -99,9 +99,15 @@ go_json! {
         security_options: Vec<String> = "SecurityOptions",
         product_license: String = "ProductLicense" omitempty,
         default_address_pools: Vec<NetworkAddressPool> = "DefaultAddressPools" omitempty,
+        firewall_backend: Option<FirewallInfo> = "FirewallBackend" omitempty,
         cdi_spec_dirs: Vec<String> = "CDISpecDirs",
         discovered_devices: Vec<DeviceInfo> = "DiscoveredDevices" omitempty,
         warnings: Option<Vec<String>> = "Warnings",
+    }
+
+    /// What the daemon writes its rules with.
+    pub struct FirewallInfo {
+        driver: String = "Driver",
     }
 
     /// A device that containers can request by name.

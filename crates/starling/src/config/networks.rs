@@ -40,6 +40,7 @@ pub(super) fn read(given: &Given) -> anyhow::Result<NetworkDefaults> {
         subnets: v4.into_iter().chain(v6).collect(),
         ipv6,
         options: options.collect(),
+        is_eager: true,
         host_gateway: gateways.collect::<Result<_, _>>()?,
     };
     defaults

@@ -136,8 +136,8 @@ pub fn container_config(
         },
         groups: spec.groups.clone(),
         init: spec.init.unwrap_or(defaults.init),
-        // `inspect` tells an explicit `false` from none.
-        verbatim: BTreeMap::from_iter(spec.init.map(|init| ("Init".to_owned(), init.into()))),
+        // `inspect` shows what the service asked for, and not the daemon's default.
+        verbatim: BTreeMap::from([("Init".to_owned(), spec.init.into())]),
         tty: spec.tty,
         open_stdin: spec.open_stdin,
         // See `ContainerConfig::is_for_one_client`.
@@ -579,7 +579,7 @@ pub(crate) mod tests {
             });
         });
         let says = container_config(&says, &node(), &defaults).unwrap();
-        assert!(!says.init && says.verbatim["Init"] == false && open.verbatim.is_empty());
+        assert!(!says.init && says.verbatim["Init"] == false && open.verbatim["Init"].is_null());
         assert_eq!(says.stop_timeout, Some(Duration::ZERO));
         assert_eq!(says.ulimits, [limit("nofile", 5), limit("nproc", 2)]);
         assert_eq!(says.dns.search, ["own.example"]);

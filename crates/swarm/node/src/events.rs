@@ -17,13 +17,18 @@ pub fn of_engine(engine: &Engine, hub: EventHub) -> impl Future<Output = ()> + u
     let mut containers = engine.events_since_open();
     let mut volumes = engine.volume_events();
     let mut networks = engine.networks().events();
+    let mut flushes = hub.flush_requests();
     async move {
-        let mut gathered = Vec::new();
+        let (mut gathered, mut flushing) = (Vec::new(), Vec::new());
         loop {
             let next = tokio::select! {
                 next = containers.recv() => next.map(|happened| Some(container(&happened))),
                 next = volumes.recv() => next.map(|happened| Some(volume(&happened))),
                 next = networks.recv() => next.map(|happened| is_shown(&happened).then(|| network(happened))),
+                Some(done) = flushes.recv() => {
+                    flushing.push(done);
+                    Ok(None)
+                }
             };
             match next {
                 Ok(event) => gathered.extend(event),
@@ -35,6 +40,8 @@ pub fn of_engine(engine: &Engine, hub: EventHub) -> impl Future<Output = ()> + u
             if is_all || gathered.len() >= MAX_GATHERED {
                 gathered.sort_by_key(|event| event.time_nano);
                 gathered.drain(..).for_each(|event| hub.publish(event));
+                // Dropping a request answers it.
+                flushing.clear();
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::{Api, ApiError};
 use api_types::StringMap;
 use api_types::image::{DeleteResponse, PruneReport};
 use http::Response;
-use images::{ImageRecord, Removal, Removed};
+use images::{ContainerUse, ImageRecord, Reference, Removal, Removed};
 
 const PRUNE_FILTERS: [&str; 4] = ["dangling", "label", "label!", "until"];
 
@@ -62,20 +62,22 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
     let (only_dangling, until) = (dangling(&filters)?.unwrap_or(true), until(&filters)?);
     let api = call.api;
     let work = move || {
-        let should_remove = |image: &ImageRecord| {
+        let is_selected = |image: &ImageRecord| {
             let labels = &image.config.labels;
             (image.tags.is_empty() || !only_dangling)
                 && until.is_none_or(|time| image.created_unix_nanos() < time)
                 && filters.labels("label", labels)
                 && !(filters.contains("label!") && filters.labels("label!", labels))
-                && users(&api, &image.id).is_empty()
                 && !api.images.is_pinned(&image.id)
                 && !is_shared(image)
         };
-        let pruned = api
+        let mut pruned = api
             .images
-            .prune(&should_remove)
+            .prune(&|image| is_selected(image) && users(&api, &image.id).is_empty())
             .map_err(|e| ApiError::internal(e.to_string()))?;
+        for image in api.images.list().iter().filter(|it| is_selected(it)) {
+            pruned.images.extend(remove_spare_tags(&api, image));
+        }
         let deleted = report(&api, pruned.images);
         let reclaimed = StringMap::from([("reclaimed".into(), pruned.bytes.to_string())]);
         api.events.publish(event(
@@ -92,6 +94,38 @@ pub(crate) async fn prune(call: Call) -> Result<Response<Body>, ApiError> {
         })
     };
     Ok(json(&isolation::blocking::<_, ApiError>(work).await?))
+}
+
+/// Removes the tags of an image in use that no container was created with. The image keeps at least one.
+fn remove_spare_tags(api: &Api, image: &ImageRecord) -> Option<Removal> {
+    let (engine, containers) = (api.engine.as_ref()?, users(api, &image.id));
+    let tag_of = |container: &ContainerUse| {
+        let view = engine.inspect(&container.id).ok()?;
+        let tagged = view.record.config.image.split('@').next()?;
+        Some(Reference::parse_normalized(tagged).ok()?.or_latest())
+    };
+    let used = Vec::from_iter(containers.iter().filter_map(tag_of));
+    let mut spare = Vec::from_iter(image.tags.iter().filter(|tag| !used.contains(tag)));
+    if containers.is_empty() {
+        return None;
+    }
+    if spare.len() == image.tags.len() {
+        spare.pop();
+    }
+    let untag = |tag: &Reference| {
+        let name = tag.familiar();
+        // The tag may have been moved meanwhile.
+        api.images
+            .inspect(&name)
+            .ok()
+            .filter(|it| it.id == image.id)?;
+        api.images.remove(&name, false, &|id| users(api, id)).ok()
+    };
+    let steps = Vec::from_iter(spare.into_iter().filter_map(untag).flatten());
+    (!steps.is_empty()).then(|| Removal {
+        id: image.id.clone(),
+        steps,
+    })
 }
 
 /// Whether an admin has shared it with deployers' builds. Without it, they would get the public image of that name.

@@ -133,11 +133,14 @@ pub(crate) async fn load(call: Call) -> Result<Response<Body>, ApiError> {
     let work = move |progress| async move {
         let progress = if quiet { Progress::none() } else { progress };
         let reader = StreamReader::new(Box::pin(incoming(body)));
-        let loaded = api
-            .images
-            .load_for(reader, platforms, progress)
-            .await
-            .map_err(|e| image_error(e.kind(), e.to_string()))?;
+        let loaded = api.images.load_for(reader, platforms, progress).await;
+        let loaded = match loaded.map_err(|e| image_error(e.kind(), e.to_string())) {
+            // Docker has answered by the time that it reads the archive, so clients look in the stream.
+            Err(error) if error.status == http::StatusCode::BAD_REQUEST => {
+                return Ok(vec![out::ProgressMessage::failure(error.message)]);
+            }
+            loaded => loaded?,
+        };
         let mut lines = Vec::new();
         for image in loaded {
             let name = image

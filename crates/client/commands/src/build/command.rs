@@ -23,6 +23,9 @@ pub struct BuilderArgs {
     /// Name of the builder; every name stands for the daemon's builder
     #[arg(long, global = true, hide = true, value_name = "NAME")]
     builder: Option<String>,
+    /// Ignored: the builder is part of the daemon, and is never waited for
+    #[arg(long = "timeout", global = true, hide = true)]
+    _timeout: Option<String>,
     #[command(subcommand)]
     command: BuilderCommand,
 }
@@ -60,6 +63,9 @@ pub fn run<'a>(session: &'a mut Session, Verb::Build(args): &'a Verb) -> BoxedFu
     Box::pin(async move {
         names::check(session, args.builder.as_deref())?;
         let options = args.options()?;
+        for text in args.ignored() {
+            session.console.warn(format!("WARNING: {text}"));
+        }
         let file = |path: &Option<PathBuf>| path.as_deref().map(Destination::file).transpose();
         let (id_file, metadata_file) = (file(&args.iidfile)?, file(&args.metadata_file)?);
         // If this build fails, a script must not read the previous build's ID.

@@ -118,9 +118,9 @@ pub struct BuildArgs {
         help_heading = "For RUN"
     )]
     add_host: Vec<String>,
-    /// Allow an extra privileged entitlement
-    #[arg(long, value_name = "RIGHT", value_delimiter = ',', value_parser = ["network.host", "security.insecure"], help_heading = "For RUN")]
-    allow: Vec<String>,
+    /// Allow an extra privileged entitlement: network.host or security.insecure
+    #[arg(long, value_name = "RIGHT", value_delimiter = ',', value_parser = entitlement, help_heading = "For RUN")]
+    allow: Vec<Entitlement>,
     /// Size of /dev/shm
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes, help_heading = "For RUN")]
     shm_size: Option<i64>,
@@ -157,26 +157,29 @@ pub struct BuildArgs {
     /// Every name stands for the daemon's builder
     #[arg(long, hide = true, value_name = "NAME")]
     pub(super) builder: Option<String>,
-    /// Linux supports only the default isolation
-    #[arg(long, hide = true, value_parser = ["default"])]
+    /// Ignored with a warning
+    #[arg(long, hide = true)]
     isolation: Option<String>,
     /// With "check", the same as --check, as in buildx
     #[arg(long, hide = true, value_parser = ["build", "check"])]
     call: Option<String>,
-    /// Not supported
+    /// Ignored with a warning
     #[arg(long, hide = true)]
     squash: bool,
-    /// Not supported
+    /// Ignored with a warning
     #[arg(long, hide = true)]
     security_opt: Vec<String>,
-    /// Not supported
+    /// Ignored with a warning
     #[arg(long, hide = true)]
     annotation: Vec<String>,
-    /// Not supported
+    /// Not supported, except to disable policies
     #[arg(long, hide = true)]
     policy: Vec<String>,
-    /// Not supported, except to disable attestations
-    #[arg(long, hide = true, aliases = ["provenance", "sbom"])]
+    /// Ignored with a warning
+    #[arg(long, hide = true)]
+    provenance: Vec<String>,
+    /// Not supported, except to disable attestations, and as --provenance
+    #[arg(long, hide = true, alias = "sbom")]
     attest: Vec<String>,
 }
 
@@ -224,7 +227,7 @@ impl BuildArgs {
             extra_hosts: flags.add_host,
             shm_size: flags.shm_size,
             ulimits: flags.ulimit,
-            allow: flags.allow,
+            allow: flags.allow.into_iter().flatten().collect(),
             cache_from: flags.cache_from,
             cache_to: flags.cache_to,
             outputs: flags.output,
@@ -238,32 +241,65 @@ impl BuildArgs {
     }
 
     fn reject_unsupported(&self) -> Result<()> {
-        let is_off =
-            |text: &String| parse::boolean(text) == Some(false) || text.contains("disabled=true");
-        let refused = [
+        if !self.policy.iter().all(|it| is_off(it)) {
+            return Err(Error::usage("--policy is not supported: remove the flag"));
+        }
+        if !self.attest.iter().all(|it| is_off(it) || is_provenance(it)) {
+            return Err(Error::usage(
+                "attestations are not supported: remove --attest and --sbom",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The warnings about flags that pipelines add unasked, or that buildx ignores too.
+    pub(super) fn ignored(&self) -> impl Iterator<Item = &'static str> {
+        let attestations = self.provenance.iter().chain(&self.attest);
+        let isolation = self.isolation.as_deref();
+        let ignored = [
             (
                 self.squash,
-                "--squash is not supported: end with FROM scratch and COPY --from=STAGE / /",
+                "--squash is ignored, so deleted files stay in the image: end with FROM scratch and COPY --from=STAGE / /",
             ),
             (
                 !self.security_opt.is_empty(),
-                "--security-opt is not supported: use RUN --security=insecure with --allow security.insecure",
+                "--security-opt is ignored: use RUN --security=insecure with --allow security.insecure",
+            ),
+            (
+                isolation.is_some_and(|it| it != "default"),
+                "--isolation is ignored: it is for Windows",
             ),
             (
                 !self.annotation.is_empty(),
-                "--annotation is not supported: use --label",
+                "--annotation is ignored: use --label",
             ),
             (
-                !self.policy.is_empty(),
-                "--policy is not supported: remove the flag",
-            ),
-            (
-                !self.attest.iter().all(is_off),
-                "attestations are not supported: remove --attest, --provenance and --sbom",
+                attestations.filter(|it| !is_off(it)).count() > 0,
+                "provenance is not supported: the image gets no attestation",
             ),
         ];
-        let found = refused.into_iter().find(|(given, _)| *given);
-        found.map_or(Ok(()), |(_, why)| Err(Error::usage(why)))
+        ignored
+            .into_iter()
+            .filter_map(|(is, text)| is.then_some(text))
+    }
+}
+
+fn is_off(text: &str) -> bool {
+    parse::boolean(text) == Some(false) || text.contains("disabled=true")
+}
+
+fn is_provenance(attestation: &str) -> bool {
+    attestation.split(',').any(|it| it == "type=provenance")
+}
+
+/// `None` for a right that no step can use here.
+type Entitlement = Option<String>;
+
+fn entitlement(text: &str) -> std::result::Result<Entitlement, &'static str> {
+    match text.split('=').next().unwrap_or_default() {
+        "network.host" | "security.insecure" => Ok(Some(text.to_owned())),
+        "" | "device" | "buildx.local.delete" => Ok(None),
+        _ => Err("use network.host or security.insecure"),
     }
 }
 

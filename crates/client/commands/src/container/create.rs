@@ -5,13 +5,18 @@ use super::{first_and_rest, given, terminal};
 use crate::image::{self, ImageCommand, PullArgs};
 use crate::parse::lists::env_key;
 use api_types::container::{CreateRequest, CreateResponse};
+use api_types::mount::Mount;
 use clap::{ArgAction, Args};
 use client::{Error, Result};
 use console::reference::Reference;
+use console::registry::ConfigFile;
 use console::session::Session;
 use std::fs::File;
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
+
+/// Where Docker's clients look for the daemon.
+const API_SOCKET: &str = "/var/run/docker.sock";
 
 /// Flags of `create`.
 #[derive(Debug, Clone, Args)]
@@ -40,6 +45,9 @@ pub struct CreateArgs {
     /// Write the container ID to a new file
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
+    /// Mount the daemon's socket at /var/run/docker.sock, which gives the container full control of the host
+    #[arg(long)]
+    use_api_socket: bool,
     // `-h` is the host name here.
     /// Print help
     #[arg(long, action = ArgAction::Help)]
@@ -85,7 +93,28 @@ impl CreateArgs {
         if let Some(file) = &self.cidfile {
             request.host_config.container_id_file = file.display().to_string();
         }
+        if self.use_api_socket {
+            request.host_config.mounts.push(api_socket(session));
+        }
         Ok(request)
+    }
+}
+
+/// The mount of `--use-api-socket`. Docker's client also copies the user's registry passwords into the container.
+fn api_socket(session: &Session) -> Mount {
+    let config = session.config.as_deref().map(ConfigFile::read);
+    if matches!(config, Some(Ok(file)) if !file.registries().is_empty()) {
+        session.console.warn(
+            "WARNING: --use-api-socket does not pass your registry credentials: log in inside the container",
+        );
+    }
+    // Beside Docker, the usual path is Docker's.
+    let host = session.client.host().to_string();
+    Mount {
+        kind: "bind".into(),
+        source: host.strip_prefix("unix://").unwrap_or(API_SOCKET).into(),
+        target: API_SOCKET.into(),
+        ..Mount::default()
     }
 }
 

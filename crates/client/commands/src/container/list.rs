@@ -29,6 +29,7 @@ pub const HEADINGS: &[(&str, &str)] = &[
     ("LocalVolumes", "LOCAL VOLUMES"),
     ("Networks", "NETWORKS"),
     ("Platform", "PLATFORM"),
+    ("HealthStatus", "HEALTH STATUS"),
 ];
 const LAYOUT: Layout = Layout {
     headings: HEADINGS,
@@ -154,6 +155,7 @@ pub fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row
         .as_ref()
         .map(|settings| settings.networks.keys().cloned().collect::<Vec<_>>())
         .unwrap_or_default();
+    let health = container.health.as_ref().map(|it| it.status.clone());
     row([
         (
             "ID",
@@ -204,6 +206,7 @@ pub fn container_row(container: &Summary, no_trunc: bool, now: Timestamp) -> Row
                 .into(),
         ),
         ("Networks", networks.join(",").into()),
+        ("HealthStatus", health.unwrap_or_default().into()),
         (
             "Platform",
             serde_json::json!(container.image_manifest_descriptor)["platform"].clone(),

@@ -25,6 +25,7 @@ pub fn mount(text: &str) -> Result<Mount, String> {
         match (key.as_str(), value) {
             ("readonly" | "ro", None) => mount.read_only = true,
             ("volume-nocopy", None) => volume(&mut mount).no_copy = true,
+            ("bind-create-src", None) => bind(&mut mount).create_mountpoint = true,
             ("bind-nonrecursive", None) => bind(&mut mount).non_recursive = true,
             (_, None) => return Err(format!("invalid field '{field}' must be a key=value pair")),
             ("bind-recursive", Some(value)) => value.clone_into(&mut recursive),
@@ -66,6 +67,7 @@ fn set(mount: &mut Mount, key: &str, value: &str, field: &str) -> Result<(), Str
         "readonly" | "ro" => mount.read_only = yes_or_no(value)?,
         "consistency" => mount.consistency = value.to_ascii_lowercase(),
         "bind-propagation" => bind(mount).propagation = value.to_ascii_lowercase(),
+        "bind-create-src" => bind(mount).create_mountpoint = yes_or_no(value)?,
         "bind-nonrecursive" => bind(mount).non_recursive = yes_or_no(value)?,
         "volume-subpath" => value.clone_into(&mut volume(mount).subpath),
         "volume-nocopy" => volume(mount).no_copy = yes_or_no(value)?,

@@ -2,7 +2,7 @@
 
 use super::version::template;
 use api_types::Timestamp;
-use api_types::events::Event;
+use api_types::events::{Event, FILTERS};
 use clap::Args;
 use client::{BoxedFuture, Error, Lines, Result};
 use console::session::{Session, filter_query, filters};
@@ -42,7 +42,13 @@ pub fn events<'a>(session: &'a mut Session, args: &'a EventsArgs) -> BoxedFuture
             .filter(|format| !format.is_empty())
             .map(template)
             .transpose()?;
-        let wanted = filter_query(&filters(&args.filter)?);
+        let wanted = filters(&args.filter)?;
+        if let Err(unknown) = wanted.allow(&FILTERS) {
+            let known = FILTERS.join(", ");
+            let warning = format!("WARNING: {unknown} is ignored: the filters are {known}");
+            session.console.warn(warning);
+        }
+        let wanted = filter_query(&wanted);
         let mut query: Vec<(&str, &str)> = wanted
             .iter()
             .map(|filters| ("filters", filters.as_str()))

@@ -4,7 +4,7 @@ use api_types::container::{self as api, DeviceMapping, HostConfig, ThrottleDevic
 use api_types::standby::STANDBY_LABEL;
 use api_types::volume_backup::is_backup_label;
 
-use super::{NOT_BUILT, ONLY_STACKS, given, list, signed};
+use super::{ONLY_STACKS, given, list, signed};
 use crate::{
     Blkio, Deploy, DeviceRate, Error, Remarks, Reservations, Restart, RestartPolicy, Service,
     UpdateConfig,
@@ -103,7 +103,8 @@ pub(super) fn apply(
         service.blkio_config.clone().unwrap_or_default(),
         host,
         remarks,
-    )
+    );
+    Ok(())
 }
 
 fn check_update(update: &UpdateConfig, remarks: &mut Remarks<'_>) {
@@ -166,7 +167,7 @@ fn restart(policy: &RestartPolicy, is_job: bool, remarks: &mut Remarks<'_>) -> R
     }
 }
 
-fn disks(limits: Blkio, host: &mut HostConfig, remarks: &Remarks<'_>) -> Result<(), Error> {
+fn disks(limits: Blkio, host: &mut HostConfig, remarks: &mut Remarks<'_>) {
     let Blkio {
         weight,
         weight_device,
@@ -186,5 +187,6 @@ fn disks(limits: Blkio, host: &mut HostConfig, remarks: &Remarks<'_>) -> Result<
     host.blkio_device_read_iops = rates(device_read_iops);
     host.blkio_device_write_bps = rates(device_write_bps);
     host.blkio_device_write_iops = rates(device_write_iops);
-    remarks.refuse("blkio_config.weight_device", &weight_device, NOT_BUILT)
+    let why = "use weight, or a limit on the device";
+    remarks.ignore("blkio_config.weight_device", &weight_device, why);
 }

@@ -146,7 +146,6 @@ fn unsupported_keys_are_refused() {
         storage_opt storage_opt: {size: 1G}
         cpu_rt_period cpu_rt_period: 1000
         cpu_rt_runtime cpu_rt_runtime: 1000
-        blkio_config.weight_device blkio_config: {weight_device: [{path: /dev/a, weight: 10}]}
         models models: [m]
         provider provider: {type: t}
         use_api_socket use_api_socket: true

@@ -26,14 +26,17 @@ pub(super) struct BuildArgs {
     #[arg(long, hide = true)]
     progress: Option<Style>,
     /// Ignored: builds always run in parallel and leave no containers
-    #[arg(long = "parallel", aliases = ["force-rm"], hide = true)]
+    #[arg(long = "parallel", aliases = ["force-rm", "compress", "no-rm"], hide = true)]
     _always: bool,
     /// Every name stands for the daemon's builder
     #[arg(long, hide = true, value_name = "NAME")]
     builder: Option<String>,
+    /// Ignored with a warning
+    #[arg(long, hide = true)]
+    provenance: Option<String>,
     /// Not supported
-    #[arg(long = "provenance", alias = "sbom", hide = true, value_parser = ["false"])]
-    _attestation: Option<String>,
+    #[arg(long = "sbom", hide = true, value_parser = ["false"])]
+    _sbom: Option<String>,
     /// Not supported
     #[arg(long, hide = true)]
     print: bool,
@@ -90,6 +93,10 @@ pub(super) async fn run(session: &mut Session, all: &ComposeArgs, args: &BuildAr
         .map_err(invalid)?;
     if let Some(style) = args.progress {
         ctx.progress.style.set(style);
+    }
+    if args.provenance.as_ref().is_some_and(|it| it != "false") {
+        ctx.progress
+            .warn("provenance is not supported: the images get no attestation");
     }
     let built = ctx
         .project

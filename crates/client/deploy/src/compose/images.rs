@@ -11,6 +11,7 @@ use api_types::image::Image;
 use clap::Args;
 use client::{Error, Result};
 use commands::image::{self, ImageCommand};
+use commands::service::spec::lookup_with_credentials;
 use compose::{PullPolicy, Service};
 use console::reference::Reference;
 use console::session::{Session, object};
@@ -177,6 +178,19 @@ impl ProjectContext {
         }
     }
 
+    /// Fails as the pull would, but only asks the registry.
+    async fn try_pull(&self, image: &str) -> Result<()> {
+        // JSON gets this from the plan.
+        if self.progress.style.get() != Style::Json {
+            self.progress.say("Image", image, "Pulling (dry run)");
+        }
+        let reference = Reference::parse(image).map_err(Error::Usage)?;
+        let (session, reference) = (self.session(true), reference.with_default_tag());
+        let (found, _) = lookup_with_credentials(&session, &reference).await;
+        let failed = |why| Error::Failed(format!("cannot pull {image}: {why}"));
+        found.map(drop).map_err(failed)
+    }
+
     /// Turns a failure into a warning if it is `forgiven`. Returns whether the operation succeeded.
     fn forgive(&self, done: Result<()>, forgiven: bool) -> Result<bool> {
         match done {
@@ -260,6 +274,14 @@ impl ImageFlags {
         Ok(needs)
     }
 
+    /// Fails if [`ImageFlags::provide`] would not get an image from its registry.
+    pub(super) async fn try_pulls(ctx: &ProjectContext, needs: &[Need]) -> Result<()> {
+        let each = needs.iter().filter(|it| it.pulls).map(|need| async move {
+            ctx.forgive(ctx.try_pull(&need.image).await, need.builder.is_some())
+        });
+        ctx.all(each).await.map(drop)
+    }
+
     pub(super) async fn provide(&self, ctx: &ProjectContext, needs: Vec<Need>) -> Result<()> {
         let each = needs.into_iter().map(|need| async move {
             let pull = ctx.pull(&need.image, need.platform.as_deref(), self.quiet_pull);
@@ -310,7 +332,11 @@ pub(super) async fn pull(session: &mut Session, all: &ComposeArgs, args: &PullAr
                 (Some(PullPolicy::Every(nanos)), Some(found)) if !is_older(found, nanos) => {
                     "it is recent"
                 }
-                _ if all.dry_run => return Ok(format!("pull     image {image}\n")),
+                _ if all.dry_run => {
+                    let forgiven = args.ignore_pull_failures || builder.is_some();
+                    ctx.forgive(ctx.try_pull(&image).await, forgiven)?;
+                    return Ok(format!("pull     image {image}\n"));
+                }
                 (_, before) => {
                     let pulled = ctx.pull(&image, ctx.platform(service), false).await;
                     ctx.forgive(pulled, args.ignore_pull_failures || builder.is_some())?;

@@ -253,6 +253,7 @@ impl Up {
         ctx.check_stacks(&[]).await?;
         let convergence = self.survey(ctx, templates).await?;
         let needs = self.images.needs(ctx, &convergence.found.images)?;
+        ImageFlags::try_pulls(ctx, &needs).await?;
         warn(&convergence);
         let images: String = needs.iter().map(|need| format!("{need}\n")).collect();
         Ok(format!("{images}{}", convergence.plan))

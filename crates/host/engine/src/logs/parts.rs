@@ -35,15 +35,21 @@ pub(super) struct Part {
 
 impl Log {
     pub(super) fn open(path: &Path, max_files: u32) -> io::Result<Log> {
-        Ok(Log {
-            directory: File::open(path.parent().unwrap_or(path))?,
+        let directory = File::open(path.parent().unwrap_or(path))?;
+        Ok(Log::within(directory, path, max_files))
+    }
+
+    /// The log that was at `path` before its directory was moved.
+    pub(super) fn within(directory: File, path: &Path, max_files: u32) -> Log {
+        Log {
+            directory,
             name: path
                 .file_name()
                 .unwrap_or_default()
                 .to_string_lossy()
                 .into(),
             max_files,
-        })
+        }
     }
 
     fn path(&self, number: u32, ending: &str) -> PathBuf {

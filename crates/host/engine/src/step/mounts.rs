@@ -50,7 +50,7 @@ pub fn view(images: &Images, chain: &Chain) -> io::Result<View> {
 pub fn copy_directory(images: &Images, from: &Chain, source: &str, to: &Path) -> io::Result<()> {
     let (view, flags) = (view(images, from)?, OFlags::RDONLY | OFlags::DIRECTORY);
     let source = rooted::open(view.root(), source, flags, rooted::Links::InRoot)?;
-    copy::directory(source.as_fd(), File::open(to)?.as_fd(), 0)
+    copy::directory(source.as_fd(), File::open(to)?.as_fd())
 }
 
 impl Tree {
@@ -124,7 +124,6 @@ impl Engine {
             parent.as_fd(),
             File::open(own)?.as_fd(),
             &CString::new(name)?,
-            0,
         )?;
         Ok(own.join(OsStr::from_bytes(name)))
     }

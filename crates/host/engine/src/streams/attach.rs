@@ -12,6 +12,13 @@ use model::logs::LogOptions;
 use notation::keys::DetachKeys;
 use sandbox::streams::Process;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A client that asks for the log and the stream this soon after an exit may mean that run, which it has just started.
+const LATE_ATTACH: Duration = Duration::from_secs(10);
+/// Its stream ends after the log, unless the container is started again within this time.
+const NEXT_START: Duration = Duration::from_secs(2);
 
 /// Options for attaching to a container.
 #[derive(Clone, Debug, Default)]
@@ -38,8 +45,8 @@ impl Engine {
     ) -> BoxFuture<'a, Result<Relay, StreamError>> {
         Box::pin(async move {
             let keys = DetachKeys::parse(&options.detach_keys).map_err(StreamError::Invalid)?;
-            let container = self.0.find(reference)?;
-            let view = container.view();
+            let view = self.inspect_recent(reference)?;
+            let (id, container) = (view.record.id.clone(), self.0.get(&view.record.id));
             if view.state.paused {
                 let text =
                     format!("container {reference} is paused, unpause the container before attach");
@@ -52,11 +59,8 @@ impl Engine {
                 return Err(StreamError::Conflict(text));
             }
             let mut relay = Relay::default();
-            if options.stream {
-                relay.live = Some(
-                    self.attach_to_run(&container, view, options.wanted, keys)
-                        .await?,
-                );
+            if let Some(container) = container.as_ref().filter(|_| options.stream) {
+                relay.live = Some(self.attach_to_run(container, view, options, keys).await?);
             }
             if options.logs {
                 let since = relay.live.as_ref().map(|live| live.attachment.since);
@@ -66,9 +70,11 @@ impl Engine {
                     until: since.map(|at| Timestamp(at as i64)),
                     ..LogOptions::default()
                 };
-                relay.earlier = Some(self.log_batches(&container.id, &lines)?);
+                relay.earlier = Some(self.log_batches(&id, &lines)?);
             }
-            self.0.emit(&container, ContainerAction::Attach);
+            if let Some(container) = container {
+                self.0.emit(&container, ContainerAction::Attach);
+            }
             Ok(relay)
         })
     }
@@ -77,9 +83,10 @@ impl Engine {
         &self,
         container: &Arc<Container>,
         ContainerView { record, state }: ContainerView,
-        mut wanted: Wanted,
+        options: &AttachOptions,
         keys: DetachKeys,
     ) -> Result<LiveProcess, StreamError> {
+        let mut wanted = options.wanted;
         wanted.stdin &= record.config.open_stdin;
         let stdin = match wanted.stdin {
             false => Stdin::Ignored,
@@ -93,13 +100,27 @@ impl Engine {
             !now.is_in(run) && (now.run >= run || never)
         };
         let mut states = container.state.subscribe();
+        let since_exit =
+            Duration::from_nanos(crate::clock::now().saturating_sub(state.finished_at));
+        let may_be_late = options.logs && state.phase == Phase::Exited && since_exit < LATE_ATTACH;
+        let mut starts = container.is_starting.subscribe();
+        let over = async move {
+            if may_be_late {
+                let start = async { starts.wait_for(|it| *it).await.is_ok() };
+                let _ = timeout(NEXT_START, start).await;
+                if !*starts.borrow() && states.borrow().run < run {
+                    return;
+                }
+            }
+            drop(states.wait_for(is_over).await);
+        };
         let supervisor = self.0.supervisor();
         Ok(LiveProcess {
             attachment: supervisor
                 .attach(&container.id, Process::Run(run), wanted)
                 .await?,
             stdin,
-            over: Box::pin(async move { drop(states.wait_for(is_over).await) }),
+            over: Box::pin(over),
             detached: self.emit_later(&container.id, ContainerAction::Detach),
             lease: None,
         })
@@ -131,11 +152,12 @@ impl Engine {
         size: TerminalSize,
     ) -> BoxFuture<'a, Result<(), StreamError>> {
         Box::pin(async move {
-            let container = self.0.find(reference)?;
-            let state = container.view().state;
+            self.finish_starting(reference).await;
+            let ContainerView { record, state } = self.inspect_recent(reference)?;
             if state.phase != Phase::Running {
-                return Err(StreamError::not_running(&container.id));
+                return Err(StreamError::not_running(&record.id));
             }
+            let container = self.0.find(&record.id)?;
             self.0
                 .supervisor()
                 .resize(&container.id, Process::Run(state.run), size)

@@ -106,6 +106,8 @@ impl LiveProcess {
             };
             // Dropping the input then ends the output of a process that never started.
             tokio::select! {
+                // A client whose input ends with the process still gets the last output.
+                biased;
                 () = over => true,
                 () = client => false,
             }

@@ -7,6 +7,7 @@ use rustix::io::Errno;
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, OpenTreeFlags, UnmountFlags,
 };
+use std::collections::hash_map::{Entry, HashMap};
 use std::ffi::{CStr, CString};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
@@ -24,7 +25,7 @@ pub(super) const LIST: OFlags = OFlags::RDONLY
 
 /// Copies the image's directory at `target` into the volume if the volume is empty, with owners, modes, times and
 /// attributes. The volume itself gets the directory's owner and mode. Does nothing if the image has no such directory.
-/// Hard links become separate files. `empty` is an empty directory; `begin` is called if there is something to copy.
+/// `empty` is an empty directory; `begin` is called if there is something to copy.
 pub(super) fn fill(
     lower: &[PathBuf],
     target: &Path,
@@ -49,7 +50,7 @@ fn copy_from(
     };
     begin()?;
     let volume = rustix::fs::open(volume, LIST | OFlags::NOFOLLOW, Mode::empty())?;
-    directory(source.as_fd(), volume.as_fd(), 0)
+    directory(source.as_fd(), volume.as_fd())
 }
 
 /// Opens the directory at `target` in an image's tree, if there is one.
@@ -119,63 +120,116 @@ fn by_mount(lower: &[PathBuf], mount_point: &Path, empty: &Path) -> io::Result<O
     Ok(tree?)
 }
 
-pub(crate) fn directory(from: BorrowedFd<'_>, to: BorrowedFd<'_>, depth: usize) -> io::Result<()> {
-    if depth > MAX_DEPTH {
-        return Err(Errno::LOOP.into());
-    }
-    for entry in Dir::read_from(from)? {
-        let entry = entry?;
-        let name = entry.file_name();
-        if name != c"." && name != c".." {
-            copy(from, to, name, depth)?;
-        }
-    }
-    let stat = rustix::fs::fstat(from)?;
-    attributes(from, to)?;
-    finish(to, &stat)
+/// Copies a directory's content and metadata into the empty directory `to`.
+pub(crate) fn directory(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
+    TreeCopy::into(to).directory(from, to)
 }
 
-pub(crate) fn copy(
-    from: BorrowedFd<'_>,
-    to: BorrowedFd<'_>,
-    name: &CStr,
-    depth: usize,
-) -> io::Result<()> {
-    let stat = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
-    let private = Mode::from_raw_mode(0o700);
-    let common = OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let read = OFlags::RDONLY | common;
-    match FileType::from_raw_mode(stat.st_mode) {
-        FileType::Directory => {
-            rustix::fs::mkdirat(to, name, private)?;
-            let from = rustix::fs::openat(from, name, read, Mode::empty())?;
-            let to = rustix::fs::openat(to, name, read, Mode::empty())?;
-            directory(from.as_fd(), to.as_fd(), depth + 1)
+/// Copies one entry of `from` into the directory `to`.
+pub(crate) fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &CStr) -> io::Result<()> {
+    TreeCopy::into(to).entry(from, to, name)
+}
+
+/// A copy in progress.
+struct TreeCopy<'a> {
+    root: BorrowedFd<'a>,
+    /// The directories from `root` to the one that is being filled.
+    path: Vec<CString>,
+    /// The path of the first copy of each file that has several names, by its device and inode.
+    linked: HashMap<(u64, u64), Vec<CString>>,
+}
+
+impl TreeCopy<'_> {
+    fn into(root: BorrowedFd<'_>) -> TreeCopy<'_> {
+        TreeCopy {
+            root,
+            path: Vec::new(),
+            linked: HashMap::new(),
         }
-        FileType::RegularFile => {
-            let from = rustix::fs::openat(from, name, read, Mode::empty())?;
-            let write = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | common;
-            let to = rustix::fs::openat(to, name, write, private)?;
-            let (mut from, mut to) = (std::fs::File::from(from), std::fs::File::from(to));
-            io::copy(&mut from, &mut to)?;
-            attributes(from.as_fd(), to.as_fd())?;
-            finish(to.as_fd(), &stat)
+    }
+
+    fn directory(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
+        if self.path.len() > MAX_DEPTH {
+            return Err(Errno::LOOP.into());
         }
-        FileType::Symlink => {
-            let link = rustix::fs::readlinkat(from, name, Vec::new())?;
-            rustix::fs::symlinkat(link, to, name)?;
-            set_owner_and_times(to, name, &stat)
+        for entry in Dir::read_from(from)? {
+            let entry = entry?;
+            let name = entry.file_name();
+            if name != c"." && name != c".." {
+                self.entry(from, to, name)?;
+            }
         }
-        kind @ (FileType::Fifo | FileType::CharacterDevice | FileType::BlockDevice) => {
-            let mode = Mode::from_raw_mode(stat.st_mode);
-            rustix::fs::mknodat(to, name, kind, mode, stat.st_rdev)?;
-            set_owner_and_times(to, name, &stat)?;
-            // The umask has cleared some bits.
-            rustix::fs::chmodat(to, name, mode, AtFlags::empty())?;
-            Ok(())
+        finish(from, to, &rustix::fs::fstat(from)?)
+    }
+
+    /// Links `name` to an earlier copy of the same file, and returns whether there is one.
+    fn link(&mut self, stat: &Stat, to: BorrowedFd<'_>, name: &CStr) -> io::Result<bool> {
+        let first = match self.linked.entry((stat.st_dev, stat.st_ino)) {
+            Entry::Occupied(first) => first.into_mut(),
+            Entry::Vacant(free) => {
+                free.insert([&self.path[..], &[name.to_owned()]].concat());
+                return Ok(false);
+            }
+        };
+        let Some((first, directories)) = first.split_last() else {
+            return Ok(false);
+        };
+        // A running container may be changing the volume, so no symlink is followed.
+        let mut parent = self.root.try_clone_to_owned()?;
+        for directory in directories {
+            let flags = LIST | OFlags::NOFOLLOW;
+            parent = rustix::fs::openat(&parent, directory, flags, Mode::empty())?;
         }
-        // Skip sockets: nothing listens on a socket in an image.
-        _ => Ok(()),
+        match rustix::fs::linkat(parent, first, to, name, AtFlags::empty()) {
+            // The volume's file system has no hard links, or no more.
+            Err(Errno::PERM | Errno::NOTSUP | Errno::MLINK) => Ok(false),
+            linked => Ok(linked.map(|()| true)?),
+        }
+    }
+
+    fn entry(&mut self, from: BorrowedFd<'_>, to: BorrowedFd<'_>, name: &CStr) -> io::Result<()> {
+        let stat = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        if kind == FileType::RegularFile && stat.st_nlink > 1 && self.link(&stat, to, name)? {
+            return Ok(());
+        }
+        let private = Mode::from_raw_mode(0o700);
+        let common = OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let read = OFlags::RDONLY | common;
+        match kind {
+            FileType::Directory => {
+                rustix::fs::mkdirat(to, name, private)?;
+                let from = rustix::fs::openat(from, name, read, Mode::empty())?;
+                let to = rustix::fs::openat(to, name, read, Mode::empty())?;
+                self.path.push(name.to_owned());
+                self.directory(from.as_fd(), to.as_fd())?;
+                self.path.pop();
+                Ok(())
+            }
+            FileType::RegularFile => {
+                let from = rustix::fs::openat(from, name, read, Mode::empty())?;
+                let write = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | common;
+                let to = rustix::fs::openat(to, name, write, private)?;
+                let (mut from, mut to) = (std::fs::File::from(from), std::fs::File::from(to));
+                io::copy(&mut from, &mut to)?;
+                finish(from.as_fd(), to.as_fd(), &stat)
+            }
+            FileType::Symlink => {
+                let link = rustix::fs::readlinkat(from, name, Vec::new())?;
+                rustix::fs::symlinkat(link, to, name)?;
+                set_owner_and_times(to, name, &stat)
+            }
+            FileType::Fifo | FileType::CharacterDevice | FileType::BlockDevice => {
+                let mode = Mode::from_raw_mode(stat.st_mode);
+                rustix::fs::mknodat(to, name, kind, mode, stat.st_rdev)?;
+                set_owner_and_times(to, name, &stat)?;
+                // The umask has cleared some bits.
+                rustix::fs::chmodat(to, name, mode, AtFlags::empty())?;
+                Ok(())
+            }
+            // Skip sockets: nothing listens on a socket in an image.
+            _ => Ok(()),
+        }
     }
 }
 
@@ -197,10 +251,11 @@ fn owner(stat: &Stat) -> (Option<Uid>, Option<Gid>) {
     )
 }
 
-/// Owner first: changing it clears set-id bits.
-fn finish(to: BorrowedFd<'_>, stat: &Stat) -> io::Result<()> {
+/// Owner first: changing it clears set-id bits and capabilities.
+fn finish(from: BorrowedFd<'_>, to: BorrowedFd<'_>, stat: &Stat) -> io::Result<()> {
     let (uid, gid) = owner(stat);
     rustix::fs::fchown(to, uid, gid)?;
+    attributes(from, to)?;
     rustix::fs::fchmod(to, Mode::from_raw_mode(stat.st_mode))?;
     rustix::fs::futimens(to, &times(stat))?;
     Ok(())
@@ -258,6 +313,13 @@ mod tests {
         std::fs::write(path("low/data/b"), "b").unwrap();
         std::fs::write(path("top/data/a"), "upper").unwrap();
         symlink("/data/a", path("top/data/sub/link")).unwrap();
+        std::fs::hard_link(path("top/data/a"), path("top/data/sub/same")).unwrap();
+        // `cap_net_raw=ep`
+        let capability = [
+            1, 0, 0, 2, 0, 0x20, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
+        ];
+        let (name, flags) = ("security.capability", XattrFlags::empty());
+        rustix::fs::setxattr(path("top/data/a"), name, &capability, flags).unwrap();
         // In the image, /here is a symlink to /data.
         symlink("/data", path("top/here")).unwrap();
         std::os::unix::fs::chown(path("top/data"), Some(7), Some(8)).unwrap();
@@ -275,6 +337,11 @@ mod tests {
         run("/here").unwrap();
         assert_eq!(std::fs::read(path("volume/a")).unwrap(), b"upper");
         assert_eq!(std::fs::read(path("volume/b")).unwrap(), b"b");
+        let inode = |name| std::fs::metadata(path(name)).unwrap().ino();
+        assert_eq!(inode("volume/a"), inode("volume/sub/same"));
+        let mut copied = [0; 20];
+        rustix::fs::getxattr(path("volume/a"), name, &mut copied).unwrap();
+        assert_eq!(copied, capability);
         let link = std::fs::read_link(path("volume/sub/link")).unwrap();
         assert_eq!(link, Path::new("/data/a"));
         let stat = std::fs::metadata(path("volume")).unwrap();

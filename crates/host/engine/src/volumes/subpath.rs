@@ -65,7 +65,7 @@ pub(super) fn fill(
     };
     let is_shared =
         in_use || !volume.options.is_empty() || rooted::is_mount_point(&volume.mountpoint)?;
-    let copied = copy::directory(source.as_fd(), part.as_fd(), 0);
+    let copied = copy::directory(source.as_fd(), part.as_fd());
     if copied.is_err() && !is_shared {
         super::store::clear(&path)?;
     }

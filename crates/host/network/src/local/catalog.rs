@@ -1,7 +1,7 @@
 //! Creates, finds and removes networks.
 
 use super::addresses::{choose, overlap};
-use super::error::{NetworkError, Result, note};
+use super::error::{NetworkError, Result, fault, note};
 use super::network::GATEWAY_BRIDGE;
 use super::options::Options;
 use super::{AddressPool, Driver, LocalNetworks, Network, Pool, store};
@@ -152,7 +152,7 @@ impl LocalNetworks {
                     "this host's kernel has no IPv6".into(),
                 ));
             }
-            let _state = self.0.state.lock().await;
+            let mut state = self.0.state.lock().await;
             if self.named(&network.name).is_some() {
                 return Err(NetworkError::Conflict(format!(
                     "network with name {} already exists",
@@ -170,6 +170,9 @@ impl LocalNetworks {
                 taken.push(*pool.subnet);
             }
             network.borrows_device = self.check_device(&network).await?;
+            if self.displaces_tasks_gateway(&network) {
+                self.remove_tasks_gateway().await?;
+            }
             self.check_addresses(&network).await?;
             self.allocate_sizes(&mut network, &sizes).await?;
             self.complete(&mut network, &[]).await?;
@@ -188,6 +191,11 @@ impl LocalNetworks {
                 .run(move || store::save(&path, &stored, true))
                 .await??;
             let network = self.put(network);
+            if state.creates_early(&network) {
+                // It is a problem of the host from now on, and is tried again.
+                let activated = self.activate(&mut state, &network.id).await;
+                state.faults.extend(fault(activated));
+            }
             self.emit(network.event("create"));
             Ok(network)
         })
@@ -331,6 +339,7 @@ impl LocalNetworks {
                 self.delete_device(device).await?;
             }
             state.names.remove(id);
+            state.used.remove(id);
             if state.active.remove(id) {
                 note(self.filter(&mut state).await);
             }

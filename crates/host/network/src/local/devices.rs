@@ -1,7 +1,8 @@
-//! A network's device and rules on the host. They are created on demand and repaired after external changes.
+//! A network's device and rules on the host. They are repaired after external changes.
 
 use super::error::{Result, fault};
-use super::network::BUILT_IN;
+use super::gateway::TASKS_GATEWAY;
+use super::network::{BUILT_IN, GATEWAY_BRIDGE};
 use super::options::{Mode, Options};
 use super::recovery::USED;
 use super::{Driver, LocalNetworks, Network, Pool, Shared, State};
@@ -21,13 +22,51 @@ use tokio_util::task::AbortOnDropHandle;
 /// The delay between a change and the check for differences. Changes come in bursts, which include our own.
 const PAUSE: Duration = Duration::from_millis(500);
 
+impl State {
+    /// Whether the network has its device even without containers. A borrowed device may come later in a boot, and
+    /// nothing shows the address of the hidden bridge.
+    pub(super) fn creates_early(&self, network: &Network) -> bool {
+        self.is_eager
+            && matches!(
+                network.driver,
+                Driver::Bridge | Driver::Macvlan | Driver::Ipvlan
+            )
+            && !network.borrows_device
+            && network.id != GATEWAY_BRIDGE
+            && network.name != TASKS_GATEWAY
+    }
+}
+
 impl LocalNetworks {
+    /// Whether the data plane creates its bridge before a task needs it.
+    pub(crate) fn is_eager(&self) -> bool {
+        self.0.settings.defaults.is_eager
+    }
+
     pub(super) async fn device(&self, name: &str) -> Result<Option<Link>> {
         Ok(self.0.links.some([name.to_owned()]).await?.remove(name))
     }
 
     pub(super) async fn delete_device(&self, name: String) -> Result<()> {
         Ok(self.0.host.run(move || delete_now(&name)).await??)
+    }
+
+    /// Like [`LocalNetworks::activate`], and lets the host forward the network's traffic.
+    pub(super) async fn activate_for_container(
+        &self,
+        state: &mut State,
+        id: &str,
+    ) -> Result<(Arc<Network>, Link)> {
+        let (network, device) = self.activate(state, id).await?;
+        if !state.used.insert(id.to_owned()) {
+            return Ok((network, device));
+        }
+        let options = Options::of(&network)?;
+        let raised = self.raise(state, &network, &options, Some(device)).await;
+        if raised.is_err() {
+            state.used.remove(id);
+        }
+        Ok((network, raised?))
     }
 
     /// Creates the missing parts of a network, and returns it with its device.
@@ -102,7 +141,11 @@ impl LocalNetworks {
             links.set_mtu(&device, options.mtu).await?;
             device.mtu = options.mtu;
         }
+        let is_used = state.used.contains(&network.id);
         if network.driver == Driver::Bridge {
+            if is_used {
+                self.forward(network).await?;
+            }
             self.configure_bridge(network, options, &device).await?;
         }
         match (device.up, network.borrows_device) {
@@ -110,7 +153,7 @@ impl LocalNetworks {
             (false, true) => links.bring_up(&device).await?,
             (false, false) => links.bring_up_silently(&device).await?,
         }
-        if network.driver == Driver::Bridge && !options.icc && !network.borrows_device {
+        if is_used && network.driver == Driver::Bridge && !options.icc && !network.borrows_device {
             device.filtered = links.pin_filtering(&device).await?;
         }
         let veths: BTreeMap<String, bool> = state
@@ -137,6 +180,15 @@ impl LocalNetworks {
         Ok(device)
     }
 
+    async fn forward(&self, network: &Network) -> Result<()> {
+        let host = &self.0.host;
+        prepare_host(host, &self.0.links.all().await?, None).await?;
+        if network.ipv6 {
+            host.run(sysctl::forward_v6).await??;
+        }
+        Ok(())
+    }
+
     async fn configure_bridge(
         &self,
         network: &Network,
@@ -144,11 +196,9 @@ impl LocalNetworks {
         bridge: &Link,
     ) -> Result<()> {
         let (links, host) = (&self.0.links, &self.0.host);
-        prepare_host(host, &links.all().await?, None).await?;
         let (name, ipv6, is_own) = (bridge.name.clone(), network.ipv6, !network.borrows_device);
         let set = move || {
             if ipv6 {
-                sysctl::forward_v6()?;
                 sysctl::allow_v6(&name)?;
             }
             if is_own {
@@ -220,9 +270,11 @@ impl LocalNetworks {
             ))
         });
         let mut problems: Vec<Problem> = of_networks.chain(of_containers).collect();
-        let bridges = state.rules.iter().flat_map(|rules| &rules.bridges);
-        let bridges = bridges.filter(|bridge| !bridge.internal);
-        let bridges: Vec<String> = bridges.map(|bridge| bridge.device.clone()).collect();
+        let mut used = self.all();
+        used.retain(|it| it.driver == Driver::Bridge && !it.internal);
+        used.retain(|it| state.endpoints_on(&it.id).next().is_some());
+        let options = used.iter().filter_map(|it| Options::of(it).ok());
+        let bridges: Vec<String> = options.map(|options| options.device).collect();
         drop(state);
         if !bridges.is_empty() {
             problems.extend(firewall::problems(&self.0.host, bridges).await);
@@ -240,7 +292,8 @@ impl LocalNetworks {
         }
         let mut faults = Vec::from_iter(fault(self.filter(&mut state).await));
         for network in self.all() {
-            if !network.borrows_device && state.endpoints_on(&network.id).next().is_some() {
+            let is_used = state.endpoints_on(&network.id).next().is_some();
+            if (is_used && !network.borrows_device) || state.creates_early(&network) {
                 faults.extend(fault(self.activate(&mut state, &network.id).await));
             }
         }

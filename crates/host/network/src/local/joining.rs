@@ -232,7 +232,7 @@ impl LocalNetworks {
             )));
         }
         config.check(Some(&network))?;
-        let (network, device) = self.activate(state, id).await?;
+        let (network, device) = self.activate_for_container(state, id).await?;
         let used = state.endpoints_on(id).flat_map(|(_, e)| &e.addresses);
         taken.retain(|reserved| !config.addresses.contains(reserved));
         taken.extend(used.map(|a| a.addr()));

@@ -1,4 +1,4 @@
-//! Recovers the state that an earlier daemon left. If there is none, the host is only inspected.
+//! Recovers the state that an earlier daemon left, and creates the devices that a reboot has removed.
 
 use super::catalog::now;
 use super::error::{Result, fault, note};
@@ -9,6 +9,7 @@ use super::{
 };
 use crate::dns::Upstreams;
 use crate::kernel::{Links, Namespace};
+use model::task::BRIDGE_NETWORK_ID;
 use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use tokio::sync::broadcast;
 
 /// The number of events that a subscriber may lag behind.
 const QUEUE: usize = 1024;
-/// A marker file: one of this daemon's containers has used a network since boot. Without it, devices with our names
+/// A marker file: this daemon has set up a network since boot. Without it, devices with our names
 /// belong to another daemon.
 pub(super) const USED: &str = "bridges.used";
 
@@ -51,6 +52,7 @@ impl LocalNetworks {
         for id in BUILT_IN {
             note(networks.find_subnets(&state, id).await);
         }
+        state.is_eager = networks.is_eager() && !networks.is_beside_another_daemon().await;
         networks.resume(&mut state).await;
         drop(state);
         networks.start_patrol();
@@ -101,6 +103,16 @@ impl LocalNetworks {
 
     fn was_used(&self) -> bool {
         self.0.settings.run_dir.join(USED).exists()
+    }
+
+    async fn is_beside_another_daemon(&self) -> bool {
+        let bridge = self.get(BRIDGE_NETWORK_ID).and_then(|it| Options::of(&it));
+        match bridge {
+            Ok(bridge) if !self.was_used() => {
+                !matches!(self.device(&bridge.device).await, Ok(None))
+            }
+            _ => false,
+        }
     }
 
     /// A built-in bridge keeps its subnets while it has containers. Otherwise it follows the daemon's settings.
@@ -168,24 +180,31 @@ impl LocalNetworks {
     }
 
     async fn resume(&self, state: &mut State) {
-        if !self.was_used() && state.sandboxes.is_empty() {
+        if !state.is_eager && !self.was_used() && state.sandboxes.is_empty() {
             return;
         }
         // Collect all networks before writing the table, so that none is ever missing from it.
-        let mut found = Vec::new();
+        let (mut found, mut faults) = (Vec::new(), Vec::new());
         for network in self.all() {
             let Ok(options) = Options::of(&network) else {
                 continue;
             };
             let device = self.device(&options.device).await.unwrap_or_default();
-            if device.is_some() && !network.borrows_device
-                || state.endpoints_on(&network.id).next().is_some()
-            {
-                state.active.insert(network.id.clone());
-                found.push((network, options, device));
+            let is_used = state.endpoints_on(&network.id).next().is_some();
+            state.used.extend(is_used.then(|| network.id.clone()));
+            let is_present = is_used || (device.is_some() && !network.borrows_device);
+            if !is_present && !state.creates_early(&network) {
+                continue;
             }
+            // The host may have got an address in its subnet.
+            if !is_present && let Some(fault) = fault(self.check_addresses(&network).await) {
+                faults.push(fault);
+                continue;
+            }
+            state.active.insert(network.id.clone());
+            found.push((network, options, device));
         }
-        let mut faults = Vec::from_iter(fault(self.filter(state).await));
+        faults.extend(fault(self.filter(state).await));
         for (network, options, device) in found {
             faults.extend(fault(self.raise(state, &network, &options, device).await));
         }

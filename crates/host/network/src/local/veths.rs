@@ -64,6 +64,9 @@ impl NamespaceHandle {
             sysctls.extend(
                 v6.map(|(name, value)| (format!("ipv6/conf/{device}/{name}"), value.to_owned())),
             );
+        } else if sysctl::has_v6() {
+            // Not by default, because devices that the container creates, such as a VPN's, may need IPv6.
+            sysctls.push((format!("ipv6/conf/{device}/disable_ipv6"), "1".into()));
         }
         sysctls.extend(config.sysctls(device).unwrap_or_default());
         if !sysctls.is_empty() {
@@ -84,9 +87,7 @@ impl NamespaceHandle {
 
 fn settings() -> std::result::Result<(), KernelError> {
     // Neighbours may have cached another MAC address for the container's IP address.
-    sysctl::set("ipv4/conf/all/arp_notify", "1")?;
-    // A device has no IPv6 address unless it is assigned one.
-    sysctl::set_if_exists("ipv6/conf/default/disable_ipv6", "1")
+    sysctl::set("ipv4/conf/all/arp_notify", "1")
 }
 
 impl NetworkSandbox {

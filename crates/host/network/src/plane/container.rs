@@ -411,9 +411,7 @@ fn settings() -> Result<(), KernelError> {
     sysctl::set("ipv4/ping_group_range", "0 2147483647")?;
     // This also covers addresses that the container adds itself: duplicate address detection delays them by a second.
     sysctl::set_if_exists("ipv6/conf/all/accept_dad", "0")?;
-    sysctl::set_if_exists("ipv6/conf/default/accept_dad", "0")?;
-    // A device has no IPv6 address unless it is assigned one.
-    sysctl::set_if_exists("ipv6/conf/default/disable_ipv6", "1")
+    sysctl::set_if_exists("ipv6/conf/default/accept_dad", "0")
 }
 
 /// Connects a container to a bridge. Returns false if the container's end also needs to be configured.
@@ -467,18 +465,16 @@ async fn isolate(links: &Links, port: &Link, veth: &ContainerVeth<'_>) -> Result
 
 /// Assigns addresses to the container's ends of its veth pairs and brings them up, keeping what already exists.
 async fn configure(namespace: &Namespace, veths: &[ContainerVeth<'_>]) -> Result<(), KernelError> {
-    let with_v6 = veths.iter().filter(|veth| {
-        let mut addresses = veth.addresses.iter();
-        addresses.any(|address| address.addr().is_ipv6())
-    });
-    let with_v6: Vec<String> = with_v6.map(|veth| veth.inside.clone()).collect();
-    if !with_v6.is_empty() {
-        let allow = move || {
-            let mut devices = with_v6.iter();
-            devices.try_for_each(|device| sysctl::allow_v6(device))
-        };
-        namespace.run(allow).await??;
-    }
+    // Each device has its own setting, because those that the container creates, such as a VPN's, may need IPv6.
+    let settings = Vec::from_iter(veths.iter().map(|veth| {
+        let has_v6 = veth.addresses.iter().any(|it| it.addr().is_ipv6());
+        let name = format!("ipv6/conf/{}/disable_ipv6", veth.inside);
+        (name, if has_v6 { "0" } else { "1" })
+    }));
+    let set = |(name, value): &(String, &str)| sysctl::set_if_exists(name, value);
+    namespace
+        .run(move || settings.iter().try_for_each(set))
+        .await??;
     let links = Links::open(namespace).await?;
     links.bring_up(&links.named("lo").await?).await?;
     // Replies to external clients may leave through a different device than the one in their route.

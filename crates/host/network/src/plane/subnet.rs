@@ -4,13 +4,11 @@ use super::PlaneError;
 use super::outside::BRIDGE;
 use crate::dns::Upstreams;
 use crate::kernel::{KernelError, Links};
-use crate::local::{AddressPool, LocalNetworks, choose_subnet, subnets_in_use};
+use crate::local::{AddressPool, LocalNetworks, TASKS_GATEWAY, choose_subnet, subnets_in_use};
 use ipnet::{IpNet, Ipv4Net};
 use model::doctor::Problem;
 use std::net::Ipv4Addr;
 
-/// Operators choose the subnet by creating a network with this name.
-const NAMED_BY: &str = "docker_gwbridge";
 /// The first of Docker's pools is left to the default bridge.
 const DEFAULT_BRIDGE: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 17, 0, 0), 16);
 
@@ -43,7 +41,7 @@ async fn present(links: &Links) -> Result<Option<Ipv4Net>, KernelError> {
 
 impl SubnetRules {
     pub(super) fn of(local: &LocalNetworks) -> SubnetRules {
-        let named = local.named(NAMED_BY);
+        let named = local.named(TASKS_GATEWAY);
         let mut named = named.iter().flat_map(|network| &network.pools);
         let pools = local.address_pools().iter().copied();
         SubnetRules {
@@ -68,7 +66,7 @@ impl SubnetRules {
         upstreams: &Upstreams,
         overlays: Vec<IpNet>,
     ) -> Result<Ipv4Net, PlaneError> {
-        self.remove_misplaced(links).await?;
+        self.remove_misplaced(links, &overlays).await?;
         if let Some(subnet) = present(links).await? {
             return Ok(subnet);
         }
@@ -85,12 +83,19 @@ impl SubnetRules {
         chosen.and_then(v4).ok_or(PlaneError::NoSubnet)
     }
 
-    /// Removes the bridge if its subnet is not allowed and it has no containers.
-    pub(super) async fn remove_misplaced(&self, links: &Links) -> Result<(), KernelError> {
-        if present(links)
-            .await?
-            .is_none_or(|subnet| self.allow(subnet))
-        {
+    /// Removes the bridge if it has no containers, and its subnet is not allowed or overlaps one of `overlays`.
+    pub(super) async fn remove_misplaced(
+        &self,
+        links: &Links,
+        overlays: &[IpNet],
+    ) -> Result<(), KernelError> {
+        let is_clear = |subnet: Ipv4Net| {
+            let subnet = IpNet::V4(subnet);
+            let overlaps = |other: &IpNet| other.contains(&subnet) || subnet.contains(other);
+            self.named.is_some() || !overlays.iter().any(overlaps)
+        };
+        let subnet = present(links).await?;
+        if subnet.is_none_or(|subnet| self.allow(subnet) && is_clear(subnet)) {
             return Ok(());
         }
         let all = links.all().await?;
@@ -109,7 +114,7 @@ impl SubnetRules {
             .filter(|subnet| !self.allow(*subnet))?;
         let wanted = match self.named {
             Some(named) => {
-                format!("{named} of the network {NAMED_BY}, which must have no containers")
+                format!("{named} of the network {TASKS_GATEWAY}, which must have no containers")
             }
             None => "one of default-address-pools".to_owned(),
         };

@@ -19,7 +19,7 @@ use super::view::Views;
 use super::{Joining, PlaneError, Settings};
 use crate::dns::{SocketStore, Upstreams};
 use crate::kernel::{Changes, KernelContext, KernelError, Link, Links, Namespace, sysctl};
-use crate::local::{LocalNetworks, Overlay};
+use crate::local::{LocalNetworks, Overlay, TasksGateway};
 use crate::nft::{self, Filter, HostRules};
 use crate::secure::Secure;
 use futures_util::{StreamExt as _, stream};
@@ -318,7 +318,7 @@ impl Shared {
         let has_gateway = self.links.look().await?.contains_key(outside::BRIDGE);
         if has_gateway && state.outside.is_none() {
             // A bridge that cannot be removed is reported as a problem.
-            let _ = self.subnet_rules().remove_misplaced(&self.links).await;
+            let _ = self.subnet_rules().remove_misplaced(&self.links, &[]).await;
         }
         self.choose_tunnel_address(&state.access).await?;
         // Write the rules first, so that encrypted networks are never reachable outside their tunnels.
@@ -333,6 +333,11 @@ impl Shared {
         let mut result = sealed.and(self.follow_networks(state).await);
         if let Some(outside) = &mut state.outside {
             result = result.and(self.follow_outside(outside).await);
+            self.show_outside(Some(outside), true);
+        } else if state.plan.is_some() && self.local.get().is_some_and(LocalNetworks::is_eager) {
+            // Scripts ask for its address before they deploy. A failure is reported to the first task.
+            let offered = self.create_outside(state).await;
+            self.show_outside(offered.as_ref().ok(), false);
         }
         let all = self.links.known().await?;
         let followed = self.follow_containers(state, |_| true, &all).await;
@@ -634,21 +639,40 @@ impl Shared {
         fault.map_or(Ok(()), Err)
     }
 
-    /// Allocates an address on the gateway bridge, creating the bridge on first use.
-    async fn outside_address(&self, state: &mut State) -> Result<Ipv4Net, PlaneError> {
-        let bridge = self.links.some([outside::BRIDGE.to_owned()]).await?;
-        let mut outside = match state.outside {
-            Some(outside) => outside,
-            None => {
-                host::prepare(&self.host, &self.links.all().await?, None).await?;
-                let subnets = state.planner.iter().flat_map(Planner::subnets);
-                let (rules, overlays) = (self.subnet_rules(), subnets.collect());
-                Outside::of(rules.choose(&self.links, &self.upstreams, overlays).await?)
-            }
-        };
-        if state.outside.is_none() || bridge.is_empty() {
-            self.follow_outside(&mut outside).await?;
+    /// Chooses the gateway bridge's subnet, and creates the bridge if it is missing.
+    async fn create_outside(&self, state: &State) -> Result<Outside, PlaneError> {
+        host::prepare(&self.host, &self.links.all().await?, None).await?;
+        let subnets = state.planner.iter().flat_map(Planner::subnets);
+        let (rules, overlays) = (self.subnet_rules(), subnets.collect());
+        let mut outside = Outside::of(rules.choose(&self.links, &self.upstreams, overlays).await?);
+        self.follow_outside(&mut outside).await?;
+        Ok(outside)
+    }
+
+    fn show_outside(&self, outside: Option<&Outside>, is_used: bool) {
+        if let Some(local) = self.local.get() {
+            let subnet = outside.map(|outside| outside.subnet);
+            local.show_tasks_gateway(subnet.map(|subnet| TasksGateway { subnet, is_used }));
         }
+    }
+
+    /// Allocates an address on the gateway bridge, which keeps its subnet from then on.
+    async fn outside_address(&self, state: &mut State) -> Result<Ipv4Net, PlaneError> {
+        let mut outside = match state.outside {
+            Some(mut outside) => {
+                if self
+                    .links
+                    .some([outside::BRIDGE.to_owned()])
+                    .await?
+                    .is_empty()
+                {
+                    self.follow_outside(&mut outside).await?;
+                }
+                outside
+            }
+            None => self.create_outside(state).await?,
+        };
+        self.show_outside(Some(&outside), true);
         let containers = state.containers.values();
         let used: BTreeSet<_> = containers
             .filter_map(|container| container.record.outside)
@@ -679,6 +703,7 @@ impl Shared {
         // Without a plan, nothing is repaired.
         (state.plan, state.planner) = (None, None);
         let filter = self.host.run(nft::remove).await;
+        self.show_outside(None, false);
         let outside = self.links.some([outside::BRIDGE.to_owned()]).await?;
         for bridge in outside.values() {
             self.links.delete(bridge).await?;

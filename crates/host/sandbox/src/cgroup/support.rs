@@ -18,8 +18,10 @@ pub struct Support {
     pub cpu: bool,
     /// The number of processes can be limited.
     pub pids: bool,
-    /// Disks can be limited and weighted.
+    /// Disks can be limited.
     pub disks: bool,
+    /// Disks can be weighted, which needs a scheduler or a cost model in the kernel.
+    pub disk_weights: bool,
     /// Swap is accounted for.
     pub swap: bool,
     /// Swappiness and the OOM killer can be set per cgroup (v1 only).
@@ -34,6 +36,7 @@ impl Support {
         cpu: true,
         pids: true,
         disks: true,
+        disk_weights: true,
         swap: true,
         memory_switches: true,
         cpuset: true,
@@ -48,21 +51,24 @@ impl Support {
 
     fn of(layout: &Layout) -> Support {
         let memory = layout.v1_root(V1Controller::Memory);
-        // The v2 root has no limit files, so check a child cgroup if there is one.
-        let groups = layout.v2_root().and_then(|root| root.read_dir().ok());
-        let mut groups = groups.into_iter().flatten().flatten().map(|it| it.path());
         let has = |it: V1Controller| layout.v1_root(it).is_some() || layout.v2_has(it.v2_name());
         Support {
             memory: has(V1Controller::Memory),
             cpu: has(V1Controller::Cpu),
             pids: has(V1Controller::Pids),
             disks: has(V1Controller::Blkio),
+            disk_weights: match layout.v1_root(V1Controller::Blkio) {
+                // Where BFQ is loaded, the root has its statistics, but no weight.
+                Some(root) => root.join("blkio.bfq.io_serviced").exists(),
+                None => {
+                    has(V1Controller::Blkio)
+                        && v2_has_file(layout, "io.stat", &["io.weight", "io.bfq.weight"])
+                }
+            },
             swap: match memory {
                 None if !has(V1Controller::Memory) => false,
                 Some(root) => root.join("memory.memsw.limit_in_bytes").exists(),
-                None => groups
-                    .find(|it| it.join("memory.max").exists())
-                    .is_none_or(|it| it.join("memory.swap.max").exists()),
+                None => v2_has_file(layout, "memory.max", &["memory.swap.max"]),
             },
             memory_switches: memory.is_some(),
             cpuset: has(V1Controller::Cpuset),
@@ -119,8 +125,10 @@ impl Support {
         if !self.pids {
             lacks.extend(clear(&mut resources.pids_limit, "--pids-limit"));
         }
-        if !self.disks {
+        if !self.disk_weights {
             lacks.extend(clear(&mut tuning.disk_weight, "--blkio-weight"));
+        }
+        if !self.disks {
             lacks.extend(clear(&mut tuning.disks, "a limit on a disk"));
         }
         if !self.swap && tuning.memory_swap > 0 {
@@ -143,6 +151,15 @@ impl Support {
         }
         warnings
     }
+}
+
+/// Whether a cgroup that has the file `usual` of a controller also has one of `wanted`. The v2 root has no limit files, so
+/// this checks a child, and assumes so if there is none.
+fn v2_has_file(layout: &Layout, usual: &str, wanted: &[&str]) -> bool {
+    let groups = layout.v2_root().and_then(|root| root.read_dir().ok());
+    let mut groups = groups.into_iter().flatten().flatten().map(|it| it.path());
+    let group = groups.find(|it| it.join(usual).exists());
+    group.is_none_or(|group| wanted.iter().any(|name| group.join(name).exists()))
 }
 
 /// Resets a limit and returns its flag if it was set.

@@ -225,12 +225,18 @@ fn cpuset(tuning: &Tuning) -> Files {
 fn disks(tuning: &Tuning) -> Result<Files, CgroupError> {
     let mut files = Files::default();
     if let weight @ 10.. = u64::from(tuning.disk_weight) {
-        files.v1("blkio.bfq.weight", weight);
+        // A kernel may have any of these files, and a weight limits nothing.
+        files
+            .v1
+            .push(ControlFile::new("blkio.bfq.weight", weight).optional());
         files
             .v2
             .push(ControlFile::new("io.bfq.weight", weight).optional());
         // Map 10..=1000 to 1..=10000.
-        files.v2("io.weight", 1 + (weight - 10) * 9999 / 990);
+        let mapped = 1 + (weight - 10) * 9999 / 990;
+        files
+            .v2
+            .push(ControlFile::new("io.weight", mapped).optional());
     }
     for limit in &tuning.disks {
         let disk =

@@ -225,6 +225,10 @@ fn mount_cgroups(
                 .context(|| format!("cannot create /sys/fs/cgroup/{controller}"))?;
         }
     }
+    // A runtime or an init in the container adds hierarchies of its own.
+    if plan.spec.privileged {
+        return Ok(());
+    }
     let change = MountAttributes {
         readonly: true,
         ..MountAttributes::default()

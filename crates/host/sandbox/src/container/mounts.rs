@@ -51,7 +51,7 @@ pub(super) fn prepare(spec: &ContainerSpec) -> Result<Vec<Prepared>, SetupError>
     for (target, source) in files {
         if let Some(source) = source {
             let options = BindOptions {
-                readonly: false,
+                readonly: spec.readonly_root,
                 below: ReadOnlyRecursion::Off,
                 recursive: false,
                 propagation: Propagation::Rprivate,

@@ -169,6 +169,22 @@ fn reset_signals() -> io::Result<()> {
         // SAFETY: the default action runs no code.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
     }
+    // The C library reserves these: its `posix_spawn` leaves them ignored, and its `signal` refuses them.
+    for signal in [32, 33] {
+        // The kernel's `sigaction`: the default handler, no flags, no restorer and an empty mask.
+        let action = [0_u64; 4];
+        let (no_old, mask_bytes) = (std::ptr::null_mut::<u64>(), size_of::<u64>());
+        // SAFETY: the kernel reads at most the array's size, and the default action runs no code.
+        unsafe {
+            libc::syscall(
+                libc::SYS_rt_sigaction,
+                signal,
+                action.as_ptr(),
+                no_old,
+                mask_bytes,
+            )
+        };
+    }
     unblock_signals()
 }
 

@@ -14,8 +14,8 @@ pub use swarm::{
 use api_types::StringMap;
 use api_types::events::{Actor, Event};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
-use tokio::sync::broadcast;
+use std::sync::{Arc, Mutex, OnceLock};
+use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// The number of local events that are kept, the same as in Docker.
@@ -34,6 +34,7 @@ struct Hub {
     /// Without task events, so that a mass start does not end the streams of readers that did not ask for them.
     sender: broadcast::Sender<Arc<Event>>,
     with_tasks: broadcast::Sender<Arc<Event>>,
+    flushes: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
 }
 
 #[derive(Default)]
@@ -113,6 +114,7 @@ impl Default for EventHub {
             kept: Mutex::default(),
             sender: broadcast::Sender::new(CHANNEL),
             with_tasks: broadcast::Sender::new(CHANNEL),
+            flushes: OnceLock::new(),
         }))
     }
 }
@@ -141,6 +143,23 @@ impl EventHub {
             let _ = self.0.sender.send(event.clone());
         }
         let _ = self.0.with_tasks.send(event);
+    }
+
+    /// The calls of [`EventHub::flush`], for the one task that publishes events some time after they have happened.
+    pub fn flush_requests(&self) -> mpsc::Receiver<oneshot::Sender<()>> {
+        let (sender, requests) = mpsc::channel(1);
+        self.0.flushes.get_or_init(|| sender);
+        requests
+    }
+
+    /// Waits until all that has happened on this host has been published.
+    pub async fn flush(&self) {
+        let (done, flushed) = oneshot::channel();
+        if let Some(requests) = self.0.flushes.get()
+            && requests.send(done).await.is_ok()
+        {
+            let _ = flushed.await;
+        }
     }
 
     /// As [`EventHub::publish`], but the event is built only for a reader.

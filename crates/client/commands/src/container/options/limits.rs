@@ -67,7 +67,7 @@ pub(super) struct LimitFlags {
     /// Parent cgroup for the container
     #[arg(long, value_name = "GROUP")]
     cgroup_parent: Option<String>,
-    /// Not supported
+    /// Discarded with a warning
     #[arg(long, value_name = "DEVICE:N", value_parser = weight)]
     blkio_weight_device: Vec<WeightDevice>,
     /// Limit read rate (bytes per second) from a device, e.g. /dev/sda:10m

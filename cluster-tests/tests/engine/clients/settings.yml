@@ -1,4 +1,4 @@
-# Run twice by inspect.rs. The second run must change nothing.
+# Run twice by ansible.rs. The second run must change nothing.
 - hosts: localhost
   gather_facts: false
   vars:
