@@ -8,6 +8,8 @@ mod copies;
 pub mod moves;
 mod standbys;
 
+pub use copies::{NewVolumes, TogetherFlags, restore_together};
+
 use crate::parse::lists::{key_value, label, map};
 use api_types::volume::{Volume, VolumeCreateRequest, VolumeList, VolumePruneResponse};
 use claim::{ClaimArgs, ReleaseArgs};

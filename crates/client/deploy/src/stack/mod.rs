@@ -81,6 +81,8 @@ pub enum StackCommand {
     History(history::HistoryArgs),
     /// Return all services of a stack to an earlier revision
     Rollback(switch::RollbackArgs),
+    /// Give a stack's volumes the files that they had at an earlier time
+    Restore(backup::RestoreArgs),
     /// Promote the canaries of all services of a stack
     Promote(switch::SwitchArgs),
     /// Remove one or more stacks; only disposable ones lose their volumes
@@ -230,6 +232,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a StackCommand) -> BoxedFutu
             } => list::logs(session, stack, services, flags).await,
             StackCommand::History(args) => history::show(session, args).await,
             StackCommand::Rollback(args) => switch::rollback(session, args).await,
+            StackCommand::Restore(args) => backup::restore(session, args).await,
             StackCommand::Promote(args) => switch::promote(session, args).await,
             StackCommand::Rm { stacks, detach } => {
                 remove::remove(session, stacks, *detach == Some(false)).await

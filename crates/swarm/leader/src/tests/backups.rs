@@ -20,6 +20,7 @@ use model::volume::backup::{
 
 const HOUR: Duration = Duration::from_secs(3600);
 const SECOND: Duration = Duration::from_secs(1);
+const STACK: &str = "com.docker.stack.namespace";
 const HOURLY: (&str, &str) = (BACKUP_LABEL, "every=1h,keep-last=3");
 
 fn labeled(mut spec: ServiceSpec, labels: &[(&str, &str)]) -> ServiceSpec {
@@ -170,7 +171,7 @@ fn labels_are_validated_and_need_current_managers() {
     let mut older = Harness::new(&["a"]);
     assert!(create(&mut older, HOURLY).contains("upgrade all managers"));
     let mut h = harness();
-    assert!(create(&mut h, (BACKUP_LABEL, "hourly")).contains(BACKUP_LABEL));
+    assert!(create(&mut h, (BACKUP_LABEL, "rarer")).contains(BACKUP_LABEL));
     let id = h.start(db(1));
     let invalid = labeled(db(1), &[(SNAPSHOT_LABEL, "mode=fast")]);
     assert!(h.update(&id, invalid).is_err());
@@ -251,6 +252,41 @@ fn of_several_writers_the_safest_options_count_and_readers_have_no_say() {
     assert_eq!(data.snapshot.before_service, x.to_string());
     h.start(writer("z", &["data"], &[(BACKUP_LABEL, "every=3h")]));
     assert!(h.backups("data").policy.retention.keeps_all());
+}
+
+#[test]
+fn the_frequent_backups_of_a_stack_share_a_run_unless_one_would_impose_on_another() {
+    let mut h = harness();
+    h.ask_backups(VolumeBackupChange::RemoveTarget);
+    let (often, shop) = ((BACKUP_LABEL, "every=1m"), (STACK, "shop"));
+    h.start(writer("db", &["db"], &[often, shop]));
+    h.start(writer("web", &["web"], &[often, shop]));
+    h.start(writer(
+        "rarer",
+        &["rarer"],
+        &[(BACKUP_LABEL, "every=2m"), shop],
+    ));
+    h.start(writer("other", &["other"], &[often, (STACK, "blog")]));
+    h.start(writer("reaches", &["own", "other"], &[often, shop]));
+    h.start(writer(
+        "runs",
+        &["runs"],
+        &[often, shop, (BEFORE_LABEL, "dump")],
+    ));
+    h.ask_backups(target("/backups", false));
+    let run = |h: &Harness, volume: &str| h.backups(volume).run.map(|it| it.id);
+    let with_db = |h: &Harness| {
+        let all = ["db", "web", "rarer", "other", "own", "runs"].into_iter();
+        Vec::from_iter(all.filter(|it| run(h, it).is_some() && run(h, it) == run(h, "db")))
+    };
+    assert_eq!(with_db(&h), ["db", "web"]);
+    h.tell_backup("web", failed());
+    let all = ["db", "rarer", "other", "own", "runs"];
+    while let Some(volume) = all.iter().find(|it| run(&h, it).is_some()) {
+        h.tell_backup(volume, failed());
+    }
+    h.ask_backup("db");
+    assert_eq!(with_db(&h), ["db"]);
 }
 
 #[test]

@@ -90,6 +90,18 @@ impl Source {
     }
 }
 
+/// The backup that a restore takes for a time, and the warnings about that choice.
+pub(in crate::volume) async fn backup_at(
+    session: &Session,
+    volume: &str,
+    at: &str,
+) -> Result<Files> {
+    session
+        .client
+        .get(&path(volume, "files")?, &[("at", at), ("path", "/")])
+        .await
+}
+
 pub(super) async fn list(session: &mut Session, args: &FilesArgs) -> Result<()> {
     let found = args.source.files(session, &args.path).await?;
     let describe = |file: File| {

@@ -8,6 +8,7 @@ mod read;
 pub(crate) mod target;
 mod verify;
 
+pub(super) use files::backup_at;
 pub(super) use list::{stored, summary};
 pub(super) use read::restore_as_retired;
 pub(crate) use read::{RestoreArgs, restore_volume};

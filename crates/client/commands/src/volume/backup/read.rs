@@ -72,6 +72,9 @@ pub struct RestoreArgs {
     /// Whether `swarm restore` has chosen the backup.
     #[arg(skip)]
     pub is_of_swarm: bool,
+    /// `KEY=VALUE`, which replaces that label of the backup.
+    #[arg(skip)]
+    pub label: Option<String>,
 }
 
 pub(super) async fn check(session: &mut Session, args: &CheckArgs) -> Result<()> {
@@ -128,6 +131,7 @@ pub(crate) async fn restore_volume(session: &mut Session, args: &RestoreArgs) ->
         ("id", &args.id),
         ("from", &from),
         ("node", &args.node),
+        ("label", &args.label),
     ];
     let values = values.into_iter();
     let mut query = Vec::from_iter(values.filter_map(|(key, it)| Some((key, it.as_deref()?))));

@@ -1,13 +1,16 @@
 //! `volume copies`, which lists all that holds a volume's data, and `volume use`, which chooses among those.
 
 mod inventory;
+mod moment;
 mod plan;
 mod services;
 mod switch;
 #[cfg(test)]
 mod tests;
+mod together;
 
 pub(super) use switch::{UseArgs, use_copy};
+pub use together::{NewVolumes, TogetherFlags, restore_together};
 
 use super::backup;
 use super::claims::WITH_CLAIMS;

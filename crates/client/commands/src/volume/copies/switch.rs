@@ -23,7 +23,7 @@ const MAX_TRIED_NODES: usize = 50;
 const NAME_PREFIX: usize = 200;
 
 /// Flags of `volume use`.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub struct UseArgs {
     /// Volume name
     #[arg(value_name = "VOLUME")]
@@ -186,7 +186,7 @@ async fn place_backup(
             plan::hosts_for_backup(inventory, companions, all)
         }
     };
-    let (name, mut first) = (restored_name(inventory, entry), None);
+    let (name, mut first) = (restored_name(inventory, &entry.id), None);
     for place in nodes.into_iter().take(MAX_TRIED_NODES).map(place_of) {
         let is_own = inventory.claim().is_some_and(|it| it.node_id == place.node);
         match reinstate(session, args, (name.as_str(), None), &place, true).await {
@@ -228,9 +228,9 @@ fn explain(entry: &Entry, error: Error) -> Error {
 }
 
 /// A name that no old copy has, for the volume into which a backup is restored.
-fn restored_name(inventory: &Inventory, entry: &Entry) -> String {
+pub(super) fn restored_name(inventory: &Inventory, backup: &str) -> String {
     let volume = String::from_iter(inventory.volume.chars().take(NAME_PREFIX));
-    let id = entry.id.trim_start_matches(BACKUP);
+    let id = backup.trim_start_matches(BACKUP);
     let is_free = |name: &String| {
         let taken = Kind::Old { name: name.clone() };
         inventory.entries.iter().all(|entry| entry.kind != taken)
@@ -239,7 +239,17 @@ fn restored_name(inventory: &Inventory, entry: &Entry) -> String {
     names.find(is_free).unwrap_or_default()
 }
 
-async fn reinstate(
+impl UseArgs {
+    /// The flags for a switch of a volume on a host that works.
+    pub(super) fn of(volume: &str) -> UseArgs {
+        UseArgs {
+            volume: volume.into(),
+            ..UseArgs::default()
+        }
+    }
+}
+
+pub(super) async fn reinstate(
     session: &Session,
     args: &UseArgs,
     (name, backup): (&str, Option<&str>),
@@ -293,7 +303,7 @@ async fn carry_out(
         Operation::Reinstate { name } => Some(name.clone()),
         // The services run meanwhile, and a restore that fails changes nothing.
         Operation::Restore { id } => {
-            let name = restored_name(plan.inventory, plan.entry);
+            let name = restored_name(plan.inventory, &plan.entry.id);
             let restored =
                 backup::restore_as_retired(session, &volume, id, &name, node.as_deref()).await;
             if restored.is_err() && node.is_some() {
@@ -366,21 +376,26 @@ async fn observe(
     if let Some(why) = plan.obstacle() {
         return Err(Error::Failed(format!("{is_on}, but {why}")));
     }
+    await_tasks(session, &is_on, &plan.services).await
+}
+
+/// Waits until the services run, and says that after `done`.
+pub(super) async fn await_tasks(
+    session: &mut Session,
+    done: &str,
+    services: &[String],
+) -> Result<()> {
     let aside = session.console.aside(false);
     let console = std::mem::replace(&mut session.console, aside);
-    let names = plan.services.iter().map(|name| (name.as_str(), false));
+    let names = services.iter().map(|name| (name.as_str(), false));
     let waited = wait_for_all(session, names.collect(), false).await;
     session.console = console;
     waited.map_err(|error| match error {
-        Error::Failed(why) => Error::Failed(format!("{is_on}, but its tasks do not run\n{why}")),
+        Error::Failed(why) => Error::Failed(format!("{done}, but its tasks do not run\n{why}")),
         error => error,
     })?;
-    let verb = if plan.services.len() == 1 {
-        "runs"
-    } else {
-        "run"
-    };
-    (session.console).line(format!("{is_on}, and {} {verb}", plan.services.join(", ")))
+    let verb = if services.len() == 1 { "runs" } else { "run" };
+    (session.console).line(format!("{done}, and {} {verb}", services.join(", ")))
 }
 
 /// The name that the replaced data has in the list.

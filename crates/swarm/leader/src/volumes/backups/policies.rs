@@ -2,12 +2,16 @@
 
 use super::Decided;
 use model::volume::backup::{CheckPolicy, Policy, Retention, SnapshotOptions, VolumeBackupChange};
-use model::{Claim, Feature, NodeId, Service, VolumeLabels};
+use model::{Claim, Feature, NodeId, Service, VolumeLabels, stack};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use store::Store;
 
 /// A policy has up to 8 KiB of commands, and services can tie more volumes together than one log entry has room for.
 const POLICIES_PER_PROPOSAL: usize = 100;
+
+/// The longest interval at which a stack's volumes are taken together. Snapshots that are so frequent are short.
+const FREQUENT: Duration = Duration::from_secs(5 * 60);
 
 /// A slot's service, the policy of its labels, and the claims that it writes to.
 type Slot<'a> = (&'a Service, Option<Policy>, Vec<&'a Claim>);
@@ -58,6 +62,51 @@ impl<'a> Writers<'a> {
             }
         }
         tied.into_values().collect()
+    }
+
+    /// The other groups of tied volumes that are saved with `tied`, so that a stack's volumes on a node have one moment.
+    ///
+    /// None of them imposes anything on another: all are the stack's own, have the same interval and options, and neither stop a task nor
+    /// run a command. A group whose last backup has failed goes alone, so that it does not fail the others.
+    pub(super) fn of_same_stack(&self, view: &Store, tied: &[&'a Claim]) -> Vec<Vec<&'a Claim>> {
+        let of_first = |first: &'a Claim| {
+            let stack = stack::of(&self.slots_of(first).next()?.0.spec.labels)?;
+            Some((stack, &first.backups.as_ref()?.policy))
+        };
+        let found = tied.first().and_then(|first| of_first(first));
+        let is_fit = |it: &Policy| {
+            it.every.is_some_and(|it| it <= FREQUENT)
+                && !it.snapshot.stop
+                && it.snapshot.before.is_empty()
+        };
+        let Some((stack, policy)) = found.filter(|(_, it)| is_fit(it)) else {
+            return Vec::new();
+        };
+        let is_alike = |it: &Policy| it.every == policy.every && it.snapshot == policy.snapshot;
+        let joins = |claim: &&Claim| {
+            (claim.backups.as_ref()).is_some_and(|it| it.failure.is_none() && is_alike(&it.policy))
+                && claim.node == tied[0].node
+                && view.stack_owns(stack, claim)
+        };
+        if !tied.iter().all(joins) {
+            return Vec::new();
+        }
+        let (mut groups, mut seen) = (
+            Vec::new(),
+            BTreeSet::from_iter(tied.iter().map(|it| &it.volume)),
+        );
+        let slots = self
+            .slots
+            .iter()
+            .filter(|it| stack::of(&it.0.spec.labels) == Some(stack));
+        for claim in slots.flat_map(|(.., claims)| claims) {
+            if !seen.contains(&claim.volume) && joins(claim) {
+                let group = self.tied(claim);
+                seen.extend(group.iter().map(|it| &it.volume));
+                groups.extend(group.iter().all(joins).then_some(group));
+            }
+        }
+        groups
     }
 
     /// The claim, and the others on its node that one slot of the service with this ID writes to as well.

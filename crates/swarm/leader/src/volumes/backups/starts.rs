@@ -188,13 +188,11 @@ pub(super) fn begin(
         }
         // A volume has nothing to save before its first task is healthy.
         let is_starting = |task: &Task| task.is_wanted() && task.status.state < TaskState::Running;
-        if let Some(until) = claim
-            .backups
-            .as_ref()
-            .and_then(|it| it.awaits_tasks_until(now))
-            && view.tasks_using(claim).any(is_starting)
-            && !decided.has_come(until, now)
-        {
+        let waits_until = |claim: &Claim| {
+            let until = claim.backups.as_ref()?.awaits_tasks_until(now)?;
+            view.tasks_using(claim).any(is_starting).then_some(until)
+        };
+        if waits_until(claim).is_some_and(|until| !decided.has_come(until, now)) {
             continue;
         }
         let has_turn = !begun.contains(&claim.volume) && places.holders(claim, is_check).is_none();
@@ -222,6 +220,19 @@ pub(super) fn begin(
                 }]);
             }
             continue;
+        }
+        let is_ready = |it: &&Claim| {
+            !begun.contains(&it.volume)
+                && it.allows(Intent::Backup)
+                && obstacle(view, it).is_none()
+                && waits_until(it).is_none_or(|until| until <= now)
+        };
+        let others = writers.of_same_stack(view, &tied).into_iter();
+        let others = Vec::from_iter(others.filter(|group| group.iter().all(is_ready)).flatten());
+        // While all of them are stopped, a restore may be switching one after the other.
+        let is_in_use = |it: &&Claim| view.tasks_using(it).any(Task::is_wanted);
+        if tied.iter().chain(&others).any(is_in_use) {
+            tied.extend(others);
         }
         begun.extend(tied.iter().map(|it| &it.volume));
         let id = BackupRunId::generate(ids);
