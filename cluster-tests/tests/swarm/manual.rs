@@ -1,5 +1,6 @@
 //! Runs the examples of the README and of the manual, and compares their output with the pages. Needs root.
 
+mod any_minute;
 mod backups;
 mod data;
 mod operations;

@@ -9,6 +9,7 @@ mod postgres;
 mod promises;
 mod remedies;
 mod sync;
+mod tracked;
 mod writer;
 
 use std::time::Duration;

@@ -176,6 +176,8 @@ async fn run(config: Config, log: Log, args: Vec<OsString>) -> anyhow::Result<()
     let backups = node::Backups::new(engine.clone(), swarm.clone(), host.local_backups.clone());
     let schedule = backups.clone().keep_schedule();
     isolation::plain::spawn(stop.clone().run_until_cancelled_owned(schedule));
+    let servers = node::tend_servers_alone(engine.clone(), swarm.clone());
+    isolation::plain::spawn(stop.clone().run_until_cancelled_owned(servers));
     let parts = Parts {
         backups: backups.clone(),
         tasks: tasks.clone(),

@@ -202,6 +202,7 @@ fn the_manual_has_each_promise_and_each_exception() -> Result<()> {
         ensure!(policy.map(Mode::of) == Ok(mode), "{mode:?}");
     }
     let rows = page.lines().filter(|line| line.starts_with("| **"));
+    let rows = rows.filter(|row| !row.contains(super::tracked::PROMISE));
     ensure!(rows.count() == Promise::ALL.len(), "a promise has no test");
     Ok(())
 }

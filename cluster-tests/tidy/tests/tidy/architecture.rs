@@ -229,7 +229,15 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("backup", &["disk", "notation", "model"]),
     (
         "repository",
-        &["backup", "images", "notation", "model", "rooted"],
+        &[
+            "backup",
+            "disk",
+            "images",
+            "notation",
+            "model",
+            "rooted",
+            "volume-fs",
+        ],
     ),
     (
         "node",

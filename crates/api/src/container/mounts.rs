@@ -107,6 +107,7 @@ fn volume(name: &str, options: VolumeOptions) -> Result<MountKind, ApiError> {
         anonymous: false,
         served: false,
         needs_server: false,
+        tracked: false,
         no_copy: options.no_copy,
         labels: options.labels,
         driver: driver.name,

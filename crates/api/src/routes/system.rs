@@ -68,7 +68,8 @@ pub(crate) async fn info(call: Call) -> Result<Response<Body>, ApiError> {
     let generic = call.api.host.generic_resources();
     info.generic_resources = (!generic.is_empty()).then(|| convert::generic_resources(&generic));
     if let Some(engine) = &call.api.engine {
-        for warning in engine.network_problems().await {
+        let problems = engine.network_problems().await.into_iter();
+        for warning in problems.chain(engine.snapshot_problems()) {
             info.warnings
                 .get_or_insert_default()
                 .push(format!("WARNING: {warning}"));

@@ -187,7 +187,11 @@ impl Engine {
                 path: "/dev/urandom".into(),
                 source,
             }
-        })
+        })?;
+        if self.defaults().remap.is_none() {
+            config.serve_tracked_volumes();
+        }
+        Ok(())
     }
 
     /// Creates the container's files, volumes and record, or none of them. Blocks.

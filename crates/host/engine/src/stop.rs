@@ -132,6 +132,16 @@ impl Engine {
         killed(self, container, ended).await
     }
 
+    /// Kills a container that cannot go on. Its restart policy applies.
+    pub(crate) async fn kill_as_failed(&self, container: &Arc<Container>) -> Result<(), StopError> {
+        if container.record().config.managed || container.view().state.paused {
+            return self.kill_hard(container).await;
+        }
+        let ended = container.wait(WaitCondition::NextExit);
+        self.send(container, signal::KILL).await?;
+        killed(self, container, ended).await
+    }
+
     /// Sends a signal that stops the container without a restart. The caller holds `busy`.
     async fn send_stop_signal(
         &self,

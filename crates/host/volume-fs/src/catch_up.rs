@@ -223,7 +223,7 @@ impl CatchUp<'_> {
             {
                 each_entry(volume, id, &directory, |name| {
                     self.wait(Queue::has_room)?;
-                    let Files { tree, listings } = &mut *volume.edit().files;
+                    let Files { tree, listings, .. } = &mut *volume.edit().files;
                     let at = position(listings)?;
                     listings[at].place(volume, tree, name)
                 })?;

@@ -7,6 +7,7 @@
 //! <directory>/cover    the ID of the mount that makes the served directory read-only
 //! ```
 
+use crate::changes::{Changes, Mark};
 use crate::link;
 use crate::outbox::{Order, Request};
 use crate::volume::Volume;
@@ -18,7 +19,7 @@ use rustix::mount::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, ErrorKind, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -32,12 +33,15 @@ pub(crate) const SOCKET: &[u8] = b"socket";
 const LINE_LIMIT: Duration = Duration::from_secs(5);
 /// The most bytes of a line: an order has a few IDs.
 const MAX_LINE: u64 = 64 << 10;
+/// The most bytes of the line with all changes, and how long it may take: it waits for the change in progress.
+const CHANGES_LIMIT: (u64, Duration) = (64 << 20, Duration::from_secs(60));
 
 #[derive(Serialize, Deserialize)]
 enum Call {
     Exchange(Option<Order>),
     Stream(String),
     Flush(String),
+    Changes { since: Option<Mark>, forgets: bool },
 }
 
 /// What a server says of itself.
@@ -55,6 +59,9 @@ pub struct Status {
     /// The changes that it has made to the directory. Absent in 0.5.0, as is the rest.
     #[serde(default)]
     pub changes: Option<u64>,
+    /// Whether it answers [`Server::changes`].
+    #[serde(default)]
+    pub tracks_blocks: bool,
     /// Whether a standby is far slower than its own disk.
     #[serde(default)]
     pub has_slow_standby: bool,
@@ -214,6 +221,30 @@ impl Server {
         }
     }
 
+    /// The blocks that were written since a mark.
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub fn changes(&self, since: Mark) -> io::Result<Changes> {
+        self.ask_for_changes(Some(since), false)
+    }
+
+    /// As [`Server::changes`], but the server forgets the earlier ones. The first call begins the tracking.
+    ///
+    /// # Errors
+    /// When the server does not answer.
+    pub fn changes_and_forget(&self, since: Option<Mark>) -> io::Result<Changes> {
+        self.ask_for_changes(since, true)
+    }
+
+    fn ask_for_changes(&self, since: Option<Mark>, forgets: bool) -> io::Result<Changes> {
+        let socket = self.call(&Call::Changes { since, forgets })?;
+        socket.set_read_timeout(Some(CHANGES_LIMIT.1))?;
+        let mut line = Vec::new();
+        (BufReader::new(socket).take(CHANGES_LIMIT.0)).read_until(b'\n', &mut line)?;
+        Ok(serde_json::from_slice(&line)?)
+    }
+
     /// The other end for a standby's [`crate::Replica`].
     ///
     /// # Errors
@@ -266,6 +297,9 @@ fn answer(
     let thread = std::thread::Builder::new();
     let spawned = match call {
         Call::Exchange(order) => return send(&socket, &volume.exchange(order)),
+        Call::Changes { since, forgets } => {
+            thread.spawn(move || send(&socket, &volume.changes(since, forgets)))
+        }
         Call::Stream(standby) => thread.spawn(move || {
             send(&socket, &())?;
             link::serve(&volume, &standby, &socket, move |error| {

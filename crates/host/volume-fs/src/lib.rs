@@ -21,6 +21,7 @@
 #![warn(clippy::disallowed_methods)]
 
 mod catch_up;
+pub mod changes;
 mod compare;
 mod control;
 mod cover;

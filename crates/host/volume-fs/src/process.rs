@@ -124,7 +124,7 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
         .and_then(|open| UnixListener::bind(rooted::proc_path(&open, SOCKET)))?;
     tree::prepare_thread()?;
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
-    let volume = Arc::new(Volume::new(root, format!("{:016x}", random()?))?);
+    let volume = Arc::new(Volume::new(root, random()?)?);
     let session = FileSystem::session(Arc::clone(&volume), device)?;
     let controlled = Arc::clone(&volume);
     thread::spawn(move || control::serve(&controlled, &listener));

@@ -1,13 +1,15 @@
 //! A served volume: its files, its outbox, and the writers that wait for their answers.
 
 use crate::catch_up::Listing;
+use crate::changes::{Changes, Mark, Tracker};
 use crate::control::{Status, Waits};
 use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
 use crate::unsynced::Unsynced;
 use crate::wire::{self, Change, Id, Name, NewFile, Record};
 use isolation::lock;
-use rustix::io::Result;
+use rustix::fs::FallocateFlags;
+use rustix::io::{Errno, Result};
 use serde_bytes::Bytes;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -38,6 +40,7 @@ pub(crate) struct Files {
     pub(crate) tree: Tree,
     /// One for each standby that does not know all names yet.
     pub(crate) listings: Vec<Listing>,
+    pub(crate) tracker: Tracker,
 }
 
 pub(crate) struct Streams {
@@ -67,14 +70,15 @@ pub(crate) struct Editor<'a> {
 }
 
 impl Volume {
-    pub(crate) fn new(root: Handle, server: String) -> Result<Volume> {
+    pub(crate) fn new(root: Handle, server: u64) -> Result<Volume> {
         Ok(Volume {
             files: Mutex::new(Files {
                 tree: Tree::new(root)?,
                 listings: Vec::new(),
+                tracker: Tracker::new(server),
             }),
             streams: Mutex::new(Streams {
-                outbox: Outbox::new(server),
+                outbox: Outbox::new(format!("{server:016x}")),
                 waiters: Vec::new(),
                 until_wake: 0,
                 unsynced: Unsynced::default(),
@@ -101,6 +105,12 @@ impl Volume {
 
     pub(crate) fn open(&self, id: Id) -> Result<Arc<Handle>> {
         lock(&self.files).tree.open(id)
+    }
+
+    pub(crate) fn changes(&self, since: Option<Mark>, forgets: bool) -> Changes {
+        let Files { tree, tracker, .. } = &mut *lock(&self.files);
+        // The exchange of the root's number is its own inverse.
+        tracker.changes(since, forgets, |id| tree.id_of_inode(id))
     }
 
     /// Queues a record for one session, or else for all.
@@ -208,6 +218,7 @@ impl Volume {
             is_stalled: longest > STALL,
             holds_writers: longest > HOLD,
             changes: Some(streams.changes),
+            tracks_blocks: true,
             has_slow_standby,
             waits: Some(Waits {
                 standby: streams.waits.standby + waited(&streams.waiters, now),
@@ -255,7 +266,15 @@ pub(crate) fn has_bit(thread: u32, fields: &[&str], bit: u64) -> bool {
 impl Editor<'_> {
     pub(crate) fn create(&mut self, new: NewFile<'_>) -> Result<Id> {
         self.prepare(new.at.0, &[new.at]);
-        let id = self.files.tree.create(new, None)?;
+        let Files { tree, tracker, .. } = &mut *self.files;
+        let created = tree.create(new, None);
+        // Without an ID, a file that was made after all could be taken for an earlier one with its inode.
+        let id = created.inspect_err(|error| {
+            if *error != Errno::EXIST && tree.find(new.at) != Err(Errno::NOENT) {
+                tracker.give_up();
+            }
+        })?;
+        tracker.resize(id, 0);
         self.files
             .listings
             .iter_mut()
@@ -270,6 +289,7 @@ impl Editor<'_> {
             Change::Rename { from, to, .. } => self.prepare(id, &[from, to]),
             _ => self.prepare(id, &[]),
         };
+        self.track(id, change);
         self.files.tree.apply(id, change)?;
         if is_sent {
             self.record(&Record::Change(id, change));
@@ -288,6 +308,14 @@ impl Editor<'_> {
     /// Returns the bytes written, which on a full disk may be fewer.
     pub(crate) fn write(&mut self, id: Id, offset: u64, data: &[u8]) -> Result<usize> {
         let is_sent = self.prepare(id, &[]);
+        let whole = Bytes::new(data);
+        self.track(
+            id,
+            Change::Write {
+                offset,
+                data: whole,
+            },
+        );
         let written = rustix::io::pwrite(&self.files.tree.open(id)?.file, data, offset)?;
         if is_sent {
             let data = Bytes::new(&data[..written]);
@@ -322,13 +350,44 @@ impl Editor<'_> {
         awaited.inspect(|_| volume.queued.notify_all())
     }
 
+    /// Marks the blocks that a change is about to alter, because one that fails may have altered some.
+    fn track(&mut self, id: Id, change: Change<'_>) {
+        let Files { tree, tracker, .. } = &mut *self.files;
+        let bytes = match change {
+            _ if !tracker.is_on() || tree.is_deleted(id) => return,
+            Change::Write { offset, data } => offset..offset.saturating_add(data.len() as u64),
+            Change::Allocate {
+                offset,
+                length,
+                mode,
+            } => {
+                let end = offset.saturating_add(length);
+                let only_reserves = mode & !FallocateFlags::KEEP_SIZE.bits() == 0;
+                (if only_reserves { end } else { offset })..end
+            }
+            Change::Resize(size) => size..u64::MAX,
+            Change::Create(_)
+            | Change::Link(_)
+            | Change::Remove(_)
+            | Change::Rename { .. }
+            | Change::Owner(..)
+            | Change::Mode(_)
+            | Change::Times { .. }
+            | Change::Attribute { .. } => return,
+        };
+        match tree.open(id).and_then(|it| it.size()) {
+            Ok(size) => tracker.overwrite(id, bytes, size),
+            Err(_) => tracker.give_up(),
+        }
+    }
+
     fn record(&mut self, record: &Record<'_>) {
         self.last_number = Some(self.volume.send(None, record));
     }
 
     /// Makes sure that all standbys know a file and these entries. Returns false if it is deleted.
     fn prepare(&mut self, id: Id, names: &[Name<'_>]) -> bool {
-        let (Files { tree, listings }, volume) = (&mut *self.files, self.volume);
+        let (Files { tree, listings, .. }, volume) = (&mut *self.files, self.volume);
         if tree.is_deleted(id) {
             return false;
         }

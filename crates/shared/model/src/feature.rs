@@ -169,6 +169,7 @@ features! {
     OneOffTasks:      "'starling service run'",               V0_6, Managers | OwnNode;
     PortForwards:     "'starling service port-forward'",      V0_6, OwnNode;
     PathRestores:     "'starling volume backup restore --path'", V0_6, OwnNode;
+    TrackedWrites:    "track=writes",                         V0_6, Managers | AllNodes;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -155,15 +155,17 @@ pub fn container_config(
         ..ContainerConfig::default()
     };
     defaults.fill(&mut config);
-    if let Ok(Some(policy)) = model::VolumeLabels::of(&task.service_labels).standbys
-        && policy.is_sync
-        && task.stamp.is_empty()
-    {
+    let labels = model::VolumeLabels::of(&task.service_labels);
+    let sync = labels.standbys.ok().flatten().filter(|it| it.is_sync);
+    if (sync.is_some() || labels.tracks_writes) && task.stamp.is_empty() {
         for mount in &mut config.mounts {
             if let engine::MountKind::Volume(volume) = &mut mount.kind {
                 let is_claimed = task.claims.iter().any(|it| it.volume == volume.name);
-                volume.served = is_claimed && defaults.remap.is_none();
-                volume.needs_server = is_claimed && policy.needs_standby && !mount.read_only;
+                let is_possible = is_claimed && defaults.remap.is_none();
+                volume.served = is_possible && sync.is_some();
+                volume.tracked = is_possible && labels.tracks_writes;
+                let needs_standby = sync.is_some_and(|it| it.needs_standby);
+                volume.needs_server = is_claimed && needs_standby && !mount.read_only;
             }
         }
     }

@@ -85,6 +85,7 @@ fn volume(
         anonymous: false,
         served: false,
         needs_server: false,
+        tracked: false,
         no_copy: options.no_copy,
         labels: texts(&options.labels, text)?,
         driver: driver.name,
@@ -180,6 +181,7 @@ mod tests {
         let expected = VolumeMount {
             served: false,
             needs_server: false,
+            tracked: false,
             name: "data-3".into(),
             no_copy: true,
             labels: expanded.clone(),

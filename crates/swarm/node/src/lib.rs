@@ -44,6 +44,7 @@ pub use disk_space::DiskSpace;
 pub use host::{Host, HostSettings, unix_nanos};
 pub use peers::PORT as PEER_PORT;
 pub use routing::Routing;
+pub use standbys::tend_servers_alone;
 pub use swarm::Swarm;
 pub use swarm_backend::SwarmBackend;
 pub use table::Table;

@@ -35,6 +35,8 @@ const CALL_LIMIT: Duration = Duration::from_secs(4);
 
 /// The time between two calls to each volume's server, for its request. Commits may be waiting for the leader's answer.
 const ASK_SERVERS: Duration = Duration::from_millis(200);
+/// The same without a swarm, where the call only finds a server that has ended.
+const ASK_LONE_SERVERS: Duration = Duration::from_secs(1);
 
 /// A report and its answer.
 type Exchange = (Report, Orders);
@@ -70,6 +72,21 @@ pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'stati
 pub(crate) async fn leave(engine: &Engine, data_root: &Path) {
     if let Err(error) = try_leave(engine, data_root).await {
         tracing::warn!(%error, "some leases or standby copies are left");
+    }
+}
+
+/// Looks after the servers that track the writes of standalone containers, while no swarm's orders do that.
+pub async fn tend_servers_alone(engine: Engine, swarm: crate::Swarm) {
+    let (mut membership, mut volumes) = (swarm.membership(), engine.volume_changes());
+    loop {
+        let is_alone = membership.borrow_and_update().is_none();
+        let has_servers = is_alone && !engine.tend_servers(Vec::new()).await.is_empty();
+        tokio::select! {
+            Ok(()) = membership.changed() => {}
+            Ok(()) = volumes.changed(), if is_alone => {}
+            () = sleep(ASK_LONE_SERVERS), if has_servers => {}
+            else => return,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The daemon's side: starts a child for each call, and follows it.
 
 use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
-use crate::{Backup, Description, Error, File, Inventory, OnProgress, Result, Source};
+use crate::{Backup, Description, Error, File, Inventory, OnProgress, Refreshed, Result, Source};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream;
@@ -43,12 +43,14 @@ pub fn back_up(
             Source::Directory {
                 snapshot,
                 live,
+                partial,
                 max_shrink,
                 verify,
             } => {
                 let work = work(Input::Directory {
                     snapshot,
                     live,
+                    partial,
                     max_shrink,
                 });
                 let (mut process, mut input) = Process::start(access, work, progress).await?;
@@ -67,6 +69,20 @@ pub fn back_up(
             .pop()
             .ok_or_else(|| Error::other("no backup was made"))
     })
+}
+
+/// Stores the blocks of a served volume that the repository lacks, while its writers run. This makes no backup.
+///
+/// # Errors
+/// If the server does not answer, or anything cannot be read or stored.
+pub fn refresh(
+    access: Access,
+    volume_fs::Server(server): volume_fs::Server,
+    live: std::path::PathBuf,
+    progress: OnProgress,
+) -> BoxFuture<'static, Result<Refreshed>> {
+    let work = Work::Refresh { server, live };
+    Box::pin(async move { Ok(run(access, work, None, progress).await?.refreshed) })
 }
 
 /// The backups that Starling made, oldest first, without those whose snapshot file is damaged.

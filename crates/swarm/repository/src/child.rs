@@ -18,6 +18,7 @@ mod restores;
 mod save;
 mod session;
 mod snapshots;
+mod tracked;
 mod walk;
 
 use crate::protocol::{self, MESSAGE, Message, Request, Work};
@@ -68,6 +69,9 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         Work::BackUp(input, description) => {
             (found.backups).push(save::back_up(session, input, &description)?);
         }
+        Work::Refresh { server, live } => {
+            found.refreshed = tracked::refresh(session, &volume_fs::Server(server), &live)?;
+        }
         Work::List => {
             open::check_key(session)?;
             found = snapshots::all(session)?.0;
@@ -103,6 +107,11 @@ fn receive(mut socket: &UnixStream) -> io::Result<Vec<u8>> {
 fn now() -> model::Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     model::Timestamp::default() + since.unwrap_or_default()
+}
+
+/// The hours since 1970.
+fn hour_of(time: model::Timestamp) -> i64 {
+    time.0.div_euclid(3600 * 1_000_000_000)
 }
 
 fn spawn_thread<T: Send + 'static>(

@@ -21,7 +21,7 @@ mod tests;
 
 pub use call::{
     back_up, check, check_share, examine, files, forget, hold, inventory, list, pass_over, read,
-    read_entry, read_path, record_restore, repair,
+    read_entry, read_path, record_restore, refresh, repair,
 };
 pub use child::main;
 pub use retention::expired;
@@ -33,6 +33,7 @@ use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::io::AsyncRead;
+use volume_fs::changes::{Baseline, PartialCopy};
 
 /// Called whenever the work has advanced, at most a few times in a second. It is kept until the child has exited, even
 /// if the call is dropped.
@@ -91,6 +92,8 @@ pub enum Source {
         snapshot: PathBuf,
         /// The volume itself. Its change times show which files need not be read again.
         live: Option<PathBuf>,
+        /// What the copy has, if it leaves out the baseline of a [`refresh`] of `live`.
+        partial: Option<PartialCopy>,
         /// The percentage by which it may be smaller than the volume's last backup, or else that one is held.
         max_shrink: u32,
         /// Awaited once every file is read. The backup exists only after it has succeeded.
@@ -144,6 +147,9 @@ pub struct Backup {
     pub restore: Option<Restore>,
     /// Only in the result of [`back_up`]: the ID of the volume's oldest backup with [`Hold::Shrunk`].
     pub shrunk_from: Option<String>,
+    /// Only in the result of [`back_up`]: the repository has many backups, and an earlier one in this hour. Only the first of
+    /// each hour then reads a sample of the data, and is followed by a prune.
+    pub skips_upkeep: bool,
 }
 
 /// See [`model::volume::backup::Hold`].
@@ -193,4 +199,19 @@ pub struct Inventory {
     pub damage: Option<String>,
     /// Only for [`files`]: the first entries, and the number of the others.
     pub files: (Vec<File>, u64),
+    /// Only for [`refresh`].
+    pub refreshed: Refreshed,
+}
+
+/// The result of [`refresh`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refreshed {
+    /// What the next snapshot may leave out. A volume with too many files has none.
+    pub baseline: Option<Baseline>,
+    /// The bytes by which the repository grew.
+    pub added: u64,
+    /// Whether a block had changed without a write through the server. Everything was read again then.
+    pub has_untracked_write: bool,
+    /// What it has found wrong with the repository.
+    pub damage: Option<String>,
 }

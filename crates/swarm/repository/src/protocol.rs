@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
+use volume_fs::changes::PartialCopy;
 
 /// The kind of a frame with JSON.
 pub(crate) const MESSAGE: u8 = 0;
@@ -40,6 +41,10 @@ pub(crate) struct Request {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Work {
     BackUp(Input, Description),
+    Refresh {
+        server: PathBuf,
+        live: PathBuf,
+    },
     List,
     Examine(#[serde(with = "Nanoseconds")] Timestamp),
     Forget(Vec<String>),
@@ -83,6 +88,7 @@ pub(crate) enum Input {
     Directory {
         snapshot: PathBuf,
         live: Option<PathBuf>,
+        partial: Option<PartialCopy>,
         max_shrink: u32,
     },
     Stream(String),

@@ -70,6 +70,7 @@ impl Fixture {
 
     async fn back_up_with(&self, live: Option<PathBuf>, later: Duration) -> Result<Backup> {
         let source = Source::Directory {
+            partial: None,
             max_shrink: 50,
             snapshot: self.volume.clone(),
             live,
@@ -199,6 +200,7 @@ async fn a_backup_is_listed_as_it_was_described_and_stored_privately() {
     it.write("one", "content");
     let (seen, progress) = std::sync::mpsc::channel();
     let source = Source::Directory {
+        partial: None,
         max_shrink: 50,
         snapshot: it.volume.clone(),
         live: None,
@@ -314,6 +316,7 @@ async fn a_directory_becomes_a_backup_only_once_it_is_verified() {
         let (exited, has_exited) = tokio::sync::oneshot::channel::<()>();
         let is_answered = answer.is_some();
         let source = Source::Directory {
+            partial: None,
             max_shrink: 50,
             snapshot: it.volume.clone(),
             live: None,

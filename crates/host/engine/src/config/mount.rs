@@ -105,6 +105,9 @@ pub struct VolumeMount {
     /// Fail without that server, because no commit may be on one disk alone.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_server: bool,
+    /// Use the volume's server, because backups are to read only what was written.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub tracked: bool,
     /// The labels to use if the volume is created.
     pub labels: BTreeMap<String, String>,
     /// The driver to use if the volume is created; `local` when empty.

@@ -33,12 +33,14 @@ use held::Held;
 use model::Timestamp;
 use model::volume::backup::SnapshotOptions;
 use sandbox::HoldEnd;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
+use volume_fs::changes::{Baseline, PartialCopy};
 use writers::Probes;
 
 /// The longest wait for the mapped pages of served volumes. A power cut would lose the rest too.
@@ -69,6 +71,8 @@ pub struct Snapshot {
     fingerprint: Hash,
     taken_at: Timestamp,
     pause: Duration,
+    /// By volume.
+    partial: BTreeMap<String, PartialCopy>,
 }
 
 /// When the writers were still, and how long they could not run.
@@ -85,6 +89,21 @@ impl Engine {
     pub fn prepare_snapshot(
         &self,
         volumes: Vec<String>,
+        options: SnapshotOptions,
+        before_in: Option<(&'static str, String)>,
+        work: Arc<AtomicU64>,
+    ) -> BoxFuture<'static, Result<PreparedSnapshot, FilesError>> {
+        let whole = volumes.into_iter().map(|name| (name, None)).collect();
+        self.prepare_partial_snapshot(whole, options, before_in, work)
+    }
+
+    /// As [`Engine::prepare_snapshot`], but the copy of a volume with a baseline leaves out what that has.
+    ///
+    /// # Errors
+    /// Also when such a volume has no [`Engine::tracking_server`] that knows the baseline's mark.
+    pub fn prepare_partial_snapshot(
+        &self,
+        volumes: BTreeMap<String, Option<Baseline>>,
         options: SnapshotOptions,
         before_in: Option<(&'static str, String)>,
         work: Arc<AtomicU64>,
@@ -117,19 +136,19 @@ impl Engine {
     /// Makes an empty snapshot, if there is room to fill it.
     pub(super) async fn begin_snapshot(
         &self,
-        mut volumes: Vec<String>,
+        baselines: BTreeMap<String, Option<Baseline>>,
         options: SnapshotOptions,
         work: Arc<AtomicU64>,
     ) -> Result<PreparedSnapshot, FilesError> {
         // Gates are locked in this order.
-        volumes.sort_unstable();
-        volumes.dedup();
+        let volumes = Vec::from_iter(baselines.keys().cloned());
         self.check_snapshot(&volumes, options.stop)?;
         let host = self.clone();
         let area =
             isolation::blocking::<_, FilesError>(move || Ok(Area::create(host, work)?)).await?;
-        let (names, shared) = (volumes.clone(), area.share());
-        let open = move || names.iter().map(|it| Copier::new(&shared, it)).collect();
+        let shared = area.share();
+        let copier = move |(name, baseline): (String, _)| Copier::new(&shared, &name, baseline);
+        let open = move || baselines.into_iter().map(copier).collect();
         let mut prepared = PreparedSnapshot {
             copiers: isolation::blocking::<_, FilesError>(open).await?,
             engine: self.clone(),
@@ -159,7 +178,9 @@ impl PreparedSnapshot {
             self.on_thread(copier::finish).await?;
             self.log(pause);
             let area = self.area.share();
+            let partial = |it: &Copier| Some((it.name.clone(), it.partial_copy()?));
             Ok(Snapshot {
+                partial: self.copiers.iter().filter_map(partial).collect(),
                 fingerprint: isolation::blocking::<_, FilesError>(move || fingerprint_of(&area))
                     .await?,
                 engine: self.engine,
@@ -188,7 +209,7 @@ impl PreparedSnapshot {
         if ids.is_empty() {
             return Ok((self.last_pass(None, Held::default()).await?, Duration::ZERO));
         }
-        let has_reflinks = self.copiers.iter().all(Copier::has_reflinks);
+        let is_incremental = self.copiers.iter().all(Copier::is_incremental);
         let probes = Probes::suspend(writers);
         let hold = engine.0.supervisor().hold_of(&ids, limit);
         let (hold, begun) = (hold.map_err(unfrozen)?, Instant::now());
@@ -215,11 +236,11 @@ impl PreparedSnapshot {
         match (end, copied.ok().filter(|_| !is_late)) {
             (HoldEnd::Stopped, _) => Err(pauses::interrupted()),
             (HoldEnd::Deadline, _) | (_, None) => {
-                Err(pauses.missed(&self.volumes, limit, has_reflinks))
+                Err(pauses.missed(&self.volumes, limit, is_incremental))
             }
             (HoldEnd::Released, Some(at)) => {
                 let at = at?;
-                pauses.note(&self.volumes, pause, limit, has_reflinks);
+                pauses.note(&self.volumes, pause, limit, is_incremental);
                 Ok((at, pause))
             }
         }
@@ -301,6 +322,11 @@ impl Snapshot {
     /// The copy of one of its volumes.
     pub fn directory(&self, volume: &str) -> PathBuf {
         self.area.directory.join(volume).join(copier::CONTENT)
+    }
+
+    /// What the copy of a volume has, if it was made with a baseline.
+    pub fn partial_copy(&self, volume: &str) -> Option<&PartialCopy> {
+        self.partial.get(volume)
     }
 
     /// The directory of which [`Snapshot::directory`] is a copy.

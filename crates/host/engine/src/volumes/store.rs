@@ -394,7 +394,7 @@ impl Store {
         self.check_not_leaving(&volume.name)?;
         device::mount(volume)?;
         let mountpoint = self
-            .content(&claim.0, false)
+            .content(&claim.0, served::Need::Any)
             .map_err(io_error(&volume.mountpoint))?;
         let volume = &Volume {
             mountpoint,

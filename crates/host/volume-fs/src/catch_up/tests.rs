@@ -7,7 +7,7 @@ fn a_change_in_a_large_directory_waits_only_for_its_own_entry() {
         std::fs::write(directory.path().join(name.to_string()), "").unwrap();
     }
     let root = Handle::of_directory(directory.path()).unwrap();
-    let volume = Volume::new(root, "server".into()).unwrap();
+    let volume = Volume::new(root, 1).unwrap();
     let mut editor = volume.edit();
     let listing = Listing::begin(&volume, &mut editor.files.tree, 1).unwrap();
     editor.files.listings.push(listing);

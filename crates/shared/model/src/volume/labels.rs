@@ -41,6 +41,8 @@ pub struct VolumeLabels {
     pub has_verify: bool,
     /// The same for [`STANDBY_LABEL`].
     pub has_standby: bool,
+    /// Whether [`BACKUP_LABEL`] has `track=writes`. Only the node acts on that, so a claim's policy omits it.
+    pub tracks_writes: bool,
 }
 
 static NONE: VolumeLabels = VolumeLabels {
@@ -51,6 +53,7 @@ static NONE: VolumeLabels = VolumeLabels {
     has_before: false,
     has_verify: false,
     has_standby: false,
+    tracks_writes: false,
 };
 
 impl VolumeLabels {
@@ -67,6 +70,8 @@ impl VolumeLabels {
             has_before: labels.contains_key(BEFORE_LABEL),
             has_verify: labels.contains_key(VERIFY_LABEL),
             has_standby: standby.is_some(),
+            tracks_writes: backups.is_ok()
+                && labels.get(BACKUP_LABEL).is_some_and(|it| has_tracking(it)),
             standbys: standby.transpose(),
             backups,
         }
@@ -86,6 +91,10 @@ impl VolumeLabels {
     pub fn error(&self) -> Option<&String> {
         self.backups.as_ref().err().or(self.standbys.as_ref().err())
     }
+}
+
+fn has_tracking(text: &str) -> bool {
+    options(text, "").is_ok_and(|all| all.into_iter().any(|(name, _)| name == "track"))
 }
 
 fn invalid(key: &str, why: &str) -> String {

@@ -10,7 +10,7 @@ use model::volume::backup::{
 };
 use model::{BackupRunId, Claim, ClaimState, Labels};
 use notation::error::with_causes;
-use repository::{Description, OnProgress, Source};
+use repository::{Description, OnProgress, Refreshed, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -89,6 +89,17 @@ struct Member {
     access: Access,
     turn: Arc<Turn>,
     labels: Labels,
+    /// What was stored before the snapshot, if its writes are tracked.
+    refreshed: Refreshed,
+}
+
+/// What follows a stored backup.
+enum Next {
+    Prune,
+    /// `damage` is what it has found wrong with the repository.
+    End {
+        damage: Option<String>,
+    },
 }
 
 impl Member {
@@ -103,6 +114,23 @@ impl Member {
 
     fn on_progress(&self) -> OnProgress {
         self.part.on_progress(Arc::clone(&self.turn))
+    }
+
+    /// Stores what has changed straight from the volume, if its writes are tracked.
+    async fn refresh(&self, engine: &Engine) -> Result<Refreshed, String> {
+        let (host, name) = (engine.clone(), self.part.name.clone());
+        let find = move || Some((host.tracking_server(&name)?, host.volume(&name).ok()?));
+        let found = isolation::plain::spawn_blocking(find).await;
+        let Some((server, view)) = found.map_err(|error| error.to_string())? else {
+            return Ok(Refreshed::default());
+        };
+        let (access, live) = (self.access.clone(), view.volume.mountpoint);
+        let refreshed = repository::refresh(access, server, live, self.on_progress());
+        let refreshed = refreshed.await.map_err(|error| error.text)?;
+        if refreshed.has_untracked_write {
+            engine.note_untracked_write(&self.part.name);
+        }
+        Ok(refreshed)
     }
 }
 
@@ -141,6 +169,7 @@ impl Run {
                     access,
                     turn: Arc::new(turn),
                     labels: Labels::new(),
+                    refreshed: Refreshed::default(),
                 });
             }
             self.carry_out(&backups.engine, members, work).await;
@@ -150,6 +179,14 @@ impl Run {
 
     async fn carry_out(mut self, engine: &Engine, mut members: Vec<Member>, work: Arc<AtomicU64>) {
         keep_verified(engine, &mut members).await;
+        for member in &mut members {
+            match member.part.while_wanted(member.refresh(engine)).await {
+                Some(Ok(refreshed)) => member.refreshed = refreshed,
+                Some(Err(error)) => member.end(None, Some(error)),
+                None => {}
+            }
+        }
+        members.retain(|it| it.part.is_open());
         if members.is_empty() {
             return;
         }
@@ -168,8 +205,8 @@ impl Run {
         for member in members {
             let store = self.store(&member, &snapshot);
             match member.part.while_wanted(store).await {
-                Some(Ok((saved, None))) => stored.push((member, saved)),
-                Some(Ok((saved, Some(damage)))) => member.end(Some(saved), Some(damage)),
+                Some(Ok((saved, Next::Prune))) => stored.push((member, saved)),
+                Some(Ok((saved, Next::End { damage }))) => member.end(Some(saved), damage),
                 Some(Err(error)) => member.end(None, Some(error)),
                 None => {}
             }
@@ -192,10 +229,18 @@ impl Run {
         members: &[Member],
         work: Arc<AtomicU64>,
     ) -> Result<Snapshot, String> {
-        let names = members.iter().map(|it| it.part.name.clone()).collect();
+        let baseline = |it: &Member| it.refreshed.baseline.clone();
+        let volumes = members
+            .iter()
+            .map(|it| (it.part.name.clone(), baseline(it)));
         let service = Some(self.snapshot.before_service.clone()).filter(|id| !id.is_empty());
         let before_in = service.map(|id| (SERVICE_ID_LABEL, id));
-        let prepared = engine.prepare_snapshot(names, self.snapshot.clone(), before_in, work);
+        let prepared = engine.prepare_partial_snapshot(
+            volumes.collect(),
+            self.snapshot.clone(),
+            before_in,
+            work,
+        );
         let prepared = prepared.await.map_err(|error| with_causes(&error))?;
         if !self.terms.borrow().may_snapshot {
             members.iter().for_each(|it| it.part.enter(Phase::Stopping));
@@ -206,15 +251,11 @@ impl Run {
         prepared.take().await.map_err(|error| with_causes(&error))
     }
 
-    /// Also returns the damage that it has found in the repository.
-    async fn store(
-        &self,
-        member: &Member,
-        snapshot: &Snapshot,
-    ) -> Result<(Saved, Option<String>), String> {
+    async fn store(&self, member: &Member, snapshot: &Snapshot) -> Result<(Saved, Next), String> {
         let (name, at) = (&member.part.name, snapshot.taken_at());
         let verifier = snapshot.verifier();
         let source = Source::Directory {
+            partial: snapshot.partial_copy(name).cloned(),
             snapshot: snapshot.directory(name),
             live: Some(snapshot.live_directory(name)),
             max_shrink: self.retention(member).allowed_shrink(),
@@ -245,11 +286,15 @@ impl Run {
             id: backup.id,
             at,
             bytes: backup.bytes,
-            added: backup.added,
+            added: backup.added + member.refreshed.added,
             pause: snapshot.pause(),
             shrunk_from: backup.shrunk_from,
         };
-        Ok((saved, backup.damage))
+        let next = match member.refreshed.damage.clone().or(backup.damage) {
+            None if !backup.skips_upkeep => Next::Prune,
+            damage => Next::End { damage },
+        };
+        Ok((saved, next))
     }
 
     fn retention(&self, member: &Member) -> Retention {

@@ -57,12 +57,17 @@ fn due(packs: &[(Id, u32)], from: Timestamp, to: Timestamp) -> BTreeSet<Id> {
 
 /// Verifies the share of the packs that belongs to the time since the last backup. What it finds does not keep a new
 /// backup from being made.
-pub(super) fn read_back(session: &Session, from: Timestamp, to: Timestamp) -> Result<()> {
+pub(super) fn read_back(
+    session: &Session,
+    from: Timestamp,
+    to: Timestamp,
+    takes_sample: bool,
+) -> Result<()> {
     let mut all = files::list(session, FileType::Pack)?;
     let mut chosen = due(&all, from, to);
     let start = backoff::random() as usize % all.len().max(1);
     all.rotate_left(start);
-    let mut left = SAMPLE.0;
+    let mut left = if takes_sample { SAMPLE.0 } else { 0 };
     let mut fits = |size: u32| left.checked_sub(size).map(|rest| left = rest).is_some();
     let sample = all.iter().filter(|(_, size)| fits(*size)).take(SAMPLE.1);
     chosen.extend(sample.map(|(id, _)| *id));

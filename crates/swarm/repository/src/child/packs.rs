@@ -171,6 +171,8 @@ pub(super) struct Writer<'a> {
     listed: usize,
     /// The bytes of the packs that were written.
     added: u64,
+    /// The packs and indexes that were written, with their sizes.
+    written: Vec<(Id, u32)>,
 }
 
 impl Writer<'_> {
@@ -181,6 +183,7 @@ impl Writer<'_> {
             index: Index::default(),
             listed: 0,
             added: 0,
+            written: Vec::new(),
         }
     }
 
@@ -216,10 +219,15 @@ impl Writer<'_> {
     }
 
     /// Returns the bytes of the new packs.
-    pub(super) fn finish(mut self) -> Result<u64> {
+    pub(super) fn finish(self) -> Result<u64> {
+        Ok(self.finish_and_list()?.0)
+    }
+
+    /// Also returns the files that it has written, with their sizes.
+    pub(super) fn finish_and_list(mut self) -> Result<(u64, Vec<(Id, u32)>)> {
         self.write_pack(0)?;
         self.write_pack(1)?;
-        self.write_index().map(|()| self.added)
+        self.write_index().map(|()| (self.added, self.written))
     }
 
     fn write_pack(&mut self, number: u8) -> Result<()> {
@@ -255,8 +263,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn write(&self, kind: FileType, bytes: Vec<u8>) -> Result<Id> {
+    fn write(&mut self, kind: FileType, bytes: Vec<u8>) -> Result<Id> {
         let (session, id) = (self.session, id_of(&bytes));
+        self.written
+            .push((id, bytes.len().try_into().map_err(Error::other)?));
         lock::change(session, || session.write(&files::name(kind, &id), bytes))?;
         Ok(id)
     }

@@ -1,20 +1,26 @@
 //! Makes a backup.
 
 use super::blobs::{Blobs, Kinds};
+use super::files::Files;
 use super::lock::Purpose;
 use super::open::{damage as unreadable, failure, open};
 use super::session::Session;
+use super::tracked::TreeBuilder;
 use super::walk::{self, Entry, Walk};
-use super::{damage, holds, large, receive, snapshots};
+use super::{damage, holds, hour_of, large, receive, snapshots};
 use crate::protocol::{Input, Message};
-use crate::{Backup, Description, Error, ErrorKind, Result};
+use crate::{Backup, Description, Error, ErrorKind, Inventory, Result};
 use model::Timestamp;
-use rustic_core::repofile::{Metadata, Node, NodeType};
+use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile};
 use rustic_core::{BackupOptions, OpenStatus, ReadSource, Repository, RusticResult};
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+
+/// With more backups than this, a prune reads too much to follow each of them.
+const MANY_BACKUPS: usize = 100;
 
 /// Stores a directory or a stream.
 pub(super) fn back_up(
@@ -22,6 +28,79 @@ pub(super) fn back_up(
     input: Input,
     description: &Description,
 ) -> Result<Backup> {
+    let source = Entries {
+        session,
+        input,
+        at: description.at,
+    };
+    let (stored, last, mut snapshot);
+    if let Input::Directory {
+        snapshot: root,
+        live: Some(live),
+        partial: Some(copy),
+        ..
+    } = &source.input
+    {
+        let mut builder = TreeBuilder::open(session, live, copy)?;
+        (stored, last) = snapshots::all_beside(session, builder.snapshot_files())?;
+        snapshot = snapshots::describe(description, last)?;
+        builder.store(root, description.at, &mut snapshot)?;
+    } else {
+        let (repository, files) = open(session, Purpose::BackUp)?;
+        (stored, last) = snapshots::all(session)?;
+        read_back(session, &stored, None, description.at)?;
+        snapshot = snapshots::describe(description, last)?;
+        let parent = stored.backups.last().map(|it| it.id.clone());
+        snapshot = archive(repository, &files, &source, parent, &snapshot)?;
+    }
+    let mut shrunk_from = None;
+    if let Input::Directory { max_shrink, .. } = source.input {
+        // A daemon that finds the copy changed, or dies, closes the socket instead.
+        session.tell(&Message::HasRead);
+        receive(&session.socket).map_err(Error::other)?;
+        let bytes = snapshot
+            .summary
+            .as_ref()
+            .map_or(0, |it| it.total_bytes_processed);
+        shrunk_from = holds::guard(session, &stored.backups, description, bytes, max_shrink)?;
+    }
+    let mut backup = snapshots::commit(session, snapshot)?;
+    backup.shrunk_from = shrunk_from;
+    backup.skips_upkeep = skips_upkeep(&stored, description.at);
+    backup.damage = isolation::lock(&session.noted).take().map(|it| it.text);
+    Ok(backup)
+}
+
+/// Reads the share of the data that is due since the newest backup, or since an `earlier` time.
+pub(super) fn read_back(
+    session: &Session,
+    stored: &Inventory,
+    earlier: Option<Timestamp>,
+    now: Timestamp,
+) -> Result<()> {
+    stored.backups.last().map_or(Ok(()), |newest| {
+        let from = earlier
+            .into_iter()
+            .fold(newest.description.at, Timestamp::min);
+        damage::read_back(session, from, now, !skips_upkeep(stored, now))
+    })
+}
+
+/// See [`Backup::skips_upkeep`].
+fn skips_upkeep(stored: &Inventory, at: Timestamp) -> bool {
+    let is_same_hour = |it: &Backup| hour_of(it.description.at) == hour_of(at);
+    stored.backups.len() > MANY_BACKUPS && stored.backups.last().is_some_and(is_same_hour)
+}
+
+/// Stores a whole copy or a stream with rustic_core.
+fn archive(
+    repository: Repository<OpenStatus>,
+    files: &Arc<Files>,
+    source: &Entries,
+    parent: Option<String>,
+    described: &SnapshotFile,
+) -> Result<SnapshotFile> {
+    let session = source.session;
     let warnings: &Warnings = Box::leak(Box::new(Warnings {
         session,
         lacks_parent: AtomicBool::new(false),
@@ -29,28 +108,16 @@ pub(super) fn back_up(
     log::set_logger(warnings).map_err(Error::other)?;
     log::set_max_level(log::LevelFilter::Warn);
 
-    let (repository, files) = open(session, Purpose::BackUp)?;
     let mut options = BackupOptions::default();
     // rustic_core 0.13 has this the wrong way round: it compares inodes only if it is set.
     options.parent_opts.ignore_inode = true;
-    let (stored, last) = snapshots::all(session)?;
-    let newest = stored.backups.last().cloned();
-    if let Some(newest) = &newest {
-        damage::read_back(session, newest.description.at, description.at)?;
-    }
-    if matches!(input, Input::Directory { live: Some(_), .. }) {
-        options.parent_opts.parents.extend(newest.map(|it| it.id));
+    if matches!(source.input, Input::Directory { live: Some(_), .. }) {
+        options.parent_opts.parents.extend(parent);
     }
     options.parent_opts.force = options.parent_opts.parents.is_empty();
-    let source = Entries {
-        session,
-        input,
-        at: description.at,
-    };
     let archive = |repository: Repository<OpenStatus>, options: &BackupOptions| {
         let repository = repository.to_indexed_ids().map_err(unreadable(session))?;
-        let snapshot = snapshots::describe(description, last)?;
-        let archived = repository.archive(options, &source, snapshot, &[source.path()]);
+        let archived = repository.archive(options, source, described.clone(), &[source.path()]);
         Ok::<_, Error>((archived.map_err(failure)?, repository.drop_index()))
     };
     let index = |repository: Repository<OpenStatus>| {
@@ -80,21 +147,7 @@ pub(super) fn back_up(
             large::complete(session, &blobs, root, &mut snapshot)?;
         }
     }
-    let mut shrunk_from = None;
-    if let Input::Directory { max_shrink, .. } = source.input {
-        // A daemon that finds the copy changed, or dies, closes the socket instead.
-        session.tell(&Message::HasRead);
-        receive(&session.socket).map_err(Error::other)?;
-        let bytes = snapshot
-            .summary
-            .as_ref()
-            .map_or(0, |it| it.total_bytes_processed);
-        shrunk_from = holds::guard(session, &stored.backups, description, bytes, max_shrink)?;
-    }
-    let mut backup = snapshots::commit(session, snapshot)?;
-    backup.shrunk_from = shrunk_from;
-    backup.damage = isolation::lock(&session.noted).take().map(|it| it.text);
-    Ok(backup)
+    Ok(snapshot)
 }
 
 /// Receives the failures that rustic_core only logs.

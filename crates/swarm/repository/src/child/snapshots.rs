@@ -22,6 +22,9 @@ const ORDER: &str = "order=";
 /// The snapshot files that are requested at once.
 const PARALLEL_READS: usize = 16;
 
+/// Snapshot files by their IDs.
+pub(super) type SnapshotFiles = BTreeMap<String, SnapshotFile>;
+
 /// `last` is the position of the newest backup, as [`all`] returns it.
 pub(super) fn describe(description: &Description, last: Timestamp) -> Result<SnapshotFile> {
     let time = jiff::Timestamp::from_nanosecond(description.at.0.into()).map_err(Error::other)?;
@@ -108,14 +111,31 @@ pub(super) fn get(session: &Session, id: &str) -> Result<SnapshotFile> {
 
 /// All snapshot files, and the position of the newest backup. This needs no lock.
 pub(super) fn all(session: &Session) -> Result<(Inventory, Timestamp)> {
-    let reads = stream::iter(session.ids("snapshots")?);
-    let reads = reads.map(|id| async move { (fetch(session, &id).await, id) });
+    all_beside(session, &mut SnapshotFiles::new())
+}
+
+/// As [`all`], but the files in `known` are not read again. Afterwards it has those that exist.
+pub(super) fn all_beside(
+    session: &Session,
+    known: &mut SnapshotFiles,
+) -> Result<(Inventory, Timestamp)> {
+    let mut earlier = std::mem::take(known);
+    let reads = stream::iter(session.ids("snapshots")?).map(|id| {
+        let cached = earlier.remove(&id);
+        async move {
+            match cached {
+                Some(_) => (Ok(cached), id),
+                None => (fetch(session, &id).await, id),
+            }
+        }
+    });
     let mut reads = reads.buffer_unordered(PARALLEL_READS);
     let (mut read, mut orders, mut damaged) = (Vec::new(), BTreeMap::new(), Vec::new());
     while let Some((snapshot, id)) = session.runtime.block_on(reads.next()) {
         match snapshot {
             Ok(None) => {}
             Ok(Some(snapshot)) => {
+                known.insert(id.clone(), snapshot.clone());
                 let Some(backup) = backup_of(&id, &snapshot) else {
                     continue;
                 };

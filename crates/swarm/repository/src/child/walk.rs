@@ -37,7 +37,7 @@ const BUFFER_BYTES: u64 = 256 << 10;
 /// The kernel's limit in bytes on an extended attribute's value, and on the list of their names.
 const MAX_ATTRIBUTE: usize = 64 << 10;
 /// The deepest level of directories. Each takes open files, here and in a restore.
-const MAX_DEPTH: usize = 4096;
+pub(super) const MAX_DEPTH: usize = 4096;
 /// The bytes of a file's names and extended attributes. A restore reads them from a tar header of at most 1 MiB, which
 /// also has a symlink's target and the time.
 const MAX_HEADER_BYTES: usize = (1 << 20) - (8 << 10);
@@ -133,6 +133,18 @@ impl Walk {
         });
         walk.root = root.unwrap_or_else(|error| unreadable(session, snapshot, &error));
         walk
+    }
+
+    /// The open directories, among them the last entry if that is one.
+    pub(super) fn depth(&self) -> usize {
+        self.stack.len()
+    }
+
+    /// Opens the last entry, which is a regular file.
+    pub(super) fn open_file(&self, node: &Node) -> io::Result<File> {
+        let parent = self.stack.last().ok_or(io::ErrorKind::NotFound)?;
+        let flags = OFlags::RDONLY | OFlags::NONBLOCK;
+        Ok(rooted::open_real(&parent.copy, node.name().as_bytes(), flags)?.into())
     }
 
     fn enter(

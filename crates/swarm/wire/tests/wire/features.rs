@@ -74,7 +74,7 @@ fn evidence(feature: Feature) -> &'static str {
         Providers => "RoutingState.providers ",
         Encryption => "Cluster.encryption ",
         Reboots | WhatIf => "Change.set_reboots ",
-        OneOffTasks | PortForwards | PathRestores => "VolumeMove.undoes ",
+        OneOffTasks | PortForwards | PathRestores | TrackedWrites => "VolumeMove.undoes ",
         RebootRequests => "RebootWindow.set_at ",
         BackupGuards => "ClaimBackups.checks ",
         NewPassphrase => "BackupTarget.wrapping_key ",

@@ -157,6 +157,11 @@ impl Receiver {
         Ok(())
     }
 
+    /// The inode of the copy of the file with this key.
+    pub(crate) fn inode_of(&self, key: &Hash) -> Option<u64> {
+        Some(self.files.get(key)?.last_write.0)
+    }
+
     /// Fails unless the files are as the last pass has left them. With `reads`, their bytes are read from the disk.
     pub(crate) fn verify(&self, reads: bool, step: Step<'_>) -> io::Result<Outline> {
         let by_inode = BTreeMap::from_iter(self.files.values().map(|it| (it.last_write.0, it)));

@@ -3,15 +3,17 @@
 use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, digest, hash};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Partial, digest, hash};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Write};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use volume_fs::changes::WHOLE;
 
 /// From this size in bytes, a renamed file is not sent again. That costs the receiver a hard link, whose removal
 /// prolongs the last pass.
@@ -29,6 +31,8 @@ struct Sent {
     blocks: Blocks,
     /// The file's [`stamp`] if any later write changes it, or else 0.
     stamp: u64,
+    /// For a partial copy: the inode and the size of the regular file. A small one's key has only its path.
+    file: Option<(u64, u64)>,
     /// The last pass that found the file.
     pass: u32,
 }
@@ -40,6 +44,7 @@ pub(crate) struct Sender {
     /// See [`is_frozen`].
     pub(crate) thaws_at: Option<Instant>,
     pub(crate) block_hash: BlockHash,
+    pub(crate) partial: Option<Partial>,
 }
 
 /// An entry of a directory.
@@ -172,6 +177,7 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         self.pass += 1;
+        self.partial.iter_mut().try_for_each(Partial::begin_pass)?;
         let (thaws_at, mut in_flight) = (self.thaws_at, InFlight::new(root));
         let has_old_files = is_last && rooted::has_reliable_times(root)?;
         let long_ago = SystemTime::now()
@@ -190,7 +196,15 @@ impl Sender {
             self.entry(&found, is_trusted, out)
         })?;
         self.files.retain(|_, sent| sent.pass == self.pass);
+        if is_last {
+            self.partial.iter().try_for_each(Partial::check_still)?;
+        }
         out.flush()
+    }
+
+    /// For a partial copy: the key and the inode of each regular file.
+    pub(crate) fn inodes(&self) -> impl Iterator<Item = (&Hash, u64)> {
+        (self.files.iter()).filter_map(|(key, sent)| Some((key, sent.file?.0)))
     }
 
     /// `is_trusted` is called before a file is read, and tells whether any later change sets a new change time.
@@ -235,10 +249,18 @@ impl Sender {
         if !stat.is_file() {
             return Ok(());
         }
-        if sent.stamp != stamp(stat) {
+        if let Some(partial) = &self.partial {
+            let now = (stat.ino(), stat.len());
+            let wanted = partial.to_read(now, sent.file.replace(now));
+            if !wanted.is_empty() {
+                let (file, hash) = (stack::reopen(found.file, OFlags::RDONLY)?, self.block_hash);
+                sent.blocks = send_blocks(&file, stat.len(), &wanted, &sent.blocks, hash, out)?;
+            }
+        } else if sent.stamp != stamp(stat) {
             let file = stack::reopen(found.file, OFlags::RDONLY)?;
             let is_trusted = is_trusted(&file);
-            sent.blocks = send_blocks(&file, stat.len(), &sent.blocks, self.block_hash, out)?;
+            let (size, hash) = (stat.len(), self.block_hash);
+            sent.blocks = send_blocks(&file, size, &[WHOLE], &sent.blocks, hash, out)?;
             sent.stamp = if is_trusted { stamp(stat) } else { 0 };
         }
         Frame::End(digest(&sent.blocks)).write(out)
@@ -265,46 +287,58 @@ pub(crate) fn read(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>>
     Ok(data)
 }
 
-/// Sends the blocks of the first `size` bytes that differ from `old`.
+/// Sends those of the `wanted` blocks of the first `size` bytes that differ from `old`. The others keep their old hashes.
 fn send_blocks(
     file: &File,
     size: u64,
+    wanted: &[Range<u64>],
     old: &[(u64, Hash)],
     block_hash: BlockHash,
     out: &mut impl Write,
 ) -> io::Result<Blocks> {
     let (mut blocks, mut old) = (Vec::new(), old.iter().peekable());
-    // The next block, and the range of data in which the previous one ended.
-    let (mut offset, mut extent) = (0, 0..0);
-    while offset < size {
-        if offset >= extent.end {
-            let Some(start) = seek(file, SeekFrom::Data(offset))?.filter(|it| *it < size) else {
-                break;
-            };
-            extent = start..seek(file, SeekFrom::Hole(start))?.unwrap_or(size);
-            offset = start - start % BLOCK;
+    let (count, mut hashed) = (size.div_ceil(BLOCK), 0_usize);
+    for range in wanted.iter().filter(|it| it.start < count) {
+        blocks.extend(std::iter::from_fn(|| old.next_if(|it| it.0 < range.start)));
+        let limit = size.min(range.end.saturating_mul(BLOCK));
+        // The next block, and the range of data in which the previous one ended.
+        let (mut offset, mut extent) = (range.start * BLOCK, 0..0);
+        while offset < limit {
+            if offset >= extent.end {
+                let Some(start) = seek(file, SeekFrom::Data(offset))?.filter(|it| *it < limit)
+                else {
+                    break;
+                };
+                extent = start..seek(file, SeekFrom::Hole(start))?.unwrap_or(size);
+                offset = start - start % BLOCK;
+            }
+            let (number, end) = (offset / BLOCK, size.min(offset + BLOCK));
+            let data = read(file, offset, end - offset)?;
+            let block = (number, block_hash.of(&data));
+            while let Some((gone, _)) = old.next_if(|it| it.0 < number) {
+                Frame::Hole(*gone).write(out)?;
+            }
+            if old.next_if(|it| it.0 == number) != Some(&block) {
+                let frame = Frame::Block {
+                    number,
+                    is_sparse: offset < extent.start || extent.end < end,
+                    data,
+                };
+                frame.write(out)?;
+            }
+            blocks.push(block);
+            hashed += 1;
+            if hashed.is_multiple_of(BLOCKS_PER_SIGN) {
+                Frame::Working.write(out)?;
+                out.flush()?;
+            }
+            offset = end;
         }
-        let (number, end) = (offset / BLOCK, size.min(offset + BLOCK));
-        let data = read(file, offset, end - offset)?;
-        let block = (number, block_hash.of(&data));
-        while let Some((gone, _)) = old.next_if(|it| it.0 < number) {
+        while let Some((gone, _)) = old.next_if(|it| it.0 < range.end) {
             Frame::Hole(*gone).write(out)?;
         }
-        if old.next_if(|it| it.0 == number) != Some(&block) {
-            let frame = Frame::Block {
-                number,
-                is_sparse: offset < extent.start || extent.end < end,
-                data,
-            };
-            frame.write(out)?;
-        }
-        blocks.push(block);
-        if blocks.len().is_multiple_of(BLOCKS_PER_SIGN) {
-            Frame::Working.write(out)?;
-            out.flush()?;
-        }
-        offset = end;
     }
+    blocks.extend(std::iter::from_fn(|| old.next_if(|it| it.0 < count)));
     old.try_for_each(|(gone, _)| Frame::Hole(*gone).write(out))?;
     Ok(blocks.into())
 }

@@ -3,7 +3,7 @@
 use super::area::{Area, size};
 use crate::contents::FilesError;
 use crate::volumes::mirror::{
-    self, BUFFER, BlockHash, Cloner, INODES, Receiver, Sender, Transfer, Written,
+    self, BUFFER, BlockHash, Cloner, INODES, Partial, Receiver, Sender, Transfer, Written,
 };
 use rustix::mount::OpenTreeFlags;
 use std::fs::File;
@@ -14,10 +14,11 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use volume_fs::changes::{Baseline, PartialCopy};
 
 /// The name of a volume's content, and of its copy.
 pub(super) const CONTENT: &str = "_data";
-/// The most passes by reflinks just before a freeze. Each has only what was written during the previous one.
+/// The most incremental passes just before a freeze. Each has only what was written during the previous one.
 const MAX_CATCH_UPS: usize = 8;
 /// After a pass that is this short, another one would not noticeably shorten the pause.
 const SHORT_PASS: Duration = Duration::from_millis(30);
@@ -38,7 +39,7 @@ pub(super) struct Copier {
 
 enum Method {
     Reflinks(Cloner),
-    Blocks(Sender, Receiver),
+    Blocks(Box<Sender>, Receiver),
 }
 
 /// Calls [`Area::step`] before each read, so that a copy cannot outrun the measurements of the disk.
@@ -73,7 +74,12 @@ fn below_cover(area: &Area, name: &str, paths: [PathBuf; 2]) -> (Option<OwnedFd>
 }
 
 impl Copier {
-    pub(super) fn new(area: &Area, name: &str) -> Result<Copier, FilesError> {
+    /// With a baseline, the copy leaves out what that has.
+    pub(super) fn new(
+        area: &Area,
+        name: &str,
+        baseline: Option<Baseline>,
+    ) -> Result<Copier, FilesError> {
         let live = area.engine.volume(name)?.volume.mountpoint;
         let (mount, [live, directory]) = below_cover(area, name, [live, area.directory.clone()]);
         let make = |part| {
@@ -82,12 +88,19 @@ impl Copier {
         };
         let (root, inodes) = (make(CONTENT)?, make(INODES)?);
         let source = File::open(&live).map_err(|error| explain(name, error))?;
-        let method = match mirror::can_clone(&source, &root) {
+        let partial = baseline.map(|baseline| {
+            let server = area.engine.tracking_server(name);
+            let ended = || explain(name, io::Error::other("its server has ended: try again"));
+            io::Result::Ok(Partial::new(server.ok_or_else(ended)?, baseline))
+        });
+        let partial = partial.transpose()?;
+        let method = match partial.is_none() && mirror::can_clone(&source, &root) {
             true => Method::Reflinks(Cloner::new(root, inodes)),
             false => {
                 let (mut sender, mut receiver) = (Sender::default(), Receiver::new(root, inodes));
                 (sender.block_hash, receiver.block_hash) = (BlockHash::Blake3, BlockHash::Blake3);
-                Method::Blocks(sender, receiver)
+                sender.partial = partial;
+                Method::Blocks(Box::new(sender), receiver)
             }
         };
         let name = name.to_owned();
@@ -102,6 +115,28 @@ impl Copier {
 
     pub(super) fn has_reflinks(&self) -> bool {
         matches!(self.method, Method::Reflinks(_))
+    }
+
+    fn is_partial(&self) -> bool {
+        matches!(&self.method, Method::Blocks(sender, _) if sender.partial.is_some())
+    }
+
+    /// Whether a pass reads only what has changed, and the copy takes space only for that.
+    pub(super) fn is_incremental(&self) -> bool {
+        self.has_reflinks() || self.is_partial()
+    }
+
+    /// What the copy has after its last pass, if that is not everything.
+    pub(super) fn partial_copy(&self) -> Option<PartialCopy> {
+        let Method::Blocks(sender, receiver) = &self.method else {
+            return None;
+        };
+        let partial = sender.partial.as_ref()?;
+        let file = |(key, inode)| Some((receiver.inode_of(key)?, (inode, partial.copied(inode))));
+        Some(PartialCopy {
+            mark: partial.baseline.mark,
+            files: sender.inodes().filter_map(file).collect(),
+        })
     }
 
     pub(super) fn written(&mut self) -> &mut Written {
@@ -123,7 +158,12 @@ impl Copier {
     fn pass(&mut self, area: &Area, is_last: bool) -> io::Result<u64> {
         // An import may have replaced the directory since the previous pass.
         let root = &File::open(&self.live)?;
-        let settled = if is_last { None } else { mirror::settle(root)? };
+        let needs_times = !is_last && !self.is_partial();
+        let settled = if needs_times {
+            mirror::settle(root)?
+        } else {
+            None
+        };
         let transfer = Transfer::default();
         match &mut self.method {
             Method::Reflinks(cloner) => cloner.pass(root, settled, is_last, &|| area.step())?,
@@ -169,21 +209,23 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
     for copier in copiers.iter() {
         let bytes = File::open(&copier.live).and_then(|root| mirror::measure(&root));
         let bytes = bytes.map_err(|error| explain(&copier.name, error))?;
-        *(if copier.has_reflinks() {
+        *(if copier.is_incremental() {
             &mut shared
         } else {
             &mut copied
         }) += bytes;
     }
     let space = reserve::Reserve::Snapshots.on(&area.disk)?;
-    // Reflinks take space only as the volume is written. Without room for that, they would soon be aborted.
+    // These take space only as the volume is written. Without room for that, they would soon be aborted.
     let needed = copied + space.reserve.min(shared);
     if needed + space.reserve <= space.free {
         return Ok(());
     }
     let hint = match copied {
         0 => "",
-        _ => ", or keep the data root on XFS, where a snapshot needs no full copy",
+        _ => {
+            ", or keep the data root on XFS, where a snapshot needs no full copy (nor does a backup with track=writes)"
+        }
     };
     Err(FilesError::Conflict(format!(
         "the disk has too little space for a snapshot, which needs {} and leaves {} free: free another {}{hint}",
@@ -202,12 +244,12 @@ pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), Fi
     Ok(())
 }
 
-/// Clones what was written since the previous pass, as long as that leaves less for the freeze.
+/// Copies what was written since the previous pass, as long as that leaves less for the freeze.
 pub(super) fn catch_up(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     let mut previous = Duration::MAX;
     for _ in 0..MAX_CATCH_UPS {
         let begun = Instant::now();
-        for copier in copiers.iter_mut().filter(|it| it.has_reflinks()) {
+        for copier in copiers.iter_mut().filter(|it| it.is_incremental()) {
             let copied = copier.pass(area, false);
             copied.map_err(|error| explain(&copier.name, error))?;
         }

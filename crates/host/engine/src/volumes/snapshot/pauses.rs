@@ -21,13 +21,13 @@ fn text(duration: Duration) -> String {
     notation::units::format_duration(millis.saturating_mul(1_000_000))
 }
 
-fn remedy(has_reflinks: bool) -> &'static str {
-    match has_reflinks {
+fn remedy(is_incremental: bool) -> &'static str {
+    match is_incremental {
         true => {
             "set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
         }
         false => {
-            "keep the data root on XFS, where files are cloned instead of read (ext4 reads the changed ones during the pause, ZFS and others all), or set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
+            "add track=writes to the label starling.backup, keep the data root on XFS, where files are cloned instead of read (ext4 reads the changed ones during the pause, ZFS and others all), or set a larger max-pause or, without standbys, mode=stop in the label starling.snapshot (for an export, use --max-pause)"
         }
     }
 }
@@ -55,7 +55,7 @@ impl Pauses {
         volumes: &[String],
         pause: Duration,
         limit: Duration,
-        has_reflinks: bool,
+        is_incremental: bool,
     ) {
         self.forget(volumes);
         if pause >= limit / NEAR_DIVISOR {
@@ -64,7 +64,7 @@ impl Pauses {
                 text(pause),
                 text(limit)
             );
-            self.record(volumes, &how, has_reflinks);
+            self.record(volumes, &how, is_incremental);
         }
     }
 
@@ -73,11 +73,11 @@ impl Pauses {
         &self,
         volumes: &[String],
         limit: Duration,
-        has_reflinks: bool,
+        is_incremental: bool,
     ) -> FilesError {
         let how = format!("needed a longer pause than {}", text(limit));
-        self.record(volumes, &how, has_reflinks);
-        let remedy = remedy(has_reflinks);
+        self.record(volumes, &how, is_incremental);
+        let remedy = remedy(is_incremental);
         FilesError::Conflict(format!(
             "the snapshot {how}, so its writers were thawed: {remedy}"
         ))
@@ -87,15 +87,15 @@ impl Pauses {
         lock(&self.0).retain(|name, _| !volumes.contains(name));
     }
 
-    fn record(&self, volumes: &[String], how: &str, has_reflinks: bool) {
+    fn record(&self, volumes: &[String], how: &str, is_incremental: bool) {
         for name in volumes {
-            let problem = match has_reflinks {
+            let problem = match is_incremental {
                 true => format!("the last snapshot of volume {name} {how}"),
                 false => format!(
                     "volume {name} has outgrown a file system without reflinks, such as ext4: its last snapshot {how}"
                 ),
             };
-            let problem = Problem::warning("volumes", problem, remedy(has_reflinks));
+            let problem = Problem::warning("volumes", problem, remedy(is_incremental));
             lock(&self.0).insert(name.clone(), problem);
         }
     }
@@ -108,7 +108,11 @@ impl Engine {
         let mut problems = lock(&self.0.pauses.0);
         problems.retain(|name, _| self.volume(name).is_ok());
         let pauses = problems.values().cloned();
-        pauses.chain(self.failed_starts()).collect()
+        let others = self.failed_starts();
+        pauses
+            .chain(others)
+            .chain(self.tracking_problems())
+            .collect()
     }
 }
 

@@ -289,7 +289,11 @@ impl Shared {
         let (volumes, work) = (self.volumes.clone(), Arc::clone(&self.work));
         match self
             .engine
-            .begin_snapshot(volumes, SnapshotOptions::default(), work)
+            .begin_snapshot(
+                volumes.into_iter().map(|name| (name, None)).collect(),
+                SnapshotOptions::default(),
+                work,
+            )
             .await
         {
             Ok(prepared) => Ok(KeptSnapshot::new(prepared)),

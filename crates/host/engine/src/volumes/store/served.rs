@@ -1,14 +1,17 @@
-//! Volumes that containers reach through a server of `volume_fs`, which streams their changes to synchronous standbys.
+//! Volumes that containers reach through a server of `volume_fs`, which streams their changes to synchronous standbys, and
+//! tracks them for backups.
 //!
 //! ```text
 //! <data root>/volumes/<name>/served     an empty file: a standby may count as in step, so nothing may pass the server
 //! <exec root>/volumes/<name>/<inode>/   the server of the content with that inode
+//!     tracked                           an empty file: it stays without users, because backups rely on its record
 //! ```
 //! Either all users of a volume have its server or none has, because the two would share neither caches nor locks. A server
 //! belongs to one name and one content, so it gets no order once the volume is retired or replaced. While it has one,
 //! `_data` is read-only ([`Server::cover`]).
 
 mod health;
+mod tracking;
 
 pub use health::DiskWatches;
 
@@ -29,6 +32,7 @@ use volume_fs::outbox::{List, Order, Replication};
 use volume_fs::{Server, Status};
 
 pub(crate) const SERVED: &str = "served";
+const TRACKED: &str = "tracked";
 const STARTED_WITHOUT: &str = "its containers were started without sync: stop all of them at once, for example by scaling their services to 0";
 const REMAPPED: &str = "sync does not work with userns-remap: remove one of the two";
 
@@ -40,6 +44,20 @@ pub(crate) struct Servers {
     obstacles: Mutex<Obstacles>,
     /// What each has last said.
     statuses: Mutex<BTreeMap<String, Status>>,
+    /// The volumes in which a backup has found changes that their servers had not seen.
+    untracked: Mutex<BTreeSet<String>>,
+}
+
+/// How the next user of a volume wants to reach it. It gets what the present users have, if there are any.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    /// The daemon itself works with or without a server.
+    Any,
+    Directory,
+    /// A server that awaits the leader's order.
+    Standbys,
+    /// A server that needs no order.
+    Tracking,
 }
 
 type Obstacles = BTreeMap<String, String>;
@@ -62,6 +80,7 @@ impl Servers {
             directory,
             obstacles: Mutex::default(),
             statuses: Mutex::default(),
+            untracked: Mutex::default(),
         }
     }
 }
@@ -160,7 +179,8 @@ impl Store {
     }
 
     /// Starts or ends a volume's server as needed, and returns the directory for its next user. The caller holds `busy`.
-    pub(super) fn content(&self, entry: &Entry, is_wanted: bool) -> io::Result<PathBuf> {
+    pub(super) fn content(&self, entry: &Entry, need: Need) -> io::Result<PathBuf> {
+        let is_wanted = matches!(need, Need::Standbys | Need::Tracking);
         let (name, direct) = (&entry.volume.name, entry.volume.mountpoint.clone());
         let is_concerned = || {
             io::Result::Ok(
@@ -175,13 +195,23 @@ impl Store {
             self.server_for(name)?,
             !entry.is_in_use() && !entry.has_uploads(),
         );
-        let is_needed = self.marker(name).try_exists()? || (is_wanted && is_idle);
+        let is_marked = self.marker(name).try_exists()?;
+        let is_needed = is_marked || (is_wanted && is_idle);
+        let is_kept = need == Need::Any && !is_marked && server.0.join(TRACKED).try_exists()?;
+        let given = || {
+            if need == Need::Tracking {
+                File::create(server.0.join(TRACKED))?;
+            }
+            Ok(server.mountpoint())
+        };
         if server.0.try_exists()? {
             match server.exchange(None)? {
                 Some(status)
-                    if !is_idle || (is_needed && status.version == env!("CARGO_PKG_VERSION")) =>
+                    if !is_idle
+                        || is_kept
+                        || (is_needed && status.version == env!("CARGO_PKG_VERSION")) =>
                 {
-                    return Ok(server.mountpoint());
+                    return given();
                 }
                 None if entry.is_in_use() => {
                     return Err(io::Error::other(
@@ -197,7 +227,11 @@ impl Store {
         disk::create_private_dir(&self.servers.directory.join(name))?;
         server.start(Path::new("/proc/self/exe"), &direct)?;
         self.note_change();
-        server.cover(&direct).map(|()| server.mountpoint())
+        // No standby counts as in step without the marker.
+        if need == Need::Tracking && !is_marked {
+            server.exchange(Some(Order::Alone))?;
+        }
+        server.cover(&direct).and_then(|()| given())
     }
 
     /// The same for a container's mount.
@@ -207,9 +241,12 @@ impl Store {
         mount: &VolumeMount,
     ) -> Result<PathBuf, VolumeError> {
         let (name, direct) = (&mount.name, &entry.volume.mountpoint);
-        let content = self
-            .content(entry, mount.served)
-            .map_err(io_error(direct))?;
+        let need = match mount {
+            VolumeMount { served: true, .. } => Need::Standbys,
+            VolumeMount { tracked: true, .. } => Need::Tracking,
+            _ => Need::Directory,
+        };
+        let content = self.content(entry, need).map_err(io_error(direct))?;
         if mount.needs_server && content == *direct && entry.volume.options.is_empty() {
             let why = if mount.served {
                 STARTED_WITHOUT
@@ -320,12 +357,7 @@ impl Engine {
             if self.defaults().remap.is_some() {
                 return Err(io::Error::other(REMAPPED));
             }
-            if self.writers_of(&[name.into()]).iter().any(|it| {
-                store
-                    .bound_by(&it.record())
-                    .iter()
-                    .any(|bound| bound == name)
-            }) {
+            if self.is_bound_by_path(name) {
                 return Err(io::Error::other(
                     "a container binds its directory: mount it by its name",
                 ));
@@ -335,9 +367,18 @@ impl Engine {
         if let Ok(_busy) = entry.busy.try_lock()
             && !entry.is_in_use()
         {
-            store.content(&entry, is_sync)?;
+            store.content(&entry, if is_sync { Need::Standbys } else { Need::Any })?;
         }
         store.set_marker(name, is_sync)
+    }
+
+    /// Whether a running container writes to a volume's directory through a bind.
+    fn is_bound_by_path(&self, name: &str) -> bool {
+        let writers = self.writers_of(&[name.into()]);
+        let mut bound = writers
+            .iter()
+            .flat_map(|it| self.0.volumes.bound_by(&it.record()));
+        bound.any(|bound| bound == name)
     }
 
     fn order_server(&self, volume: String, order: Option<&Serve>) -> Option<Served> {
@@ -377,7 +418,7 @@ impl Engine {
                 "a volume's server has ended, so its container is killed"
             );
             let engine = self.clone();
-            isolation::plain::spawn(async move { engine.kill_hard(&container).await.is_ok() });
+            isolation::plain::spawn(async move { engine.kill_as_failed(&container).await.is_ok() });
         }
     }
 
@@ -395,23 +436,36 @@ impl Engine {
         }
     }
 
-    /// Ends all servers and their containers, for a host that has left its swarm. This blocks.
+    /// Ends the servers and their containers, for a host that has left its swarm. Those that only track writes stay.
+    /// This blocks.
     ///
     /// # Errors
     /// On an I/O error.
     pub fn end_servers(&self) -> io::Result<()> {
         let store = &self.0.volumes;
-        store
-            .list()
-            .iter()
-            .try_for_each(|it| store.set_marker(&it.volume.name, false))?;
         let mut served = lock(&store.index).entries.clone();
-        served.retain(|name, _| store.server_of(name).is_some());
+        let mut marked = BTreeSet::new();
+        for name in served.keys() {
+            marked.extend(disk::exists(&store.marker(name))?.then(|| name.clone()));
+            store.set_marker(name, false)?;
+        }
+        // At a daemon's start, restart policies are starting servers.
         let turn = lock(&store.servers.obstacles);
+        let stays = |name: &String| {
+            let server = store.server_of(name).filter(|_| !marked.contains(name));
+            server.is_some_and(|it| {
+                matches!(disk::exists(&it.0.join(TRACKED)), Ok(true))
+                    && matches!(it.exchange(Some(Order::Alone)), Ok(Some(_)))
+            })
+        };
+        let running = entries(&store.servers.directory).flat_map(|it| it.file_name().into_string());
+        let kept = BTreeSet::from_iter(running.filter(stays));
+        served.retain(|name, _| !kept.contains(name) && store.server_of(name).is_some());
         for name in served.keys() {
             store.server_for(name)?.uncover(&store.data_of(name))?;
         }
         entries(&store.servers.directory)
+            .filter(|it| !kept.contains(&*it.file_name().to_string_lossy()))
             .flat_map(|it| entries(&it.path()))
             .try_for_each(|it| Server(it.path()).stop())?;
         drop(turn);

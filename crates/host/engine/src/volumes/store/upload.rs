@@ -33,6 +33,6 @@ impl Store {
         self.check_not_leaving(name)?;
         self.check_filled(name)?;
         last_round::forget(&self.directory(name)?);
-        Ok(self.content(&entry, false)?)
+        Ok(self.content(&entry, super::served::Need::Any)?)
     }
 }

@@ -76,6 +76,8 @@ impl Policy {
             }
             "check" => return duration(name, value, EVERY).map(|it| self.check.every = Some(it)),
             "check-data" => return percent(name, value).map(|it| self.check.percent = it),
+            "track" if value == "writes" => return Ok(()),
+            "track" => return Err(format!("track is {value:?}: write writes, or leave it out")),
             "keep-last" => &mut self.retention.last,
             "keep-hourly" => &mut self.retention.hourly,
             "keep-daily" => &mut self.retention.daily,
@@ -84,7 +86,7 @@ impl Policy {
             "keep-yearly" => &mut self.retention.yearly,
             _ => {
                 return Err(format!(
-                    "unknown option {name:?}: write every, keep-last, keep-hourly, keep-daily, keep-weekly, keep-monthly, keep-yearly, keep-within, max-shrink, check or check-data"
+                    "unknown option {name:?}: write every, keep-last, keep-hourly, keep-daily, keep-weekly, keep-monthly, keep-yearly, keep-within, max-shrink, check, check-data or track"
                 ));
             }
         };
@@ -212,6 +214,7 @@ mod tests {
             (BACKUP_LABEL, "keep-daily=100001", "from 1 to"),
             (BACKUP_LABEL, "check-data=10", "from 1% to 100%"),
             (BACKUP_LABEL, "max-shrink=0%", "from 1% to 100%"),
+            (BACKUP_LABEL, "track=false", "write writes"),
             (BACKUP_LABEL, "check=0", "write a duration"),
             (VERIFY_LABEL, "", "shell command"),
             (BACKUP_LABEL, &long, "over 512 bytes"),

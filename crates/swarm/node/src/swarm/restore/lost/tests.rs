@@ -83,6 +83,7 @@ fn newest(repositories: impl IntoIterator<Item = (String, Vec<Backup>)>) -> Newe
             &volume,
             Inventory {
                 files: Default::default(),
+                refreshed: Default::default(),
                 backups,
                 damaged,
                 damage: None,
@@ -118,6 +119,7 @@ fn the_backups_of_another_swarm_are_neither_preferred_nor_claimed() {
         "db",
         Inventory {
             files: Default::default(),
+            refreshed: Default::default(),
             backups,
             damaged,
             damage: None,
@@ -134,6 +136,7 @@ fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
         let made = |at: &i64| backup(&(at - SAVED_AT).to_string(), "c", "t", *at);
         let found = Inventory {
             files: Default::default(),
+            refreshed: Default::default(),
             backups: times.iter().map(made).collect(),
             damaged: Vec::new(),
             damage: None,

@@ -1,0 +1,131 @@
+//! The guide on backups each minute, with PostgreSQL under load.
+
+use std::fs;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, ensure};
+use cluster_tests::hosts::manual::{Page, REPOSITORY, Reader};
+use cluster_tests::hosts::{Cluster, eventually};
+use cluster_tests::moves::is_installed;
+use serde_json::json;
+use test_support::{DEADLINE, not_checked};
+
+use crate::standbys::program_directories;
+
+/// Adds an order, and then a line of its upload. A new task only idles, so that the restored data stays as it is.
+const SHOP: &str = r#"test -e /uploads/lines && exec sleep 100000
+export PGPASSWORD=example PGHOST=db PGUSER=postgres PGSSLMODE=disable PGGSSENCMODE=disable
+until psql -Xqc 'create table orders (at timestamptz default now())'; do sleep 0.2; done
+while psql -Xqc 'insert into orders default values'; do echo >>/uploads/lines; usleep 50000; done
+exec sleep 100000"#;
+const MAX_LOSS: Duration = Duration::from_secs(120);
+
+fn now() -> Result<Duration> {
+    Ok(SystemTime::now().duration_since(UNIX_EPOCH)?)
+}
+
+fn number(reader: &Reader<'_>, command: &str) -> Result<u64> {
+    eventually(command, DEADLINE, || {
+        anyhow::Ok(reader.sh(command)?.trim().parse()?)
+    })
+}
+
+fn select(reader: &Reader<'_>, what: &str) -> Result<u64> {
+    number(
+        reader,
+        &format!("starling service exec shop_db psql -XAtc 'select {what} from orders'"),
+    )
+}
+
+/// Checks that the rows and the uploads are from one moment, and returns the number of rows.
+fn has_one_moment(reader: &Reader<'_>) -> Result<u64> {
+    let lines = number(
+        reader,
+        "starling service exec shop_web cat /uploads/lines | wc -l",
+    )?;
+    let rows = select(reader, "count(*)")?;
+    ensure!(
+        rows == lines || rows == lines + 1,
+        "{rows} rows, but {lines} uploads"
+    );
+    Ok(rows)
+}
+
+/// Waits for new rows, and returns the number of all.
+fn has_load(reader: &Reader<'_>) -> Result<u64> {
+    let before = select(reader, "count(*)")?;
+    eventually("orders come in", DEADLINE, || {
+        let rows = select(reader, "count(*)")?;
+        ensure!(rows > before + 5, "{rows} rows");
+        Ok(rows)
+    })
+}
+
+#[test]
+fn a_dropped_table_and_a_lost_host_come_back() -> Result<()> {
+    if !is_installed() {
+        not_checked("postgresql", "install Debian's package postgresql");
+        return Ok(());
+    }
+    let cluster = Cluster::builder().managers(2).without_swarm().start()?;
+    let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));
+    let (mut reader, page) = (
+        Reader::new(&cluster)?,
+        Page::read("docs/guides/any-minute.md")?,
+    );
+    reader.stand_in("/mnt/backups", cluster.dir().join("backups").display());
+    reader.stand_in("192.0.2.2", m2.address());
+    reader.stand_in("stack deploy", "stack deploy -c compose.yaml -c binds.yaml");
+    let binds = Vec::from_iter(program_directories().map(|path| format!("{path}:{path}:ro")));
+    let deploy = json!({"update_config": {"monitor": "200ms"}});
+    let web = json!({"volumes": binds, "deploy": deploy, "command": ["sh", "-c", SHOP]});
+    let file = json!({"services": {"web": web, "db": {"volumes": binds, "deploy": deploy}}});
+    fs::write(reader.dir().join("binds.yaml"), file.to_string())?;
+    reader.sh(&format!(
+        "starling swarm init --advertise-addr {}; '{REPOSITORY}/scripts/lib/postgres-image' starling bare
+        mkdir /mnt/backups; echo correct horse battery staple >passphrase.txt
+        starling backup set /mnt/backups --passphrase-file passphrase.txt",
+        m1.address()
+    ))?;
+    reader.follows(&page, "Back up each minute")?;
+
+    let before = has_load(&reader)?;
+    reader.sh("starling volume backup create shop_data shop_uploads")?;
+    has_load(&reader)?;
+    let at = now()?;
+    reader.stand_in(
+        "2026-03-01T09:20:00Z",
+        format!("{}.{:09}", at.as_secs(), at.subsec_nanos()),
+    );
+    reader.sh("starling service exec shop_db psql -Xc 'drop table orders'; starling volume backup create shop_data")?;
+    let refusal = reader.sh("! starling stack restore --at 1h shop")?;
+    ensure!(refusal.contains("volume shop_data"), "{refusal}");
+    reader.follows(&page, "Get a dropped table back")?;
+    let restored = has_one_moment(&reader)?;
+    ensure!(restored >= before, "{restored} of {before} rows");
+
+    reader.sh("starling volume release before_data before_uploads
+        starling service exec shop_web rm /uploads/lines; starling service exec shop_db psql -Xc 'drop table orders'
+        starling service update --force shop_web")?;
+    has_load(&reader)?;
+    let lines = "starling volume backup cat shop_uploads lines 2>/dev/null | wc -l";
+    let last_id = "starling volume backup ls -q shop_uploads | tail -n 1";
+    let earlier = reader.sh(last_id)?;
+    eventually("the schedule makes a backup", MAX_LOSS, || {
+        std::thread::sleep(Duration::from_secs(2));
+        ensure!(
+            reader.sh(last_id)? != earlier && number(&reader, lines)? > 0,
+            "none yet"
+        );
+        Ok(())
+    })?;
+    let lost_at = now()?;
+    m1.crash()?;
+    reader.follows(&page, "If the only host is lost")?;
+    reader.host = "m2".into();
+    has_one_moment(&reader)?;
+    let last = Duration::from_secs(select(&reader, "extract(epoch from max(at))::bigint")?);
+    ensure!(last + MAX_LOSS > lost_at, "{:?} are lost", lost_at - last);
+    page.finish()?;
+    cluster.take_down()
+}

@@ -1,0 +1,159 @@
+//! Backups that read only what was written, against the bytes of `scripts/lib/random-writes.py`.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::hosts::registries::{refuses, says, sh};
+use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
+use test_support::DEADLINE;
+
+use super::hosts::{Swarm, files};
+use super::{REPOSITORY, program_directories, setting};
+
+pub(super) const PROMISE: &str = "A block that a backup skips is never a changed block.";
+const WRITE: &str = "/usr/bin/python3 /shared/random-writes.py write";
+const BACK_UP: &str = "starling volume backup create data";
+
+/// Sets the target, and makes the directory of the writer.
+fn prepare(host: &Host, shared: &Path) -> Result<()> {
+    let shared = shared.display();
+    sh(host, &format!("mkdir -p {shared} ../backups; cp {REPOSITORY}/scripts/lib/random-writes.py {shared}; : >{shared}/progress
+        echo correct horse battery >pass; starling volume backup target set $(realpath ../backups) --passphrase-file pass"))
+    .map(drop)
+}
+
+/// Waits for a hundred more steps.
+fn writes(shared: &Path) -> Result<()> {
+    let reports = || anyhow::Ok(fs::read_to_string(shared.join("progress"))?.lines().count());
+    let before = reports()?;
+    eventually("the writer goes on", DEADLINE, || {
+        ensure!(reports()? > before + 1, "it does not");
+        Ok(())
+    })
+}
+
+/// Makes backups while the writer runs, and checks what restic restores of each. `STARLING_ROUNDS` multiplies them.
+fn backs_up(host: &Host, shared: &Path, count: u64) -> Result<()> {
+    for _ in 0..count * setting("STARLING_ROUNDS", 1)? {
+        writes(shared)?;
+        sh(host, BACK_UP)?;
+        has_right_bytes(host, shared)?;
+    }
+    Ok(())
+}
+
+fn has_right_bytes(host: &Host, shared: &Path) -> Result<()> {
+    let shared = shared.display();
+    sh(host, &format!("rm -rf copy; restic -r ../backups/data -p pass --no-cache --no-lock restore latest --target copy
+        python3 {shared}/random-writes.py check {shared} $(dirname $(find copy -name step))"))
+    .map(drop)
+}
+
+/// Until a repair, the indexes also name the lost copies of blobs, which restic may take.
+fn is_complete_after_repair(host: &Host, shared: &Path) -> Result<()> {
+    let newest = "starling volume backup ls -q data | tail -n 1";
+    let before = sh(host, newest)?;
+    sh(host, "starling volume backup repair --force data")?;
+    ensure!(sh(host, newest)? == before, "{before} was incomplete");
+    has_right_bytes(host, shared)
+}
+
+#[test]
+fn a_skipped_block_is_never_a_changed_block() -> Result<()> {
+    let story = Story::begin("tracked writes on a single host");
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let (host, shared) = (cluster.host("m1"), &cluster.dir().join("shared"));
+    prepare(host, shared)?;
+    let binds = String::from_iter(program_directories().map(|it| format!(" -v {it}:{it}:ro")));
+    sh(host, &format!(
+        "starling run -d --name db --restart always -l starling.backup=track=writes,keep-last=2 -v data:/data -v {}:/shared {binds} {IMAGE} {WRITE}
+        starling exec db sh -c 'head -c 1000000 /dev/zero | tr \"\\0\" a >/data/still'",
+        shared.display()
+    ))?;
+    story.step("backups follow the writes", || backs_up(host, shared, 3))?;
+    story.step("the daemon, the server and the host crash", || {
+        host.kill_daemon()?;
+        writes(shared)?;
+        host.start()?;
+        backs_up(host, shared, 1)?;
+        let mut servers = host.processes().into_iter();
+        servers
+            .rfind(|it| it.args.contains("volume-server"))
+            .context("no server")?
+            .id
+            .kill()?;
+        backs_up(host, shared, 2)?;
+        host.crash()?;
+        host.start()?;
+        backs_up(host, shared, 2)
+    })?;
+    story.step("the server outlasts its containers", || {
+        let before = sh(host, "grep -o 'server.:[0-9]*' data/volumes/data/catalog")?;
+        sh(host, &format!("starling stop -t 0 db; {BACK_UP}; starling create -v data:/data {IMAGE} true; starling start db"))?;
+        backs_up(host, shared, 1)?;
+        says(host, "grep -o 'server.:[0-9]*' data/volumes/data/catalog", &before)
+    })?;
+    story.step("a write past the server is found by the daily comparison", || {
+        refuses(host, "touch data/volumes/data/_data/still", "Read-only file system")?;
+        let still = fs::File::options().write(true).open(files(host, "data").join("still"))?;
+        still.write_all_at(b"b", 500_000)?;
+        let count = format!("{BACK_UP}; starling volume backup cat data still | tr -cd b | wc -c | sed s/^/count=/");
+        says(host, &count, "count=0")?;
+        sh(host, "touch -d '25 hours ago' data/volumes/data/catalog")?;
+        says(host, &count, "count=1")?;
+        says(host, "starling info 2>&1", "has changed without a write")?;
+        backs_up(host, shared, 1)
+    })?;
+    story.step("what the target has lost is stored again", || {
+        let change = "pack=$(ls -S ../backups/data/data/*/* | head -n 1); chmod u+w $pack
+            dd if=/dev/urandom of=$pack bs=4k seek=1 count=1000 conv=notrunc; touch -d '31 days ago' data/volumes/data/catalog";
+        sh(host, change)?;
+        refuses(host, BACK_UP, "was changed or cut")?;
+        is_complete_after_repair(host, shared)?;
+        sh(host, BACK_UP)?;
+        sh(host, "rm $(ls -S ../backups/data/data/*/* | head -n 1)")?;
+        refuses(host, BACK_UP, "damage")?;
+        is_complete_after_repair(host, shared)
+    })?;
+    story.end("kept");
+    cluster.take_down()
+}
+
+#[test]
+fn backups_have_the_real_bytes_after_a_failover_and_a_move() -> Result<()> {
+    let swarm = Swarm::start(1, 2)?;
+    let (manager, shared) = (swarm.cluster.host("m1"), &swarm.shared(""));
+    prepare(manager, shared)?;
+    let label = "starling.standby=sync=commit,failover=auto";
+    let flags = format!("--mount src=data,dst=/data --label {label} --restart-delay 200ms {IMAGE}");
+    swarm.create("db", &flags, &format!("exec {WRITE}"))?;
+    let in_step = || {
+        swarm.claim("data", "the standby is in step", &|it| {
+            it["Standbys"]["Members"][0]["InStep"] == true
+        })
+    };
+    in_step()?;
+    backs_up(manager, shared, 2)?;
+    let first = swarm.primary("data")?;
+    sh(first, "ls data/volumes/data/catalog")?;
+    first.crash()?;
+    backs_up(manager, shared, 2)?;
+    first.start()?;
+    in_step()?;
+    swarm.cli(&format!("volume move data {}", first.name()))?;
+    backs_up(manager, shared, 1)?;
+
+    let labels = "--label-add starling.standby=every=5s --label-add starling.backup=track=writes";
+    swarm.cli(&format!(
+        "service update --force --update-monitor 200ms {labels} db"
+    ))?;
+    backs_up(manager, shared, 2)?;
+    sh(first, "ls data/volumes/data/catalog")?;
+    let second = swarm.copied("data", 1)?.1;
+    swarm.cli(&format!("volume move data {}", second.name()))?;
+    backs_up(manager, shared, 1)?;
+    sh(second, "ls data/volumes/data/catalog")?;
+    swarm.take_down()
+}

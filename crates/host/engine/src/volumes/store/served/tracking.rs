@@ -1,0 +1,92 @@
+//! The servers whose record of written blocks a backup may rely on.
+
+use super::lock;
+use crate::config::{ContainerConfig, MountKind};
+use crate::engine::Engine;
+use model::VolumeLabels;
+use model::doctor::Problem;
+use std::collections::BTreeSet;
+use volume_fs::Server;
+use volume_fs::changes::catalog_of;
+
+impl ContainerConfig {
+    /// Gives a standalone container's named volumes their servers, if its labels ask for that.
+    pub(crate) fn serve_tracked_volumes(&mut self) {
+        if self.managed || !VolumeLabels::of(&self.labels).tracks_writes {
+            return;
+        }
+        for mount in &mut self.mounts {
+            if let MountKind::Volume(volume) = &mut mount.kind {
+                volume.tracked = !volume.anonymous;
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// A volume's server, if it tracks blocks and no container is known to write past it. Blocks.
+    pub fn tracking_server(&self, name: &str) -> Option<Server> {
+        let store = &self.0.volumes;
+        let content = store.data_of(name);
+        let server = store.server_of(name).filter(|server| {
+            matches!(server.exchange(None), Ok(Some(it)) if it.tracks_blocks)
+                && matches!(server.covers(&content), Ok(true))
+                && !self.is_bound_by_path(name)
+        });
+        if server.is_none() {
+            // It may be wrong by the time that a server is relied on again.
+            let _ = std::fs::remove_file(catalog_of(&content));
+        }
+        server
+    }
+
+    /// Records that a volume had other bytes than its server knew of.
+    pub fn note_untracked_write(&self, name: &str) {
+        tracing::error!(
+            volume = name,
+            "a volume has changed without a write through its server"
+        );
+        lock(&self.0.volumes.servers.untracked).insert(name.into());
+    }
+
+    pub(crate) fn tracking_problems(&self) -> Vec<Problem> {
+        let mut running = self.list();
+        running.retain(|it| it.state.is_up());
+        let mounts = running
+            .iter()
+            .flat_map(|it| crate::volumes::of(&it.record.config));
+        let asked = BTreeSet::from_iter(mounts.filter(|it| it.1.tracked).map(|it| &it.1.name));
+        let lacks_server = |name: &&String| {
+            self.0.volumes.server_of(name).is_none()
+                && self
+                    .volume(name)
+                    .is_ok_and(|it| it.volume.options.is_empty())
+        };
+        let problem = |name| {
+            Problem::warning(
+                "volumes",
+                format!(
+                    "volume {name} has track=writes, but was in use without it, so its backups read everything"
+                ),
+                "stop all of its containers at once, and start one with the label first",
+            )
+        };
+        let unserved = asked.into_iter().filter(lacks_server).map(problem);
+        unserved.chain(self.untracked_writes()).collect()
+    }
+
+    fn untracked_writes(&self) -> Vec<Problem> {
+        let mut names = lock(&self.0.volumes.servers.untracked);
+        names.retain(|name| self.volume(name).is_ok());
+        let problem = |name| {
+            Problem::warning(
+                "volumes",
+                format!(
+                    "volume {name} has changed without a write through its server, so backups of the day before may lack that change"
+                ),
+                "check the disk, and let programs of the host write to the Mountpoint of 'volume inspect'; then restart the daemon",
+            )
+        };
+        names.iter().map(problem).collect()
+    }
+}

@@ -1,0 +1,16 @@
+//! Backups of a volume whose server tracks its writes. They read what has changed, and need no second copy of it.
+//!
+//! 1. [`refresh`] stores the changed blocks straight from the volume, while its writers run, and notes the blob of each
+//!    block in a *catalog*. What it reads has no point in time, but is right for every block that is not written after its mark.
+//! 2. The daemon takes a snapshot that has only the blocks that were written after that mark.
+//! 3. A [`TreeBuilder`] stores those, and takes all others from the catalog.
+//!
+//! Files are cut at fixed offsets. Otherwise such a backup is like any other, and restic restores it.
+
+mod blocks;
+mod catalog;
+mod refresh;
+mod tree;
+
+pub(super) use refresh::refresh;
+pub(super) use tree::TreeBuilder;

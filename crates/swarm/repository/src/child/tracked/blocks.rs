@@ -1,0 +1,223 @@
+//! Stores blocks of files as blobs, on several threads.
+
+use super::catalog::{Catalog, Evidence};
+use crate::child::blobs::Blobs;
+use crate::child::lock::Purpose;
+use crate::child::open::{damage, open};
+use crate::child::packs::{self, Entry, Writer};
+use crate::child::session::Session;
+use crate::child::snapshots::SnapshotFiles;
+use crate::{Error, Result};
+use rustic_core::Id;
+use rustic_core::repofile::BlobType;
+use rustix::fs::SeekFrom;
+use rustix::io::Errno;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use volume_fs::changes::{BLOCK, BlockSet};
+
+/// The blocks that one thread works on at a time: 4 MiB, for which starting it costs little.
+const BATCH: usize = 32;
+/// The most threads. Their batches are in memory together.
+const MAX_THREADS: usize = 6;
+
+pub(super) struct BlockStore {
+    session: &'static Session,
+    writer: Writer<'static>,
+    stored: Stored,
+    /// It gets the files that are written.
+    evidence: Evidence,
+    threads: usize,
+}
+
+/// The blobs that need not be stored.
+struct Stored {
+    /// Absent if the catalog's evidence holds.
+    index: Option<Blobs>,
+    /// The new ones, and without an index the catalog's, each with whether it is a directory.
+    known: BTreeSet<(Id, bool)>,
+}
+
+impl Stored {
+    fn has(&self, id: Id, kind: BlobType) -> bool {
+        self.known.contains(&(id, kind == BlobType::Tree))
+            || self.index.as_ref().is_some_and(|it| it.has(id, kind))
+    }
+}
+
+/// A block's number and ID, and its encrypted bytes if the repository lacks them.
+type Encoded = (u64, Id, Option<(Entry, Vec<u8>)>);
+
+pub(super) fn unreadable(error: impl std::fmt::Display) -> Error {
+    Error::other(format!("cannot read a file of the volume: {error}"))
+}
+
+/// The bytes of a block of a file that has `size` bytes.
+pub(super) fn length_of(block: u64, size: u64) -> u64 {
+    size.saturating_sub(block.saturating_mul(BLOCK)).min(BLOCK)
+}
+
+/// The first block from `block` on that has data.
+fn next_data(file: &File, block: u64) -> io::Result<Option<u64>> {
+    match rustix::fs::seek(file, SeekFrom::Data(block * BLOCK)) {
+        Err(Errno::NXIO) => Ok(None),
+        offset => Ok(Some(offset? / BLOCK)),
+    }
+}
+
+/// What a truncation has just removed is read as zeros.
+fn read(file: &File, block: u64, size: u64) -> io::Result<Vec<u8>> {
+    let (mut data, mut filled) = (vec![0; length_of(block, size) as usize], 0);
+    while filled < data.len() {
+        match file.read_at(&mut data[filled..], block * BLOCK + filled as u64)? {
+            0 => break,
+            count => filled += count,
+        }
+    }
+    Ok(data)
+}
+
+impl BlockStore {
+    /// Opens the repository. It takes the catalog's evidence, and reads the indexes unless that holds. `look` runs
+    /// before that, with the snapshot files that are known, so that the damage which it finds counts.
+    pub(super) fn open(
+        session: &'static Session,
+        mut catalog: Option<&mut Catalog>,
+        look: impl FnOnce(&mut SnapshotFiles) -> Result<()>,
+    ) -> Result<BlockStore> {
+        let (repository, files) = open(session, Purpose::BackUp)?;
+        let mut evidence = Evidence::take(session)?;
+        let mut earlier = catalog.as_mut().and_then(|it| it.evidence.take());
+        if let Some(earlier) = earlier.as_mut().filter(|it| it.hour == evidence.hour) {
+            evidence.snapshots = std::mem::take(&mut earlier.snapshots);
+        }
+        look(&mut evidence.snapshots)?;
+        let mut stored = Stored {
+            index: None,
+            known: BTreeSet::new(),
+        };
+        match catalog.zip(earlier) {
+            Some((catalog, earlier)) if earlier.holds(session, &evidence)? => {
+                stored.known = catalog.blobs().collect();
+            }
+            _ => {
+                let repository = repository.to_indexed().map_err(damage(session))?;
+                stored.index = Some(Blobs::new(session, repository, files));
+            }
+        }
+        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        Ok(BlockStore {
+            session,
+            writer: Writer::new(session),
+            stored,
+            evidence,
+            threads: threads.min(MAX_THREADS),
+        })
+    }
+
+    pub(super) fn snapshot_files(&mut self) -> &mut SnapshotFiles {
+        &mut self.evidence.snapshots
+    }
+
+    pub(super) fn has(&self, id: Id, kind: BlobType) -> bool {
+        self.stored.has(id, kind)
+    }
+
+    pub(super) fn store(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
+        let id = packs::id_of(content);
+        if !self.has(id, kind) {
+            self.stored.known.insert((id, kind == BlobType::Tree));
+            self.writer.add(kind, content)?;
+        }
+        Ok(id)
+    }
+
+    /// Stores the wanted blocks of the first `size` bytes, and returns the IDs of those that are no holes.
+    pub(super) fn store_blocks(
+        &mut self,
+        file: &File,
+        size: u64,
+        wanted: &BlockSet,
+    ) -> Result<BTreeMap<u64, Id>> {
+        let (mut ids, mut pending) = (BTreeMap::new(), Vec::new());
+        for range in wanted.ranges() {
+            let (mut next, end) = (range.start, range.end.min(size.div_ceil(BLOCK)));
+            while next < end
+                && let Some(block) = next_data(file, next)
+                    .map_err(unreadable)?
+                    .filter(|it| *it < end)
+            {
+                pending.push(block);
+                if pending.len() == BATCH * self.threads {
+                    self.store_some(file, size, &std::mem::take(&mut pending), &mut ids)?;
+                }
+                next = block + 1;
+            }
+        }
+        self.store_some(file, size, &pending, &mut ids)?;
+        Ok(ids)
+    }
+
+    fn store_some(
+        &mut self,
+        file: &File,
+        size: u64,
+        blocks: &[u64],
+        ids: &mut BTreeMap<u64, Id>,
+    ) -> Result<()> {
+        let (session, stored) = (self.session, &self.stored);
+        let encode = |block: &u64| -> Result<Encoded> {
+            let data = read(file, *block, size).map_err(unreadable)?;
+            let id = packs::id_of(&data);
+            let is_new = !stored.has(id, BlobType::Data);
+            let encoded = is_new.then(|| packs::encode(session, BlobType::Data, id, &data));
+            session.advance(data.len() as u64);
+            Ok((*block, id, encoded.transpose()?))
+        };
+        let encode_all = |batch: &[u64]| batch.iter().map(encode).collect::<Result<Vec<_>>>();
+        let encoded = std::thread::scope(|scope| {
+            let mut batches = blocks.chunks(BATCH);
+            let own = batches.next().unwrap_or_default();
+            let spawn =
+                |batch| std::thread::Builder::new().spawn_scoped(scope, move || encode_all(batch));
+            let others = Vec::from_iter(batches.map(spawn));
+            let mut all = encode_all(own)?;
+            for thread in others {
+                let ended = thread.map_err(Error::other)?.join();
+                all.extend(ended.map_err(|_| Error::other("storing a block has panicked"))??);
+            }
+            Ok::<_, Error>(all)
+        })?;
+        for (block, id, encoded) in encoded {
+            if let Some((entry, stored)) = encoded
+                && self.stored.known.insert((id, false))
+            {
+                self.writer.copy(entry, &stored)?;
+            }
+            ids.insert(block, id);
+        }
+        Ok(())
+    }
+
+    /// Writes what is left, and then the catalog without the blobs that are lost. Returns the bytes by which the repository has grown.
+    pub(super) fn finish(mut self, catalog: &mut Catalog, live: &Path) -> Result<u64> {
+        let (added, written) = self.writer.finish_and_list()?;
+        self.evidence.files.extend(written);
+        let kind = |is_tree| {
+            if is_tree {
+                BlobType::Tree
+            } else {
+                BlobType::Data
+            }
+        };
+        let has = |(id, is_tree): (Id, bool)| self.stored.has(id, kind(is_tree));
+        catalog.others.retain(|it| has(*it));
+        // While there is damage, each backup must find it again, and report it.
+        let is_intact = isolation::lock(&self.session.noted).is_none() && catalog.blobs().all(has);
+        catalog.evidence = is_intact.then_some(self.evidence);
+        catalog.write(live).map(|()| added)
+    }
+}

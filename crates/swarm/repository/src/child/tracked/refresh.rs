@@ -1,0 +1,278 @@
+//! Brings the catalog up to date from the live volume, and compares a share of the blocks that should not have changed.
+
+use super::blocks::{BlockStore, length_of, unreadable};
+use super::catalog::{Catalog, Content};
+use crate::child::session::Session;
+use crate::child::walk::MAX_DEPTH;
+use crate::child::{packs, save, snapshots};
+use crate::{Error, Refreshed, Result};
+use model::Timestamp;
+use rustic_core::repofile::BlobType;
+use rustix::fs::OFlags;
+use rustix::io::Errno;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io;
+use std::ops::Range;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+use volume_fs::Server;
+use volume_fs::changes::{BLOCK, Baseline, BlockSet, WHOLE, catalog_of};
+
+/// The seconds in which every block is compared once: a day, as in a standby.
+const COMPARED_EVERY: u64 = 24 * 3600;
+/// The blocks that are compared together: 8 MiB, which a disk reads at full speed.
+const COMPARED_TOGETHER: u64 = 64;
+/// The most passes. A volume that changes faster than it is stored never converges.
+const MAX_PASSES: usize = 4;
+/// The blocks that are left to the snapshot: 64 MiB.
+const FEW_BLOCKS: u64 = 512;
+/// The most files. The daemon gets a list of them in one frame.
+const MAX_FILES: usize = 1_000_000;
+
+fn unanswered(error: io::Error) -> Error {
+    Error::other(format!("the volume's server does not answer: {error}"))
+}
+
+fn seconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |it| it.as_secs())
+}
+
+fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp::default() + time.duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+fn has_too_many_files(session: &Session, live: &Path) -> Result<bool> {
+    let mut count = 0;
+    let visited = each_file(session, live, |_, _, _| {
+        count += 1;
+        Ok(())
+    });
+    visited.map_err(unreadable)?.map(|()| count > MAX_FILES)
+}
+
+pub(in crate::child) fn refresh(
+    session: &'static Session,
+    server: &Server,
+    live: &Path,
+) -> Result<Refreshed> {
+    let (began, mut catalog) = (SystemTime::now(), Catalog::read(live));
+    if catalog.is_none() && has_too_many_files(session, live)? {
+        return Ok(Refreshed::default());
+    }
+    // The previous refresh has read back up to its own start, which is before its backup's time.
+    let previous = catalog.as_ref().map(|it| timestamp(it.compared_at));
+    let mut store = BlockStore::open(session, catalog.as_mut(), |known| {
+        let stored = snapshots::all_beside(session, known)?.0;
+        save::read_back(session, &stored, previous, timestamp(began))
+    })?;
+    let mut due = catalog
+        .as_ref()
+        .map_or(0..0, |it| seconds(it.compared_at)..seconds(began));
+    let mut others = catalog
+        .as_mut()
+        .map(|it| std::mem::take(&mut it.others))
+        .unwrap_or_default();
+    let (mut refreshed, mut previous) = (Refreshed::default(), u64::MAX);
+    // Until the catalog is written, the server must keep all that was written since the stored one.
+    let mut changes = server.changes_and_forget(catalog.as_ref().map(|it| it.mark));
+    for passes in 1.. {
+        let asked = changes.map_err(unanswered)?;
+        let (old, written) = catalog
+            .map(|it| it.files)
+            .zip(asked.files)
+            .unwrap_or_default();
+        let mut pass = Pass {
+            store: &mut store,
+            old,
+            written,
+            due: std::mem::take(&mut due),
+            new: BTreeMap::new(),
+            differing: BTreeMap::new(),
+            blocks_read: 0,
+        };
+        each_file(session, live, |file, size, inode| {
+            pass.file(file, size, inode)
+        })
+        .map_err(unreadable)??;
+        if pass.new.len() > MAX_FILES {
+            // The next one then counts them first.
+            let _ = fs::remove_file(catalog_of(live));
+            return Ok(refreshed);
+        }
+        let (mark, blocks_read) = (asked.mark, pass.blocks_read);
+        changes = server.changes(mark);
+        let since = changes.as_ref().ok().and_then(|it| it.files.as_ref());
+        let is_wrong = since.is_some_and(|since| pass.has_untracked_write(since));
+        let left = since.map_or(u64::MAX, |since| pass.count(since));
+        catalog = Some(Catalog {
+            mark,
+            files: pass.new,
+            others: BTreeSet::new(),
+            evidence: None,
+            compared_at: began,
+        });
+        if is_wrong && !std::mem::replace(&mut refreshed.has_untracked_write, true) {
+            catalog = None;
+        } else if left < FEW_BLOCKS
+            || left > previous.min(blocks_read) / 4 * 3
+            || passes >= MAX_PASSES
+        {
+            break;
+        }
+        previous = left;
+    }
+    let Some(mut catalog) = catalog else {
+        return Ok(refreshed);
+    };
+    catalog.others.append(&mut others);
+    refreshed.added = store.finish(&mut catalog, live)?;
+    refreshed.damage = isolation::lock(&session.noted).take().map(|it| it.text);
+    refreshed.baseline = Some(Baseline {
+        mark: catalog.mark,
+        files: catalog.files.into_keys().collect(),
+    });
+    Ok(refreshed)
+}
+
+/// One reading of the volume.
+struct Pass<'a> {
+    store: &'a mut BlockStore,
+    /// The files that have not had their turn. Those that are left over are dropped, because their changes were not applied.
+    old: BTreeMap<u64, Content>,
+    /// The blocks that were written since `old` was read.
+    written: BTreeMap<u64, BlockSet>,
+    /// The seconds whose blocks are compared.
+    due: Range<u64>,
+    new: BTreeMap<u64, Content>,
+    /// The blocks that have changed although they were not written before this pass, by inode.
+    differing: BTreeMap<u64, Vec<u64>>,
+    blocks_read: u64,
+}
+
+impl Pass<'_> {
+    /// Each group of blocks has its own second of the day.
+    fn due_blocks(&self, inode: u64, size: u64) -> impl Iterator<Item = Range<u64>> + use<> {
+        let (start, length) = (self.due.start, self.due.end.saturating_sub(self.due.start));
+        let is_due = move |group: &u64| {
+            // Consecutive multiples of this number are spread evenly over a day.
+            let second = inode.wrapping_add(*group) % COMPARED_EVERY * 53_399;
+            (second + COMPARED_EVERY - start % COMPARED_EVERY) % COMPARED_EVERY < length
+        };
+        let groups = (0..size.div_ceil(BLOCK * COMPARED_TOGETHER)).filter(is_due);
+        groups.map(|group| group * COMPARED_TOGETHER..(group + 1) * COMPARED_TOGETHER)
+    }
+
+    fn file(&mut self, file: &File, size: u64, inode: u64) -> Result<()> {
+        if self.new.contains_key(&inode) {
+            return Ok(());
+        }
+        let (mut content, written) = match self.old.remove(&inode) {
+            Some(content) => (content, self.written.remove(&inode).unwrap_or_default()),
+            None => (Content::default(), BlockSet::from_iter([WHOLE])),
+        };
+        let lost = content
+            .blocks
+            .iter()
+            .filter(|(_, id)| !self.store.has(**id, BlobType::Data));
+        let lost = lost.map(|(block, _)| *block..block + 1);
+        let resized = (size != content.size).then(|| size.min(content.size) / BLOCK..WHOLE.end);
+        let more = lost
+            .chain(resized.clone())
+            .chain(self.due_blocks(inode, size));
+        let wanted = BlockSet::from_iter(written.ranges().iter().cloned().chain(more));
+        let mut differing = Vec::from_iter(resized.map(|it| it.start));
+        if !wanted.ranges().is_empty() {
+            let readable = File::open(rooted::proc_path(file, b"")).map_err(unreadable)?;
+            let mut ids = self.store.store_blocks(&readable, size, &wanted)?;
+            self.blocks_read += ids.len() as u64;
+            let before =
+                Vec::from_iter(content.blocks.extract_if(.., |it, _| wanted.contains(*it)));
+            let before = BTreeMap::from_iter(before);
+            let unwritten = before
+                .keys()
+                .chain(ids.keys())
+                .filter(|it| !written.contains(**it));
+            // A file system may report a hole as data, and later as a hole again.
+            let zeros = |block| packs::id_of(&vec![0; length_of(block, size) as usize]);
+            differing.extend(
+                unwritten.filter(|block| match (before.get(block), ids.get(block)) {
+                    (Some(id), None) | (None, Some(id)) => *id != zeros(**block),
+                    (old, new) => old != new,
+                }),
+            );
+            content.blocks.append(&mut ids);
+        }
+        differing.retain(|block| !written.contains(*block));
+        // The server does not track a file that has been deleted meanwhile.
+        if !differing.is_empty() && file.metadata().map_err(unreadable)?.nlink() > 0 {
+            self.differing.insert(inode, differing);
+        }
+        content.size = size;
+        self.new.insert(inode, content);
+        Ok(())
+    }
+
+    /// Whether a block differs that was not written during the pass either.
+    fn has_untracked_write(&self, since: &BTreeMap<u64, BlockSet>) -> bool {
+        self.differing.iter().any(|(inode, blocks)| {
+            let written = since.get(inode);
+            !blocks
+                .iter()
+                .all(|block| written.is_some_and(|it| it.contains(*block)))
+        })
+    }
+
+    /// How many of these blocks the files had.
+    fn count(&self, blocks: &BTreeMap<u64, BlockSet>) -> u64 {
+        let of_file = |(inode, blocks): (&u64, &BlockSet)| {
+            let end = self.new.get(inode).map_or(0, |it| it.size.div_ceil(BLOCK));
+            let ranges = blocks.ranges().iter();
+            ranges
+                .map(|it| it.end.min(end).saturating_sub(it.start).max(1))
+                .sum::<u64>()
+        };
+        blocks.iter().map(of_file).sum()
+    }
+}
+
+/// Visits the regular files with their sizes and inodes, at least those that are not moved meanwhile. No symlink is
+/// followed, and no mount is entered.
+fn each_file(
+    session: &Session,
+    root: &Path,
+    mut visit: impl FnMut(&File, u64, u64) -> Result<()>,
+) -> io::Result<Result<()>> {
+    let list = |directory: File| {
+        let entries = fs::read_dir(rooted::proc_path(&directory, b""))?;
+        let names = entries.map_while(|entry| Some(entry.ok()?.file_name()));
+        io::Result::Ok((Vec::from_iter(names), directory))
+    };
+    let root = File::open(root)?;
+    let (device, mut stack) = (root.metadata()?.dev(), vec![list(root)?]);
+    while let Some((names, directory)) = stack.last_mut() {
+        let Some(name) = names.pop() else {
+            stack.pop();
+            continue;
+        };
+        session.step();
+        let file =
+            match rooted::open_real(directory, name.as_bytes(), OFlags::PATH | OFlags::NOFOLLOW) {
+                Err(Errno::NOENT | Errno::LOOP | Errno::XDEV) => continue,
+                file => File::from(file?),
+            };
+        let stat = file.metadata()?;
+        if stat.dev() == device && stat.is_dir() && stack.len() <= MAX_DEPTH {
+            // The snapshot copies what is missed here, and reports the error if it lasts.
+            stack.extend(list(file).ok());
+        } else if stat.dev() == device
+            && stat.is_file()
+            && let Err(error) = visit(&file, stat.len(), stat.ino())
+        {
+            return Ok(Err(error));
+        }
+    }
+    Ok(Ok(()))
+}
