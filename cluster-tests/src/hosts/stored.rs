@@ -225,7 +225,7 @@ pub fn seen(api: &Api) -> Result<Value> {
         )?;
         // Each start makes these again.
         rows(&mut networks).retain(|row| {
-            !["bridge", "host", "none"]
+            !["bridge", "host", "none", "docker_gwbridge"]
                 .iter()
                 .any(|name| row["Name"] == *name)
         });

@@ -113,7 +113,9 @@ impl Shell<'_> {
     fn objects(&self) -> Result<BTreeSet<String>> {
         let mut all = BTreeSet::new();
         for path in ["/services", "/secrets", "/configs", "/networks"] {
-            let list: Vec<Value> = serde_json::from_value(self.0.api().get(path)?)?;
+            let mut list: Vec<Value> = serde_json::from_value(self.0.api().get(path)?)?;
+            // It appears by itself, shortly after the swarm.
+            list.retain(|it| it["Name"] != "docker_gwbridge");
             all.extend(
                 list.iter()
                     .map(|it| json!([it["Id"], it["ID"], it["Version"]]).to_string()),
