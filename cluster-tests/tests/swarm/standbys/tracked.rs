@@ -1,8 +1,9 @@
-//! Backups that read only what was written, against the bytes of `scripts/lib/random-writes.py`.
+//! Backups, rounds and moves that read only what was written, against the bytes of `scripts/lib/random-writes.py`.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::{refuses, says, sh};
@@ -12,7 +13,7 @@ use test_support::DEADLINE;
 use super::hosts::{Swarm, files};
 use super::{REPOSITORY, program_directories, setting};
 
-pub(super) const PROMISE: &str = "A block that a backup skips is never a changed block.";
+pub(super) const PROMISE: &str = "A skipped block is never a changed block.";
 const WRITE: &str = "/usr/bin/python3 /shared/random-writes.py write";
 const BACK_UP: &str = "starling volume backup create data";
 
@@ -128,7 +129,9 @@ fn backups_have_the_real_bytes_after_a_failover_and_a_move() -> Result<()> {
     prepare(manager, shared)?;
     let label = "starling.standby=sync=commit,failover=auto";
     let flags = format!("--mount src=data,dst=/data --label {label} --restart-delay 200ms {IMAGE}");
-    swarm.create("db", &flags, &format!("exec {WRITE}"))?;
+    // Each task first checks the bytes that it has got.
+    let check = WRITE.replace(" write", " check /shared /data");
+    swarm.create("db", &flags, &format!("if [ -e /shared/checks ]; then {check} 2>>/shared/checks; echo right >>/shared/checks; fi; exec {WRITE}"))?;
     let in_step = || {
         swarm.claim("data", "the standby is in step", &|it| {
             it["Standbys"]["Members"][0]["InStep"] == true
@@ -151,9 +154,104 @@ fn backups_have_the_real_bytes_after_a_failover_and_a_move() -> Result<()> {
     ))?;
     backs_up(manager, shared, 2)?;
     sh(first, "ls data/volumes/data/catalog")?;
+    fs::write(shared.join("checks"), "")?;
     let second = swarm.copied("data", 1)?.1;
     swarm.cli(&format!("volume move data {}", second.name()))?;
     backs_up(manager, shared, 1)?;
     sh(second, "ls data/volumes/data/catalog")?;
+    swarm.cli("service update -d --label-rm starling.standby db")?;
+    swarm.claim("data", "it has no standby", &|it| {
+        it["Standbys"]["Members"][0].is_null()
+    })?;
+    swarm.cli(&format!("volume move data {}", first.name()))?;
+    eventually("both moves have brought the real bytes", DEADLINE, || {
+        let checks = fs::read_to_string(shared.join("checks"))?;
+        ensure!(checks == "right\nright\n", "{checks}");
+        Ok(())
+    })?;
     swarm.take_down()
+}
+
+/// The disk loses all that was not synced, which may be a part of the volume or of its catalog.
+#[test]
+#[ignore = "scripts/slow tracked-writes"]
+fn backups_have_the_real_bytes_after_power_cuts() -> Result<()> {
+    let swarm = Swarm::start(1, 1)?;
+    let ([manager, host], shared) = (
+        ["m1", "w1"].map(|it| swarm.cluster.host(it)),
+        &swarm.shared(""),
+    );
+    prepare(manager, shared)?;
+    let flags = format!(
+        "--mount src=data,dst=/data --label starling.backup=track=writes --restart-delay 200ms {IMAGE}"
+    );
+    swarm.create("db", &flags, &format!("exec {WRITE}"))?;
+    for _ in 0..3 {
+        backs_up(manager, shared, 2)?;
+        writes(shared)?;
+        swarm.break_disk(host)?;
+        host.crash()?;
+        swarm.repair_disk(host)?;
+        host.start_with_new_boot_id()?;
+    }
+    backs_up(manager, shared, 2)?;
+    swarm.take_down()
+}
+
+#[test]
+fn an_idle_volume_uploads_nothing() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let host = cluster.host("m1");
+    prepare(host, &cluster.dir().join("shared"))?;
+    sh(
+        host,
+        &format!(
+            "starling service create -q --no-resolve-image --name db --mount src=data,dst=/data \
+        --label starling.backup=every=1m,track=writes {IMAGE} sh -c 'echo text >/data/file; sleep 1d'"
+        ),
+    )?;
+    let last = || {
+        let claims = host.api().get("/volumes?claims=1")?;
+        anyhow::Ok(claims["Starling"]["Claims"][0]["Backups"]["LastGood"].clone())
+    };
+    let next = || {
+        let before = last()?;
+        eventually("the schedule makes a backup", 2 * DEADLINE, || {
+            std::thread::sleep(Duration::from_secs(1));
+            Some(last()?)
+                .filter(|it| *it != before)
+                .with_context(|| before.to_string())
+        })
+    };
+    // A lock would change its directory's time.
+    let target = || {
+        sh(
+            host,
+            "date -u +%H; find ../backups/data -printf '%p %T@\\n' | sort",
+        )
+    };
+    let backup = loop {
+        let before = last()?;
+        sh(host, BACK_UP)?;
+        let (requested, files) = (last()?, target()?);
+        ensure!(
+            requested["ID"] != before["ID"],
+            "a request has made no backup"
+        );
+        let (scheduled, after) = (next()?, target()?);
+        // The first backup of each hour is always made.
+        if requested["Time"].as_str().map(|it| &it[11..13]) == after.get(..2) {
+            ensure!(
+                after == files && scheduled["ID"] == requested["ID"],
+                "{files}\n\n{after}"
+            );
+            break scheduled;
+        }
+    };
+    sh(host, "starling exec $(starling ps -q) chmod 600 /data/file")?;
+    ensure!(
+        next()?["ID"] != backup["ID"],
+        "a changed mode was not saved"
+    );
+    cluster.take_down()
 }

@@ -3,10 +3,13 @@
 //! The standby gets every change from the start. Between them it gets all names, and then the hashes of all content. Each
 //! is read under the lock of the changes, so it is right at its place in the stream, and one pass suffices. A change of a
 //! file or a name that has not had its turn gives it its turn. So writers wait for one entry, never for a whole directory.
+//!
+//! If the server knows what the standby has [missed](crate::missed), it sends that instead of the hashes, and names the rest.
 
 #[cfg(test)]
 mod tests;
 
+use crate::missed::Part;
 use crate::outbox::Queue;
 use crate::tree::{Handle, Metadata, Tree};
 use crate::volume::{Files, Volume};
@@ -153,20 +156,32 @@ pub(crate) fn each_entry(
 struct CatchUp<'a> {
     volume: &'a Volume,
     session: u64,
+    /// The standby's previous session, if it is known what that has missed.
+    earlier: Option<u64>,
     connection: u64,
     /// The comparisons whose answers may still come, with their numbers.
     unanswered: VecDeque<(u64, Range)>,
 }
 
 /// Queues all that a session with a [`Listing`] lacks.
-pub(crate) fn run(volume: &Volume, session: u64, takes_estimate: bool) -> Result<()> {
+pub(crate) fn run(
+    volume: &Volume,
+    session: u64,
+    earlier: Option<u64>,
+    takes_estimate: bool,
+) -> Result<()> {
     let ran = CatchUp {
         volume,
         session,
+        earlier,
         connection: 0,
         unanswered: VecDeque::new(),
     }
     .run(takes_estimate);
+    // A session that has replaced this one may need it.
+    if ran != Err(Errno::CANCELED) {
+        (lock(&volume.streams).missed).retain(|id, _| Some(*id) != earlier);
+    }
     if ran.is_err() {
         volume.update(|outbox, _| outbox.end(session));
         volume
@@ -255,29 +270,86 @@ impl CatchUp<'_> {
         let size = handle.size()?;
         let (mut start, mut end) = handle.next_data(0, size)?;
         while start < size {
-            for offset in (start..end).step_by(CHUNK as usize) {
+            while start < end {
                 self.wait(Queue::has_room)?;
-                let range = Range {
+                let rest = Range {
                     id,
-                    offset,
-                    length: CHUNK.min(end - offset),
+                    offset: start,
+                    length: end - start,
                 };
-                // Writers must not wait for the disk's read.
-                handle.read(offset, range.length as usize)?;
-                let number = self.read(range, |data| {
-                    let range = Range {
-                        length: data.len() as u64,
-                        ..range
-                    };
-                    let hashes = data.chunks(BLOCK).map(wire::hash).collect();
-                    self.volume
-                        .send(Some(self.session), &Record::Compare(range, hashes))
-                })?;
-                self.unanswered.extend(number.map(|number| (number, range)));
+                start += match self.part(id, 0) {
+                    // A new file may have the content of the one that it has replaced.
+                    Part::Changed(u64::MAX) => self.send_hashes(&handle, rest)?,
+                    _ => self.send_missed(&handle, rest)?,
+                };
             }
             (start, end) = handle.next_data(end, size)?;
         }
         Ok(())
+    }
+
+    /// Everything counts as changed unless it is known what the standby has missed.
+    fn part(&self, id: Id, offset: u64) -> Part {
+        let streams = lock(&self.volume.streams);
+        let missed = self.earlier.and_then(|it| streams.missed.get(&it));
+        missed.map_or(Part::Changed(u64::MAX), |it| it.part(id, offset))
+    }
+
+    /// Sends the first part of `rest` if it has changed, or else has the standby keep it. Returns its length.
+    fn send_missed(&self, handle: &Handle, rest: Range) -> Result<u64> {
+        let up_to = |end: u64| Range {
+            length: rest.length.min(end - rest.offset),
+            ..rest
+        };
+        let editor = self.volume.edit();
+        match self.part(rest.id, rest.offset) {
+            _ if editor.files.tree.is_deleted(rest.id) => Ok(rest.length),
+            Part::Unchanged(end) => {
+                let kept = up_to(end);
+                self.volume.send(Some(self.session), &Record::Keep(kept));
+                Ok(kept.length)
+            }
+            Part::Changed(end) => {
+                drop(editor);
+                let range = up_to(end.min(rest.offset + CHUNK));
+                // Writers must not wait for the disk's read.
+                handle.read(range.offset, range.length as usize)?;
+                self.send_data(range).map(|()| range.length)
+            }
+        }
+    }
+
+    /// Sends the hashes of the first chunk of `rest`, and returns its length.
+    fn send_hashes(&mut self, handle: &Handle, rest: Range) -> Result<u64> {
+        let range = Range {
+            length: CHUNK.min(rest.length),
+            ..rest
+        };
+        // Writers must not wait for the disk's read.
+        handle.read(range.offset, range.length as usize)?;
+        let number = self.read(range, |data| {
+            let range = Range {
+                length: data.len() as u64,
+                ..range
+            };
+            let hashes = data.chunks(BLOCK).map(wire::hash).collect();
+            self.volume
+                .send(Some(self.session), &Record::Compare(range, hashes))
+        })?;
+        self.unanswered.extend(number.map(|number| (number, range)));
+        Ok(range.length)
+    }
+
+    fn send_data(&self, range: Range) -> Result<()> {
+        let sent = self.read(range, |data| {
+            let write = Change::Write {
+                offset: range.offset,
+                data: Bytes::new(data),
+            };
+            self.volume
+                .send(Some(self.session), &Record::Change(range.id, write))
+        });
+        sent.map(drop)
     }
 
     /// Sends what the standby needs, until it needs nothing and `holds`.
@@ -301,16 +373,7 @@ impl CatchUp<'_> {
                 continue;
             }
             drop(streams);
-            for range in needed {
-                self.read(range, |data| {
-                    let write = Change::Write {
-                        offset: range.offset,
-                        data: Bytes::new(data),
-                    };
-                    self.volume
-                        .send(Some(self.session), &Record::Change(range.id, write))
-                })?;
-            }
+            needed.into_iter().try_for_each(|it| self.send_data(it))?;
         }
     }
 }

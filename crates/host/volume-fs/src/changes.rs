@@ -1,8 +1,8 @@
-//! Which blocks of which files have been written, so that a backup reads only those.
+//! Which blocks of which files have been written, so that a backup, a round or a move reads only those.
 //!
 //! A block is marked before it is changed, under the lock of the changes. So it has either its content from the time of a
 //! [`Mark`], or is among the [`Changes`] since that mark. The marks are only in the server's memory: after a crash, or
-//! when there are too many, the changes are unknown, and a reader reads everything.
+//! when too many have followed, the changes are unknown, and a reader reads everything.
 
 use crate::wire::Id;
 use serde::{Deserialize, Serialize};
@@ -12,8 +12,14 @@ use std::path::{Path, PathBuf};
 
 /// The bytes of a block, which a backup stores as one. Smaller ones would make its indexes too large.
 pub const BLOCK: u64 = 128 << 10;
-/// The most marks: 64 GiB of scattered changes, in about 30 MB.
+/// The most marks, in about 30 MB. Then the older half goes, so at least 32 GiB of scattered changes are known.
 const MAX_MARKS: usize = 1 << 19;
+/// The most blocks of a change that are marked one by one: 1 GiB. A larger hole counts as reaching the file's end.
+const MAX_RUN: u64 = 8192;
+/// The seconds in which a reader compares every block once: a day, as in a standby.
+const COMPARED_EVERY: u64 = 24 * 3600;
+/// The blocks that are compared together: 8 MiB, which a disk reads at full speed.
+const COMPARED_TOGETHER: u64 = 64;
 /// All blocks of a file.
 pub const WHOLE: Range<u64> = 0..u64::MAX;
 
@@ -21,6 +27,20 @@ pub const WHOLE: Range<u64> = 0..u64::MAX;
 /// made its mark.
 pub fn catalog_of(content: &Path) -> PathBuf {
     content.with_file_name("catalog")
+}
+
+/// The blocks of a file that a reader compares in these seconds since 1970, although they were not written. Each group of
+/// blocks has its own second of the day.
+pub fn due_blocks(inode: u64, size: u64, seconds: &Range<u64>) -> BlockSet {
+    let (start, length) = (seconds.start, seconds.end.saturating_sub(seconds.start));
+    let is_due = |group: &u64| {
+        // Consecutive multiples of this number are spread evenly over a day.
+        let second = inode.wrapping_add(*group) % COMPARED_EVERY * 53_399;
+        (second + COMPARED_EVERY - start % COMPARED_EVERY) % COMPARED_EVERY < length
+    };
+    let groups = (0..size.div_ceil(BLOCK * COMPARED_TOGETHER)).filter(is_due);
+    let blocks = |group| group * COMPARED_TOGETHER..(group + 1) * COMPARED_TOGETHER;
+    groups.map(blocks).collect()
 }
 
 /// A moment in the life of one server.
@@ -41,6 +61,8 @@ pub struct Changes {
     pub mark: Mark,
     /// By inode, or `None` if that is unknown. A new file has all its blocks, because its inode may have been another's.
     pub files: Option<BTreeMap<u64, BlockSet>>,
+    /// Whether nothing at all has changed, not even a name or a time.
+    pub is_idle: bool,
 }
 
 /// The files whose content at a mark a reader has, except for the blocks that were written after it.
@@ -117,6 +139,8 @@ pub(crate) struct Tracker {
     complete_after: Option<u64>,
     /// The last generation in which each block has changed.
     marks: BTreeMap<(Id, u64, Reach), u64>,
+    /// The last generation with a change of any kind.
+    last_change: u64,
 }
 
 impl Tracker {
@@ -128,6 +152,7 @@ impl Tracker {
             },
             complete_after: None,
             marks: BTreeMap::new(),
+            last_change: 0,
         }
     }
 
@@ -135,15 +160,18 @@ impl Tracker {
         self.complete_after.is_some()
     }
 
+    /// Notes that anything is about to change.
+    pub(crate) fn touch(&mut self) {
+        self.last_change = self.now.generation;
+    }
+
     /// Notes that these bytes of a file that has `size` bytes are about to be replaced.
     pub(crate) fn overwrite(&mut self, id: Id, bytes: Range<u64>, size: u64) {
-        if bytes.end > size {
+        if bytes.end > size || bytes.end - bytes.start > MAX_RUN * BLOCK {
             self.resize(id, size.min(bytes.start));
         } else if !bytes.is_empty() {
             for block in bytes.start / BLOCK..bytes.end.div_ceil(BLOCK) {
-                if !self.mark((id, block, Reach::Block)) {
-                    break;
-                }
+                self.mark((id, block, Reach::Block));
             }
         }
     }
@@ -153,15 +181,16 @@ impl Tracker {
         self.mark((id, kept / BLOCK, Reach::EndOfFile));
     }
 
-    /// Returns whether the changes are still known.
-    fn mark(&mut self, key: (Id, u64, Reach)) -> bool {
+    fn mark(&mut self, key: (Id, u64, Reach)) {
         if self.marks.len() >= MAX_MARKS {
-            self.give_up();
+            let mut generations = Vec::from_iter(self.marks.values().copied());
+            let median = *generations.select_nth_unstable(MAX_MARKS / 2).1;
+            self.marks.retain(|_, generation| *generation > median);
+            self.complete_after = Some(median);
         }
         if self.is_on() {
             self.marks.insert(key, self.now.generation);
         }
-        self.is_on()
     }
 
     /// Makes all changes so far unknown.
@@ -174,19 +203,9 @@ impl Tracker {
         Some(mark.generation).filter(|it| mark.server == self.now.server && known.contains(it))
     }
 
-    /// With `forgets`, the changes up to `since` are no longer kept.
-    pub(crate) fn changes(
-        &mut self,
-        since: Option<Mark>,
-        forgets: bool,
-        inode_of: impl Fn(Id) -> u64,
-    ) -> Changes {
+    pub(crate) fn changes(&mut self, since: Option<Mark>, inode_of: impl Fn(Id) -> u64) -> Changes {
         let (mark, since) = (self.now, since.and_then(|it| self.generation_of(it)));
-        if forgets || !self.is_on() {
-            let last = since.unwrap_or(mark.generation);
-            self.marks.retain(|_, generation| *generation > last);
-            self.complete_after = Some(last);
-        }
+        self.complete_after.get_or_insert(mark.generation);
         self.now.generation += 1;
         let files = since.map(|since| {
             let mut files = BTreeMap::<u64, BlockSet>::new();
@@ -199,7 +218,11 @@ impl Tracker {
             }
             files
         });
-        Changes { mark, files }
+        Changes {
+            mark,
+            files,
+            is_idle: since.is_some_and(|it| self.last_change <= it),
+        }
     }
 }
 
@@ -208,7 +231,7 @@ mod tests {
     use super::*;
 
     fn ask(tracker: &mut Tracker, since: Option<Mark>) -> Changes {
-        tracker.changes(since, false, |id| id)
+        tracker.changes(since, |id| id)
     }
 
     fn blocks(tracker: &mut Tracker, since: Mark) -> Option<Vec<(u64, u64)>> {
@@ -231,9 +254,12 @@ mod tests {
         let later = [(5, 6), (100, WHOLE.end)];
         assert_eq!(blocks(&mut tracker, second).unwrap(), later);
         assert_eq!(blocks(&mut tracker, first).unwrap()[0], (0, 2));
-        tracker.changes(Some(second), true, |id| id);
-        assert_eq!(blocks(&mut tracker, second).unwrap(), later);
-        assert_eq!(blocks(&mut tracker, first), None);
+        let third = ask(&mut tracker, None).mark;
+        assert!(ask(&mut tracker, Some(third)).is_idle);
+        tracker.touch();
+        assert!(!ask(&mut tracker, Some(third)).is_idle);
+        tracker.overwrite(7, BLOCK..1 << 60, 1 << 60);
+        assert_eq!(blocks(&mut tracker, third).unwrap(), [(1, WHOLE.end)]);
     }
 
     #[test]
@@ -243,11 +269,17 @@ mod tests {
         let mut restarted = Tracker::new(2);
         ask(&mut restarted, None);
         assert_eq!(blocks(&mut restarted, mark), None);
-        tracker.overwrite(7, 0..1 << 60, 1 << 60);
-        assert!(tracker.marks.is_empty());
+        assert!(!ask(&mut restarted, Some(mark)).is_idle);
+        (8..8 + MAX_MARKS as u64 - 1).for_each(|id| tracker.resize(id, 0));
+        let later = ask(&mut tracker, None).mark;
+        tracker.overwrite(7, 0..2 * BLOCK, 9 * BLOCK);
+        assert_eq!(tracker.marks.len(), 2);
         assert_eq!(blocks(&mut tracker, mark), None);
+        assert_eq!(blocks(&mut tracker, later).unwrap(), [(0, 2)]);
+        tracker.give_up();
+        assert_eq!(blocks(&mut tracker, later), None);
         // That question has begun the tracking again, but not for the past.
-        assert_eq!(blocks(&mut tracker, mark), None);
+        assert_eq!(blocks(&mut tracker, later), None);
         let again = ask(&mut tracker, None).mark;
         assert_eq!(blocks(&mut tracker, again), Some(Vec::new()));
     }

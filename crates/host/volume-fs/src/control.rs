@@ -41,7 +41,7 @@ enum Call {
     Exchange(Option<Order>),
     Stream(String),
     Flush(String),
-    Changes { since: Option<Mark>, forgets: bool },
+    Changes(Option<Mark>),
 }
 
 /// What a server says of itself.
@@ -221,24 +221,12 @@ impl Server {
         }
     }
 
-    /// The blocks that were written since a mark.
+    /// The blocks that were written since a mark. The first call begins the tracking.
     ///
     /// # Errors
     /// When the server does not answer.
-    pub fn changes(&self, since: Mark) -> io::Result<Changes> {
-        self.ask_for_changes(Some(since), false)
-    }
-
-    /// As [`Server::changes`], but the server forgets the earlier ones. The first call begins the tracking.
-    ///
-    /// # Errors
-    /// When the server does not answer.
-    pub fn changes_and_forget(&self, since: Option<Mark>) -> io::Result<Changes> {
-        self.ask_for_changes(since, true)
-    }
-
-    fn ask_for_changes(&self, since: Option<Mark>, forgets: bool) -> io::Result<Changes> {
-        let socket = self.call(&Call::Changes { since, forgets })?;
+    pub fn changes(&self, since: Option<Mark>) -> io::Result<Changes> {
+        let socket = self.call(&Call::Changes(since))?;
         socket.set_read_timeout(Some(CHANGES_LIMIT.1))?;
         let mut line = Vec::new();
         (BufReader::new(socket).take(CHANGES_LIMIT.0)).read_until(b'\n', &mut line)?;
@@ -297,9 +285,7 @@ fn answer(
     let thread = std::thread::Builder::new();
     let spawned = match call {
         Call::Exchange(order) => return send(&socket, &volume.exchange(order)),
-        Call::Changes { since, forgets } => {
-            thread.spawn(move || send(&socket, &volume.changes(since, forgets)))
-        }
+        Call::Changes(since) => thread.spawn(move || send(&socket, &volume.changes(since))),
         Call::Stream(standby) => thread.spawn(move || {
             send(&socket, &())?;
             link::serve(&volume, &standby, &socket, move |error| {

@@ -70,6 +70,8 @@ pub struct Outbox {
     /// The standbys in requests for the present version.
     requested: BTreeSet<String>,
     queues: BTreeMap<String, Queue>,
+    /// The queues that have ended for their length, until they are taken.
+    overflowed: BTreeMap<String, Queue>,
     last_number: u64,
     /// Until the first change, a listed standby lacks nothing, even without a stream.
     has_changes: bool,
@@ -107,10 +109,14 @@ impl Outbox {
         self.order = Some(order);
     }
 
+    pub(crate) fn has_member(&self, standby: &str) -> bool {
+        self.replication()
+            .is_some_and(|it| it.members.contains(standby))
+    }
+
     /// Begins the stream of a standby that must catch up. Returns `None` unless it is a member.
     pub fn begin(&mut self, standby: &str, session: u64, now: Duration) -> Option<&mut Queue> {
-        self.replication()
-            .filter(|it| it.members.contains(standby))?;
+        self.has_member(standby).then_some(())?;
         self.queues.insert(standby.into(), Queue::new(session, now));
         self.queue(session)
     }
@@ -141,9 +147,9 @@ impl Outbox {
         self.last_number += 1;
         self.has_changes |= only.is_none();
         let (number, mut frame) = (self.last_number, None);
-        self.queues.retain(|_, queue| {
-            only.is_some_and(|session| session != queue.session)
-                || queue.push(
+        let overflowed = self.queues.extract_if(.., |_, queue| {
+            only.is_none_or(|session| session == queue.session)
+                && !queue.push(
                     number,
                     kind,
                     only.is_some(),
@@ -151,7 +157,12 @@ impl Outbox {
                     Arc::clone(frame.get_or_insert_with(|| Arc::new(encode(number)))),
                 )
         });
+        self.overflowed.extend(overflowed);
         number
+    }
+
+    pub(crate) fn take_overflowed(&mut self) -> BTreeMap<String, Queue> {
+        std::mem::take(&mut self.overflowed)
     }
 
     /// Whether `holds` for all standbys that are listed or could be, and that suffices.

@@ -197,16 +197,17 @@ impl Replica {
             session: self.session.as_ref().map(|it| it.id),
             applied: self.session.as_ref().map_or(0, |it| it.applied),
         };
-        let Ok((id, compares)) = socket
+        let Ok((id, revision)) = socket
             .write_all(&wire::greeting(&hello))
             .and_then(|()| wire::read_greeting::<u64>(&mut input))
         else {
             return Ok(());
         };
+        let compares = revision.knows_comparisons();
         let ticket = self.comparisons.connected(compares);
-        let mut session = match self.session.take().filter(|it| it.id == id) {
-            Some(session) => session,
-            None => Session::begin(id, &self.paths, similar, ticket)?,
+        let mut session = match self.session.take() {
+            Some(session) if session.id == id => session,
+            earlier => Session::begin(id, &self.paths, similar, earlier, ticket)?,
         };
         let (mut answered, mut asked) = (Instant::now(), None);
         while let Ok((number, record)) = wire::read::<(u64, Record<'_>)>(&mut input, &mut buffer) {
@@ -282,6 +283,7 @@ impl Replica {
                 }
                 session.sums.add(range.id, range.offset, range.length);
             }
+            (Record::Keep(range), Some(rebuild)) => rebuild.keep(range, &mut session.sums)?,
             (Record::Complete, _) => {
                 let has_failed = || answers.failure.get().is_some();
                 let ticket = session.complete(&self.paths, &has_failed, &mut step)?;

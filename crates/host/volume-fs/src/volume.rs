@@ -3,6 +3,7 @@
 use crate::catch_up::Listing;
 use crate::changes::{Changes, Mark, Tracker};
 use crate::control::{Status, Waits};
+use crate::missed::Missed;
 use crate::outbox::{Kind, Order, Outbox};
 use crate::tree::{Handle, Tree};
 use crate::unsynced::Unsynced;
@@ -11,6 +12,7 @@ use isolation::lock;
 use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, Result};
 use serde_bytes::Bytes;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -45,6 +47,8 @@ pub(crate) struct Files {
 
 pub(crate) struct Streams {
     pub(crate) outbox: Outbox,
+    /// By the session that has overflowed.
+    pub(crate) missed: BTreeMap<u64, Missed>,
     waiters: Vec<Waiter>,
     /// The bytes that may be queued before the senders are woken.
     pub(crate) until_wake: usize,
@@ -79,6 +83,7 @@ impl Volume {
             }),
             streams: Mutex::new(Streams {
                 outbox: Outbox::new(format!("{server:016x}")),
+                missed: BTreeMap::new(),
                 waiters: Vec::new(),
                 until_wake: 0,
                 unsynced: Unsynced::default(),
@@ -107,17 +112,19 @@ impl Volume {
         lock(&self.files).tree.open(id)
     }
 
-    pub(crate) fn changes(&self, since: Option<Mark>, forgets: bool) -> Changes {
+    pub(crate) fn changes(&self, since: Option<Mark>) -> Changes {
         let Files { tree, tracker, .. } = &mut *lock(&self.files);
         // The exchange of the root's number is its own inverse.
-        tracker.changes(since, forgets, |id| tree.id_of_inode(id))
+        tracker.changes(since, |id| tree.id_of_inode(id))
     }
 
     /// Queues a record for one session, or else for all.
     pub(crate) fn send(&self, only: Option<u64>, record: &Record<'_>) -> u64 {
         let (kind, urgency) = match record {
             Record::Change(_, Change::Write { data, .. }) => (Kind::Change, data.len()),
-            Record::Change(..) | Record::Ping => (Kind::Change, size_of::<Record<'_>>()),
+            Record::Change(..) | Record::Ping | Record::Keep(_) => {
+                (Kind::Change, size_of::<Record<'_>>())
+            }
             Record::Sync { .. } | Record::SyncAll => (Kind::Sync, BATCH),
             Record::Compare(range, _) => (Kind::Comparison, range.length as usize),
             Record::Complete => (Kind::Completion, BATCH),
@@ -129,7 +136,12 @@ impl Volume {
         let number = streams.outbox.push(only, kind, self.now(), |number| {
             wire::frame(&(number, record))
         });
+        for (standby, queue) in streams.outbox.take_overflowed() {
+            let missed = Missed::of(standby, &queue);
+            streams.missed.extend(missed);
+        }
         if only.is_none() {
+            streams.missed.retain(|_, missed| missed.note(record));
             streams.unsynced.note(number, record);
             streams.changes += u64::from(kind == Kind::Change);
             streams.waits.round_trips += u64::from(kind == Kind::Sync);
@@ -210,7 +222,9 @@ impl Volume {
             order.into_iter().for_each(|it| outbox.follow(it));
             (outbox.judge_paces(now), outbox.request(now))
         });
-        let (streams, now) = (lock(&self.streams), self.now());
+        let (mut streams, now) = (lock(&self.streams), self.now());
+        let Streams { outbox, missed, .. } = &mut *streams;
+        missed.retain(|_, it| outbox.has_member(&it.standby));
         let longest = (streams.waiters.first()).map_or(Duration::ZERO, |it| now - it.since);
         Status {
             version: env!("CARGO_PKG_VERSION").into(),
@@ -267,6 +281,7 @@ impl Editor<'_> {
     pub(crate) fn create(&mut self, new: NewFile<'_>) -> Result<Id> {
         self.prepare(new.at.0, &[new.at]);
         let Files { tree, tracker, .. } = &mut *self.files;
+        tracker.touch();
         let created = tree.create(new, None);
         // Without an ID, a file that was made after all could be taken for an earlier one with its inode.
         let id = created.inspect_err(|error| {
@@ -353,6 +368,7 @@ impl Editor<'_> {
     /// Marks the blocks that a change is about to alter, because one that fails may have altered some.
     fn track(&mut self, id: Id, change: Change<'_>) {
         let Files { tree, tracker, .. } = &mut *self.files;
+        tracker.touch();
         let bytes = match change {
             _ if !tracker.is_on() || tree.is_deleted(id) => return,
             Change::Write { offset, data } => offset..offset.saturating_add(data.len() as u64),

@@ -2,14 +2,15 @@
 //! names: variants and fields keep their order, and any other change needs a new [`VERSION`]. A variant that was added
 //! is sent only to a side whose [`greeting`] says that it knows it.
 
+use rustix::fs::FallocateFlags;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 use std::io::{self, Read};
 
 pub(crate) const VERSION: u32 = 1;
-/// Follows the value of each side's first frame, where 0.5.0 ignores it. From 1 on, it knows comparisons and estimates.
-const REVISION: u8 = 1;
+/// Follows the value of each side's first frame, where 0.5.0 ignores it.
+const REVISION: Revision = Revision(2);
 /// The most bytes of one write or comparison: the most that the kernel sends by default.
 pub(crate) const CHUNK: u64 = 1 << 20;
 /// The bytes that are compared as one.
@@ -27,6 +28,21 @@ pub(crate) const UNPLACED: Id = 0;
 pub(crate) type Hash = [u8; 16];
 /// Seconds since 1970, and nanoseconds.
 pub(crate) type Time = (i64, u32);
+
+/// Says which of the added variants a side knows.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Revision(u8);
+
+impl Revision {
+    /// And estimates.
+    pub(crate) fn knows_comparisons(self) -> bool {
+        self.0 >= 1
+    }
+
+    pub(crate) fn knows_keep(self) -> bool {
+        self.0 >= 2
+    }
+}
 
 /// An entry of a directory.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -80,6 +96,22 @@ pub(crate) enum Change<'a> {
 }
 
 impl Change<'_> {
+    /// The bytes of its file that it replaces. What it adds beyond them are zeros.
+    pub(crate) fn replaced(self) -> Option<std::ops::Range<u64>> {
+        let (start, length) = match self {
+            Change::Create(_) => (0, u64::MAX),
+            Change::Write { offset, data } => (offset, data.len() as u64),
+            Change::Resize(size) => (size, u64::MAX),
+            Change::Allocate {
+                offset,
+                length,
+                mode,
+            } if mode & !FallocateFlags::KEEP_SIZE.bits() != 0 => (offset, length),
+            _ => return None,
+        };
+        Some(start..start.saturating_add(length))
+    }
+
     /// The files whose metadata it may alter, if it is a change of `id`.
     pub(crate) fn touched(self, id: Id) -> impl Iterator<Item = Id> + Clone + use<> {
         let others = match self {
@@ -126,6 +158,8 @@ pub(crate) enum Record<'a> {
         ticket: u64,
         error: Option<i32>,
     },
+    /// In place of a comparison: the range is as in the standby's previous session.
+    Keep(Range),
 }
 
 /// Something that is true of a file on the primary.
@@ -186,12 +220,18 @@ pub(crate) fn greeting(value: &impl Serialize) -> Vec<u8> {
     frame(&(value, REVISION))
 }
 
-/// Also returns whether the other side knows comparisons and estimates.
-pub(crate) fn read_greeting<T: DeserializeOwned>(from: &mut impl Read) -> io::Result<(T, bool)> {
+pub(crate) fn read_greeting<T: DeserializeOwned>(
+    from: &mut impl Read,
+) -> io::Result<(T, Revision)> {
     let mut buffer = Vec::new();
     let frame = read_frame(from, &mut buffer)?;
     let (value, revision) = postcard::take_from_bytes(frame).map_err(invalid)?;
-    Ok((value, !revision.is_empty()))
+    Ok((value, Revision(revision.first().copied().unwrap_or(0))))
+}
+
+/// The value of a [`frame`].
+pub(crate) fn parse<'a, T: Deserialize<'a>>(frame: &'a [u8]) -> io::Result<T> {
+    postcard::from_bytes(frame.get(4..).unwrap_or_default()).map_err(invalid)
 }
 
 pub(crate) fn read<'a, T: Deserialize<'a>>(

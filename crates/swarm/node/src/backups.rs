@@ -11,6 +11,7 @@ mod local;
 pub(crate) mod own_disk;
 mod run;
 mod turns;
+mod unchanged;
 
 pub use local::LocalBackups;
 
@@ -39,6 +40,7 @@ pub struct Backups {
     swarm: Swarm,
     local: LocalBackups,
     turns: Turns,
+    last: unchanged::LastBackups,
     /// When the repository of images was last examined here.
     images_examined: Arc<Mutex<Option<Timestamp>>>,
 }
@@ -51,6 +53,7 @@ impl Backups {
             swarm,
             local,
             turns: Turns::default(),
+            last: unchanged::LastBackups::default(),
             images_examined: Arc::default(),
         }
     }

@@ -85,6 +85,20 @@ pub fn refresh(
     Box::pin(async move { Ok(run(access, work, None, progress).await?.refreshed) })
 }
 
+/// Checks that the repository has all of the last backup of a served volume, which has this ID. It writes nothing, not
+/// even a lock.
+///
+/// # Errors
+/// If a new backup is needed to know that, as it is once in each hour.
+pub fn confirm(
+    access: Access,
+    live: std::path::PathBuf,
+    id: String,
+) -> BoxFuture<'static, Result<()>> {
+    let work = Work::Confirm { live, id };
+    Box::pin(async move { run(access, work, None, Arc::new(drop)).await.map(drop) })
+}
+
 /// The backups that Starling made, oldest first, without those whose snapshot file is damaged.
 ///
 /// # Errors

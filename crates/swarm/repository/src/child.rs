@@ -72,6 +72,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         Work::Refresh { server, live } => {
             found.refreshed = tracked::refresh(session, &volume_fs::Server(server), &live)?;
         }
+        Work::Confirm { live, id } => tracked::confirm(session, &live, &id)?,
         Work::List => {
             open::check_key(session)?;
             found = snapshots::all(session)?.0;

@@ -20,11 +20,12 @@ mod retention;
 mod tests;
 
 pub use call::{
-    back_up, check, check_share, examine, files, forget, hold, inventory, list, pass_over, read,
-    read_entry, read_path, record_restore, refresh, repair,
+    back_up, check, check_share, confirm, examine, files, forget, hold, inventory, list, pass_over,
+    read, read_entry, read_path, record_restore, refresh, repair,
 };
 pub use child::main;
-pub use retention::expired;
+pub use retention::{expired, is_prune_due};
+pub use volume_fs::changes::Mark;
 
 use futures_util::future::BoxFuture;
 use model::volume::backup::Progress;
@@ -148,7 +149,7 @@ pub struct Backup {
     /// Only in the result of [`back_up`]: the ID of the volume's oldest backup with [`Hold::Shrunk`].
     pub shrunk_from: Option<String>,
     /// Only in the result of [`back_up`]: the repository has many backups, and an earlier one in this hour. Only the first of
-    /// each hour then reads a sample of the data, and is followed by a prune.
+    /// each hour then reads a sample of the data, and may be followed by a prune.
     pub skips_upkeep: bool,
 }
 

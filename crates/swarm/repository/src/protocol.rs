@@ -45,6 +45,10 @@ pub(crate) enum Work {
         server: PathBuf,
         live: PathBuf,
     },
+    Confirm {
+        live: PathBuf,
+        id: String,
+    },
     List,
     Examine(#[serde(with = "Nanoseconds")] Timestamp),
     Forget(Vec<String>),

@@ -15,6 +15,18 @@ const THURSDAY: i64 = 3;
 /// A smaller loss counts only if nothing is left. The log of SQLite alone takes half of this.
 const MIN_SHRINK_BYTES: u64 = 8 << 20;
 
+/// With more backups than this, a prune reads too much to follow each of them.
+pub(crate) const MANY_BACKUPS: usize = 100;
+
+/// Whether so many expired backups are worth a prune, which reads the directories of all others. With many backups in a
+/// day, it waits for a third of all, or a day's.
+pub fn is_prune_due(backups: &[Backup], expired: usize) -> bool {
+    let newest = backups.last().map_or(0, |it| it.description.at.0);
+    let is_recent = |it: &&Backup| it.description.at.0 > newest.saturating_sub(DAY * SECOND);
+    let daily = backups.iter().filter(is_recent).count();
+    expired > 0 && (daily <= MANY_BACKUPS || expired >= daily.min(backups.len() / 3))
+}
+
 /// Whether a volume has lost more than `percent` of its bytes between two backups.
 pub(crate) fn has_shrunk(before: u64, after: u64, percent: u32) -> bool {
     let lost = before.saturating_sub(after);
@@ -101,6 +113,22 @@ pub fn expired(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn frequent_backups_are_pruned_in_batches() {
+        let first_due = |count: i64, minutes: i64| {
+            let backups = Vec::from_iter((0..count).map(|number| {
+                let mut backup = Backup::default();
+                backup.description.at.0 = number * minutes * 60 * SECOND;
+                backup
+            }));
+            (0..).find(|expired| is_prune_due(&backups, *expired))
+        };
+        assert_eq!(first_due(100, 1), Some(1));
+        assert_eq!(first_due(1000, 60), Some(1));
+        assert_eq!(first_due(2160, 1), Some(720));
+        assert_eq!(first_due(10_000, 10), Some(144));
+    }
 
     #[test]
     fn each_rule_keeps_the_newest_of_its_periods_within_the_lineage() {

@@ -148,7 +148,7 @@ oneof! {
 oneof! {
     Order = pb::order::Kind;
     messages {
-        Volumes = Volumes(pb::VolumesOrder) { id, volumes, snapshot: SNAPSHOT, may_snapshot }
+        Volumes = Volumes(pb::VolumesOrder) { id, volumes, snapshot: SNAPSHOT, may_snapshot, may_skip }
         Check = Check(pb::CheckOrder) { id, volumes, policy: OrDefault }
         Images = Images(pb::ImagesOrder) { id, images }
     }

@@ -10,7 +10,7 @@
 //!
 //! A pass, like the index of a [`LiveTree`], skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
 //! time, so that a later write through a mapping sets another, and it was read after the writes [`in_flight`] had ended.
-//! Every other file is hashed again. A file of the copy that another program has changed fails the pass, or is cloned again.
+//! Every other file is hashed again, unless the volume's server knows its [`writes`]. A file of the copy that another program has changed fails the pass, or is cloned again.
 
 pub(super) mod chunk;
 mod clone;
@@ -29,6 +29,7 @@ mod send;
 mod stack;
 #[cfg(test)]
 pub(super) mod tests;
+mod writes;
 
 pub(super) use clone::{Cloner, can_clone};
 pub(super) use contained::is_contained;
@@ -40,6 +41,7 @@ pub(super) use partial::Partial;
 pub(super) use receive::Receiver;
 pub(super) use send::{Sender, changed, fingerprint, measure, read, settle};
 pub(super) use stack::identity;
+use writes::Writes;
 
 use ring::digest::{Context, SHA256};
 use std::io::{self, ErrorKind};
@@ -48,6 +50,8 @@ use std::time::Duration;
 
 /// The bytes that are compared and sent as one. Smaller blocks need more memory, larger ones a longer last pass.
 const BLOCK: u64 = 64 << 10;
+/// The blocks in one of [`volume_fs::changes`].
+const PARTS: u64 = volume_fs::changes::BLOCK / BLOCK;
 /// The most passes before the last one. A volume that changes faster than it is copied never converges.
 const MAX_PASSES: usize = 5;
 /// After a pass with fewer bytes, another one would not noticeably shorten the last.

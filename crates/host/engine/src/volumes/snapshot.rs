@@ -297,7 +297,8 @@ impl PreparedSnapshot {
         let at = clock::now();
         self.on_thread(copier::last_pass).await?;
         match held.changes().await? == changes {
-            true => Ok(at),
+            true => (self.copiers.iter_mut().find_map(|it| it.disturbance.take()))
+                .map_or(Ok(at), |error| Err(error.into())),
             false => Err(FilesError::Conflict(
                 "a writer that was waiting for a standby went on during the snapshot: try again"
                     .into(),

@@ -95,7 +95,9 @@ async fn a_reserved_copy_is_checked_when_it_is_installed() {
         fill(&from, is_large);
         for harm in found(is_large) {
             round(&source, &to, "one", fresh()).await.unwrap();
-            to.engine().reserve_standby("one", "new").unwrap();
+            to.engine()
+                .reserve_standby("one", "new", &Default::default())
+                .unwrap();
             // This removes the standby's own links to the files.
             to.engine().install_copy("new", "logs").unwrap();
             to.close();
@@ -115,7 +117,9 @@ async fn a_failover_finds_what_the_disk_has_changed_since_the_last_reading() {
     for is_reserved in [false, true] {
         round(&source, &to, "one", fresh()).await.unwrap();
         if is_reserved {
-            to.engine().reserve_standby("one", "earlier").unwrap();
+            to.engine()
+                .reserve_standby("one", "earlier", &Default::default())
+                .unwrap();
         }
         let files = fs::read_dir(to.path("data/standbys/one/files")).unwrap();
         let mut paths = files.map(|it| it.unwrap().path());

@@ -23,7 +23,9 @@ fn retire(host: &Host, name: &str) -> String {
 }
 
 fn promote(host: &Host, id: &str, mark: &str) {
-    host.engine().reserve_standby(id, mark).unwrap();
+    host.engine()
+        .reserve_standby(id, mark, &Default::default())
+        .unwrap();
     for name in NAMES {
         host.engine().install_copy(mark, name).unwrap();
     }
@@ -56,7 +58,8 @@ async fn it_fetches_only_the_differences_and_its_own_writes_stay_in_the_retired_
         .seed_standby("two", &names, &Transfer::default())
         .unwrap();
     assert_fails(
-        old.engine().reserve_standby("two", "back"),
+        old.engine()
+            .reserve_standby("two", "back", &Default::default()),
         "no complete copy",
     );
     let source = new.engine().standby_source(names.to_vec());

@@ -140,7 +140,8 @@ async fn a_standby_is_reserved_and_installed_through_restarts() {
     assert_fails(round(&other, &to, "one", fresh()).await, "other volumes");
     assert!(copies(&to)[0].snapshot.is_none());
     assert_fails(
-        to.engine().reserve_standby("one", "new"),
+        to.engine()
+            .reserve_standby("one", "new", &Default::default()),
         "no complete copy",
     );
 
@@ -152,7 +153,9 @@ async fn a_standby_is_reserved_and_installed_through_restarts() {
     assert!((least..LONG).contains(&snapshot.age), "{snapshot:?}");
     assert_eq!((&*snapshot.term, snapshot.bytes), ("term", 8));
 
-    to.engine().reserve_standby("one", "first").unwrap();
+    to.engine()
+        .reserve_standby("one", "first", &Default::default())
+        .unwrap();
     to.engine().release_standby("one", "other").unwrap();
     assert_fails(round(&source, &to, "one", fresh()).await, "reserved");
     to.engine().release_standby("one", "first").unwrap();
@@ -165,8 +168,12 @@ async fn a_standby_is_reserved_and_installed_through_restarts() {
 
     to.engine().create_volume(request("data")).await.unwrap();
     to.engine().mark_volume("data", "earlier").unwrap();
-    to.engine().reserve_standby("one", "first").unwrap();
-    to.engine().reserve_standby("one", "new").unwrap();
+    to.engine()
+        .reserve_standby("one", "first", &Default::default())
+        .unwrap();
+    to.engine()
+        .reserve_standby("one", "new", &Default::default())
+        .unwrap();
     assert_fails(
         to.engine().create_volume(request("logs")).await,
         "being moved",
@@ -180,8 +187,13 @@ async fn a_standby_is_reserved_and_installed_through_restarts() {
     to.open().await;
     let engine = to.engine();
     assert_fails(engine.release_standby("one", "new"), "must be completed");
-    assert_fails(engine.reserve_standby("one", "other"), "must be completed");
-    engine.reserve_standby("one", "new").unwrap();
+    assert_fails(
+        engine.reserve_standby("one", "other", &Default::default()),
+        "must be completed",
+    );
+    engine
+        .reserve_standby("one", "new", &Default::default())
+        .unwrap();
     for (name, text) in [("data", "later"), ("logs", "logs")] {
         assert!(engine.has_copy("new", name).unwrap());
         std::thread::scope(|scope| {
@@ -263,14 +275,24 @@ async fn a_damaged_copy_is_reported_until_a_round_and_retired_with_what_is_left(
         copy.damage.unwrap(),
         "the file /file is missing or has changed"
     );
-    assert_fails(to.engine().reserve_standby("one", "new"), "is damaged");
+    assert_fails(
+        to.engine()
+            .reserve_standby("one", "new", &Default::default()),
+        "is damaged",
+    );
     assert_eq!(round(&source, &to, "one", fresh()).await.unwrap(), 4);
     let copy = copies(&to).remove(0);
     assert!(copy.snapshot.is_some() && copy.damage.is_none());
 
-    to.engine().reserve_standby("one", "first").unwrap();
+    to.engine()
+        .reserve_standby("one", "first", &Default::default())
+        .unwrap();
     remove_data(&to);
-    assert_fails(to.engine().reserve_standby("one", "second"), "is damaged");
+    assert_fails(
+        to.engine()
+            .reserve_standby("one", "second", &Default::default()),
+        "is damaged",
+    );
     to.engine().retire_standby("one").unwrap();
     let [data, logs] = ["data", "logs"].map(|it| model::volume::moves::retired_name(it, "one"));
     assert_eq!(fs::read(file(&to, &logs)).unwrap(), b"logs");
@@ -291,7 +313,9 @@ async fn a_damaged_snapshot_fails_one_round_and_is_replaced() {
     .unwrap();
     assert_fails(round(&source, &to, "two", recent()).await, "was damaged");
     round(&source, &to, "two", recent()).await.unwrap();
-    to.engine().reserve_standby("two", "new").unwrap();
+    to.engine()
+        .reserve_standby("two", "new", &Default::default())
+        .unwrap();
     to.engine().install_copy("new", "data").unwrap();
     assert_eq!(fs::read(file(&to, "data")).unwrap(), b"data");
 }
@@ -478,7 +502,9 @@ async fn a_synchronous_copy_that_is_damaged_never_becomes_the_volume() {
 
     round(&source, &to, "two", fresh()).await.unwrap();
     begin_stream(&to, "two");
-    to.engine().reserve_standby("two", "new").unwrap();
+    to.engine()
+        .reserve_standby("two", "new", &Default::default())
+        .unwrap();
     fs::write(to.path("data/standbys/two/trees/data/_data/file"), "daft").unwrap();
     assert_fails(to.engine().install_copy("new", "data"), "is damaged");
 }

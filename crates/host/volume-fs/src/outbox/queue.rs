@@ -64,7 +64,7 @@ struct Syncing {
 /// One session of a standby.
 #[derive(Default)]
 pub struct Queue {
-    pub(super) session: u64,
+    pub(crate) session: u64,
     /// Counts its connections. Only the last may use the queue.
     pub connection: u64,
     records: VecDeque<Queued>,
@@ -138,6 +138,12 @@ impl Queue {
         );
         self.sent += frames.len();
         frames
+    }
+
+    /// All frames after [`Queue::last_applied`], if the standby's copy is complete.
+    pub(crate) fn unapplied(&self) -> Option<impl Iterator<Item = &[u8]>> {
+        let frames = self.records.iter().map(|it| &it.frame[..]);
+        self.has_caught_up.then_some(frames)
     }
 
     /// The standby has applied all records up to `number`.

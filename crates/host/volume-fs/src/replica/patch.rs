@@ -2,50 +2,18 @@
 
 use super::room::punch;
 use super::{CopyPaths, DAMAGED, Step, remove};
+use crate::ranges::Ranges;
 use crate::tree::{Handle, Metadata, Tree};
 use crate::wire::{self, CHUNK, Change, Hash, ROOT};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
 pub(super) const NEXT: &str = "tree";
 pub(super) const PATCHES: &str = "patches";
 const JOURNAL: &str = "journal";
-
-/// Parts of a file that do not touch each other: the end of each, by its start.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct Ranges(BTreeMap<u64, u64>);
-
-impl Ranges {
-    pub(super) fn insert(&mut self, start: u64, end: u64) {
-        self.remove(start, end);
-        let end = self.0.remove(&end).unwrap_or(end);
-        let before = self.0.range(..start).next_back();
-        let start = before.filter(|it| *it.1 == start).map_or(start, |it| *it.0);
-        self.0.insert(start, end);
-    }
-
-    pub(super) fn remove(&mut self, start: u64, end: u64) {
-        while let Some((&from, &to)) = self.0.range(..end).next_back()
-            && start < to.min(end)
-        {
-            self.0.remove(&from);
-            self.0.extend((from < start).then_some((from, start)));
-            self.0.extend((end < to).then_some((end, to)));
-        }
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.0.iter().map(|(start, end)| (*start, *end))
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        self.iter().map(|(start, end)| end - start).sum()
-    }
-}
 
 /// An old file that is in the new tree. All but these ranges is to become as in the new file. Both are in [`PATCHES`].
 #[derive(Serialize, Deserialize)]

@@ -4,12 +4,15 @@
 //! the new one, which becomes its [`Patch`].
 
 use super::damage::{expect, read_from_disk, stamp};
-use super::patch::{self, PATCHES, Patch, Ranges};
+use super::patch::{self, PATCHES, Patch};
 use super::room::Room;
+use super::session::Session;
+use super::sums::Sums;
 use super::{CopyPaths, Step};
+use crate::ranges::Ranges;
 use crate::tree::{Handle, Metadata, Tree};
 use crate::wire::{self, BLOCK, CHUNK, Change, Hash, Id, Range, UNPLACED};
-use rustix::fs::{self, AtFlags, CWD, FallocateFlags};
+use rustix::fs::{self, AtFlags, CWD};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
@@ -22,9 +25,11 @@ pub(super) struct Rebuild {
     old: Option<Handle>,
     /// Another tree with content of the volume, which is only read.
     similar: Option<Handle>,
+    /// The session that has left the old tree, if that is known.
+    earlier: Option<Box<Session>>,
     patches: Handle,
     bases: BTreeMap<Id, Base>,
-    /// The last comparison that was asked for before it began.
+    /// The last comparison that was asked for before it began, or 0 if it has not compared everything.
     pub(super) ticket: u64,
 }
 
@@ -44,6 +49,7 @@ impl Rebuild {
     pub(super) fn begin(
         paths: &CopyPaths,
         similar: Option<&Path>,
+        earlier: Option<Session>,
         ticket: u64,
     ) -> io::Result<(Rebuild, Tree)> {
         paths.clear()?;
@@ -56,6 +62,7 @@ impl Rebuild {
         let rebuild = Rebuild {
             old: Handle::of_directory(&paths.content).ok(),
             similar: similar.and_then(|it| Handle::of_directory(it).ok()),
+            earlier: earlier.map(Box::new),
             patches: make(PATCHES)?,
             bases: BTreeMap::new(),
             ticket,
@@ -90,20 +97,37 @@ impl Rebuild {
 
     /// Notes a change of the new tree. What it replaces no longer comes from the old one.
     pub(super) fn note(&mut self, id: Id, change: Change<'_>) {
-        let (start, length) = match change {
-            Change::Create(_) => return drop(self.bases.remove(&id)),
-            Change::Write { offset, data } => (offset, data.len() as u64),
-            Change::Resize(size) => (size, u64::MAX),
-            Change::Allocate {
-                offset,
-                length,
-                mode,
-            } if mode & !FallocateFlags::KEEP_SIZE.bits() != 0 => (offset, length),
-            _ => return,
-        };
-        if let Some(base) = self.bases.get_mut(&id) {
-            base.kept.remove(start, start.saturating_add(length));
+        if matches!(change, Change::Create(_)) {
+            self.bases.remove(&id);
+        } else if let Some((base, bytes)) = self.bases.get_mut(&id).zip(change.replaced()) {
+            base.kept.remove(bytes.start, bytes.end);
         }
+    }
+
+    /// Takes a range, and its `sums`, from the file that had this ID in the earlier session.
+    pub(super) fn keep(&mut self, range: Range, sums: &mut Sums) -> io::Result<()> {
+        let unknown = || wire::invalid("a range to keep is of no known file");
+        let earlier = self.earlier.as_ref().ok_or_else(unknown)?;
+        let path = earlier.tree.path(range.id).ok_or_else(unknown)?;
+        let known = *earlier.stamps.0.get(&range.id).ok_or_else(unknown)?;
+        let old = self.old.as_ref().ok_or_else(unknown)?.below(&path);
+        // The stamp is checked again when the trees are joined.
+        let is_intact = old
+            .as_ref()
+            .map_err(|it| *it)
+            .and_then(|it| Ok(stamp(it)? == known));
+        expect(is_intact, || path.clone())?;
+        let end = range.offset.checked_add(range.length);
+        let end = end.ok_or_else(unknown)?;
+        let base = self.bases.entry(range.id).or_insert(Base {
+            path,
+            stamp: known,
+            kept: Ranges::default(),
+        });
+        base.kept.insert(range.offset, end);
+        sums.keep(&earlier.sums, range, old?.size()?);
+        self.ticket = 0;
+        Ok(())
     }
 
     /// Finds each block in an old file of the same path. Returns the others.

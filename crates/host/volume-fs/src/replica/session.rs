@@ -88,9 +88,11 @@ impl Session {
         id: u64,
         paths: &CopyPaths,
         similar: Option<&Path>,
+        earlier: Option<Session>,
         ticket: u64,
     ) -> io::Result<Session> {
-        let (rebuild, tree) = Rebuild::begin(paths, similar, ticket)?;
+        let earlier = earlier.filter(|it| it.rebuild.is_none());
+        let (rebuild, tree) = Rebuild::begin(paths, similar, earlier, ticket)?;
         Ok(Session {
             rebuild: Some(rebuild),
             ..Session::new(id, tree, Reserve::Copies)

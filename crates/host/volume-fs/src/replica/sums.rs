@@ -4,7 +4,7 @@
 
 use super::damage::{expect, read_from_disk};
 use crate::tree::Tree;
-use crate::wire::{self, CHUNK, Change, Hash, Id};
+use crate::wire::{self, CHUNK, Change, Hash, Id, Range};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -38,6 +38,22 @@ impl Sums {
         for number in offset / CHUNK..offset.saturating_add(length).div_ceil(CHUNK) {
             self.known.remove(&(id, number));
             self.changed.insert((id, number));
+        }
+    }
+
+    /// Notes a part of a file that is as in an `earlier` session, in which the file had `size` bytes. A chunk with
+    /// other data too gets a new hash.
+    pub(super) fn keep(&mut self, earlier: &Sums, Range { id, offset, length }: Range, size: u64) {
+        let end = offset + length;
+        let chunks = (id, offset / CHUNK)..(id, end.div_ceil(CHUNK));
+        self.changed.extend(earlier.changed.range(chunks.clone()));
+        for (&chunk, &hash) in earlier.known.range(chunks) {
+            let start = chunk.1 * CHUNK;
+            let is_within = offset <= start && size.min(start.saturating_add(CHUNK)) <= end;
+            match is_within && !self.changed.contains(&chunk) {
+                true => drop(self.known.insert(chunk, hash)),
+                false => self.add(id, start, CHUNK),
+            }
         }
     }
 

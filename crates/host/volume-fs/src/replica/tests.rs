@@ -129,7 +129,7 @@ fn nearly_caught_up(paths: &CopyPaths) -> (Session, Vec<u8>, Vec<u8>) {
     new[BLOCK + 5] ^= 1;
     fs::create_dir(&paths.content).unwrap();
     fs::write(paths.content.join("file"), &old).unwrap();
-    let mut session = Session::begin(1, paths, None, 0).unwrap();
+    let mut session = Session::begin(1, paths, None, None, 0).unwrap();
     let length = new.len() as u64;
     for change in [
         create(name(ROOT, "file"), FileType::RegularFile, ""),

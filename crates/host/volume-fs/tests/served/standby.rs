@@ -127,6 +127,89 @@ fn a_standby_catches_up_amid_changes_and_broken_connections() {
     }
 }
 
+/// Takes the standby away, and makes random changes and more than its queue holds.
+fn overflow(rig: &mut Rig, random: &mut Random) {
+    rig.disconnect(true).unwrap();
+    rig.replica.take().unwrap().suspend().unwrap();
+    let writer = blocked(
+        rig,
+        "dd if=/dev/urandom of=mount/large bs=5000 count=1 seek=300 conv=notrunc,fsync",
+    );
+    rig.lists(0);
+    assert!(ends(writer).success());
+    let mount = rig.path("mount");
+    (0..500).for_each(|_| drop(random.change(&mount)));
+    rig.python(
+        "mount",
+        "file = open('flood', 'wb')\nfor _ in range(260): file.seek(0); file.write(bytes(1 << 20))",
+    );
+    (0..500).for_each(|_| drop(random.change(&mount)));
+}
+
+#[test]
+fn after_an_overflow_a_standby_gets_only_what_it_has_missed_unless_there_is_doubt() {
+    let mut rig = Rig::new("mount -t tmpfs none content; yes | head -c 5M >content/large");
+    let (mount, mut random) = (rig.path("mount"), Random(0));
+    (0..2000).for_each(|_| drop(random.change(&mount)));
+    rig.connect();
+    rig.lists(1);
+    let spoil =
+        "cd standby; touch -r content/large time; printf x | dd of=content/large conv=notrunc";
+    let spoil_unseen = format!("{spoil}; touch -r time content/large");
+    let first_byte = |rig: &Rig| rig.sh("head -c 1 standby/content/large");
+
+    overflow(&mut rig, &mut random);
+    rig.sh("mv mount/large mount/renamed; truncate -s 4100000 mount/renamed; truncate -s 5M mount/renamed
+        fallocate -p -o 3000000 -l 9000 mount/renamed; echo other >mount/large");
+    std::thread::scope(|scope| {
+        let mut random = Random(1);
+        let mount = &mount;
+        scope.spawn(move || (0..3000).for_each(|_| drop(random.change(mount))));
+        rig.connect();
+        rig.lists(1);
+    });
+    rig.assert_equal();
+    rig.sh("mv mount/renamed mount/large");
+    rig.assert_equal();
+
+    // It skips the unchanged blocks, and so does not count as a comparison.
+    overflow(&mut rig, &mut random);
+    rig.sh(&spoil_unseen);
+    let replica = rig.new_replica();
+    let (comparisons, is_asked) = (replica.comparisons(), &AtomicBool::new(false));
+    rig.replica = Some(replica);
+    std::thread::scope(|scope| {
+        let step = move || {
+            is_asked.store(true, Relaxed);
+            Ok(())
+        };
+        let compared = scope.spawn(move || comparisons.run(Urgency::Soon, &step));
+        until("the comparison is wanted", || is_asked.load(Relaxed));
+        rig.connect();
+        assert!(rig.await_end().unwrap_err().to_string().contains("/large"));
+        assert_eq!(first_byte(&rig), "x");
+        rig.connect();
+        assert!(compared.join().unwrap().unwrap());
+    });
+    rig.lists(1);
+    rig.assert_equal();
+
+    overflow(&mut rig, &mut random);
+    rig.sh(spoil);
+    rig.connect();
+    assert!(rig.await_end().is_err());
+    rig.connect();
+    rig.lists(1);
+    rig.assert_equal();
+
+    // A crash leaves no place in the stream.
+    overflow(&mut rig, &mut random);
+    rig.sh(&format!("{spoil_unseen}; rm scratch/session"));
+    rig.connect();
+    rig.lists(1);
+    rig.assert_equal();
+}
+
 #[test]
 fn a_write_waits_for_the_standby_until_the_leader_has_removed_it() {
     let mut rig = Rig::new("echo first >content/file");

@@ -355,6 +355,8 @@ pub enum Order {
         snapshot: SnapshotOptions,
         /// Whether the snapshot may be taken now: false until tasks that must stop have stopped.
         may_snapshot: bool,
+        /// Whether the last backups may stand for this one, if no volume has changed since.
+        may_skip: bool,
     },
     /// Check the repositories of these volumes. With a command, also restore them, and run that on the copies.
     Check {

@@ -115,6 +115,7 @@ impl Backups {
                 id,
                 volumes,
                 snapshot,
+                may_skip,
                 ..
             } => {
                 let volumes = volumes.into_iter().map(|(claim, _)| {
@@ -126,6 +127,7 @@ impl Backups {
                     swarm: owner.cluster.to_string(),
                     volumes: volumes.collect::<Option<_>>()?,
                     snapshot,
+                    may_skip,
                     terms,
                 };
                 Some(run.start(self, owner))
@@ -217,6 +219,7 @@ mod tests {
             volumes: Vec::from_iter(volumes.map(|it| (Arc::new(it), Retention::default()))),
             snapshot: SnapshotOptions::default(),
             may_snapshot,
+            may_skip: false,
         }
     }
 

@@ -251,6 +251,7 @@ impl Backups {
                 swarm: String::new(),
                 volumes: volumes.collect(),
                 snapshot,
+                may_skip: state.volumes.values().any(|it| it.backups.is_routine_run()),
                 terms,
             };
             *job = Some((run.start(self, Arc::new(self.local.clone())), known));

@@ -3,6 +3,7 @@
 use super::Backups;
 use super::job::{Job, Owner, Part};
 use super::turns::Turn;
+use super::unchanged::{LastBackup, LastBackups};
 use engine::{Engine, Snapshot, VolumeMark};
 use model::service::SERVICE_ID_LABEL;
 use model::volume::backup::{
@@ -14,6 +15,7 @@ use repository::{Description, OnProgress, Refreshed, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// Tells a volume from others that have had its name.
@@ -79,6 +81,8 @@ pub(super) struct Run {
     /// The name of each repository is its volume's.
     pub(super) volumes: Vec<(Identity, Access)>,
     pub(super) snapshot: SnapshotOptions,
+    /// Whether the last backups may stand for this one, if no volume has changed since.
+    pub(super) may_skip: bool,
     pub(super) terms: watch::Receiver<Terms>,
 }
 
@@ -172,14 +176,52 @@ impl Run {
                     refreshed: Refreshed::default(),
                 });
             }
-            self.carry_out(&backups.engine, members, work).await;
+            self.carry_out(&backups, members, work).await;
         });
         Job::start(id, reported, owner, run)
     }
 
-    async fn carry_out(mut self, engine: &Engine, mut members: Vec<Member>, work: Arc<AtomicU64>) {
+    /// The last backups of all members, if those can stand for this run. A restore to a time takes the volumes from one run,
+    /// so none is skipped alone.
+    async fn unchanged(
+        &self,
+        engine: &Engine,
+        last: &LastBackups,
+        members: &[Member],
+    ) -> Option<Vec<Saved>> {
+        if !self.may_skip || self.snapshot.stop || !self.snapshot.before.is_empty() {
+            return None;
+        }
+        let mut all = Vec::<Saved>::new();
+        for member in members {
+            let lineage = member.identity.lineage();
+            let saved = last.if_current(engine, &member.access, &self.swarm, &lineage);
+            all.push(member.part.while_wanted(saved).await??);
+        }
+        all.iter().all(|it| it.run == all[0].run).then_some(all)
+    }
+
+    async fn carry_out(
+        mut self,
+        backups: &Backups,
+        mut members: Vec<Member>,
+        work: Arc<AtomicU64>,
+    ) {
+        let Backups { engine, last, .. } = backups;
         keep_verified(engine, &mut members).await;
+        if let Some(all) = self.unchanged(engine, last, &members).await {
+            for (member, saved) in members.iter().zip(all) {
+                let saved = Saved {
+                    added: 0,
+                    pause: Duration::ZERO,
+                    ..saved
+                };
+                member.end(Some(saved), None);
+            }
+            return;
+        }
         for member in &mut members {
+            last.note(engine, &member.part.name, None);
             match member.part.while_wanted(member.refresh(engine)).await {
                 Some(Ok(refreshed)) => member.refreshed = refreshed,
                 Some(Err(error)) => member.end(None, Some(error)),
@@ -204,7 +246,17 @@ impl Run {
         let mut stored = Vec::new();
         for member in members {
             let store = self.store(&member, &snapshot);
-            match member.part.while_wanted(store).await {
+            let outcome = member.part.while_wanted(store).await;
+            if let Some(Ok((saved, Next::Prune | Next::End { damage: None }))) = &outcome {
+                let backup = member.refreshed.baseline.as_ref().map(|it| LastBackup {
+                    saved: saved.clone(),
+                    mark: it.mark,
+                    swarm: self.swarm.clone(),
+                    lineage: member.identity.lineage(),
+                });
+                last.note(engine, &member.part.name, backup);
+            }
+            match outcome {
                 Some(Ok((saved, Next::Prune))) => stored.push((member, saved)),
                 Some(Ok((saved, Next::End { damage }))) => member.end(Some(saved), damage),
                 Some(Err(error)) => member.end(None, Some(error)),
@@ -217,7 +269,10 @@ impl Run {
             let prune = self.prune(&member, saved.id.clone());
             match member.part.while_wanted(prune).await {
                 Some(Ok(())) => member.end(Some(saved), None),
-                Some(Err(error)) => member.end(Some(saved), Some(error.text)),
+                Some(Err(error)) => {
+                    last.note(engine, &member.part.name, None);
+                    member.end(Some(saved), Some(error.text));
+                }
                 None => {}
             }
         }
@@ -314,7 +369,7 @@ impl Run {
         let all = repository::list(member.access.clone()).await?;
         let lineage = member.identity.lineage();
         let expired = || repository::expired(&all, &self.swarm, &lineage, retention(), &new);
-        if expired().is_empty() {
+        if !repository::is_prune_due(&all, expired().len()) {
             return Ok(());
         }
         member.part.enter_with_consent(Phase::Pruning).await;

@@ -121,6 +121,14 @@ pub(super) fn with_damage(damage: Option<String>, error: Option<String>) -> Stri
     }
 }
 
+/// The first volume reports the progress of a move for all.
+fn progress_key(order: &Standby, id: &MoveId) -> (MoveId, String) {
+    (
+        id.clone(),
+        order.volumes.first().cloned().unwrap_or_default(),
+    )
+}
+
 impl Keeper {
     async fn keep_images(&self) {
         let mut orders = self.order.clone();
@@ -195,6 +203,7 @@ impl Keeper {
     /// A new order interrupts rounds and waits, but no change of the reservation: its thread could undo a later one.
     async fn keep_working(&self) {
         let (mut retry, mut is_seeded) = (FIRST_RETRY, self.order.borrow().is_sync);
+        let mut previous = Job::Follow;
         while self.order.has_changed().is_ok() {
             let (order, began) = (self.order.borrow().clone(), boot_time());
             if !is_seeded && order.job == Job::Follow {
@@ -203,6 +212,12 @@ impl Keeper {
                     .await
                     .is_some();
                 continue;
+            }
+            // The leader waits longer for a reservation that has no error, and the last round's says nothing about it.
+            if std::mem::replace(&mut previous, order.job.clone()) != order.job
+                && matches!(order.job, Job::Reserve(_))
+            {
+                self.error.send_replace(String::new());
             }
             let done = match &order.job {
                 Job::Follow => self.follow(&order).await,
@@ -291,10 +306,8 @@ impl Keeper {
 
     async fn reserve(&self, order: &Standby, mark: &MoveId) -> io::Result<()> {
         let (id, mark) = (order.primary.copy.clone(), mark.clone());
-        let is_failover = matches!(order.job, Job::Reserve(_));
-        with_engine(&self.moves.engine, move |engine| match is_failover {
-            true => engine.reserve_for_failover(id.as_str(), mark.as_str()),
-            false => engine.reserve_standby(id.as_str(), mark.as_str()),
+        with_engine(&self.moves.engine, move |engine| {
+            engine.reserve_for_failover(id.as_str(), mark.as_str())
         })
         .await
     }
@@ -409,7 +422,15 @@ impl Keeper {
             return Ok(false);
         }
         if pass == Pass::Last {
-            self.reserve(order, id).await?;
+            let (copy, mark, shared) =
+                (order.primary.copy.clone(), id.clone(), Arc::clone(transfer));
+            let reserve = move |engine: &Engine| {
+                engine.reserve_standby(copy.as_str(), mark.as_str(), &shared)
+            };
+            let key = progress_key(order, id);
+            self.moves
+                .with_progress(&key, pass, transfer, reserve)
+                .await?;
         }
         Ok(true)
     }
@@ -424,10 +445,7 @@ impl Keeper {
             true => engine.compare_standby(&copy, Urgency::Required, &transfer),
             false => engine.check_standby(&copy, &transfer).map(|()| false),
         };
-        let key = (
-            id.clone(),
-            order.volumes.first().cloned().unwrap_or_default(),
-        );
+        let key = progress_key(order, id);
         let is_compared = self
             .moves
             .with_progress(&key, pass, &canceling.0, check)

@@ -59,11 +59,11 @@ fn due(packs: &[(Id, u32)], from: Timestamp, to: Timestamp) -> BTreeSet<Id> {
 /// backup from being made.
 pub(super) fn read_back(
     session: &Session,
+    mut all: Vec<(Id, u32)>,
     from: Timestamp,
     to: Timestamp,
     takes_sample: bool,
-) -> Result<()> {
-    let mut all = files::list(session, FileType::Pack)?;
+) {
     let mut chosen = due(&all, from, to);
     let start = backoff::random() as usize % all.len().max(1);
     all.rotate_left(start);
@@ -81,7 +81,6 @@ pub(super) fn read_back(
             }
         }
     }
-    Ok(())
 }
 
 /// The packs that exist, and those that are known to be changed.

@@ -16,7 +16,8 @@ pub(super) fn examine(session: &'static Session, since: Timestamp) -> Result<Inv
     let (repository, files) = open(session, Purpose::BackUp)?;
     // Before the indexes, which are written first.
     let mut found = snapshots::all(session)?.0;
-    damage::read_back(session, since, now(), true)?;
+    let packs = super::files::list(session, rustic_core::FileType::Pack)?;
+    damage::read_back(session, packs, since, now(), true);
     let repository = repository.to_indexed().map_err(unreadable(session))?;
     let (blobs, mut complete) = (Blobs::new(session, repository, files), BTreeSet::new());
     for backup in std::mem::take(&mut found.backups) {

@@ -172,7 +172,7 @@ pub(super) struct Writer<'a> {
     /// The bytes of the packs that were written.
     added: u64,
     /// The packs and indexes that were written, with their sizes.
-    written: Vec<(Id, u32)>,
+    written: Vec<(FileType, Id, u32)>,
 }
 
 impl Writer<'_> {
@@ -224,7 +224,7 @@ impl Writer<'_> {
     }
 
     /// Also returns the files that it has written, with their sizes.
-    pub(super) fn finish_and_list(mut self) -> Result<(u64, Vec<(Id, u32)>)> {
+    pub(super) fn finish_and_list(mut self) -> Result<(u64, Vec<(FileType, Id, u32)>)> {
         self.write_pack(0)?;
         self.write_pack(1)?;
         self.write_index().map(|()| (self.added, self.written))
@@ -266,7 +266,7 @@ impl Writer<'_> {
     fn write(&mut self, kind: FileType, bytes: Vec<u8>) -> Result<Id> {
         let (session, id) = (self.session, id_of(&bytes));
         self.written
-            .push((id, bytes.len().try_into().map_err(Error::other)?));
+            .push((kind, id, bytes.len().try_into().map_err(Error::other)?));
         lock::change(session, || session.write(&files::name(kind, &id), bytes))?;
         Ok(id)
     }

@@ -9,18 +9,16 @@ use super::tracked::TreeBuilder;
 use super::walk::{self, Entry, Walk};
 use super::{damage, holds, hour_of, large, receive, snapshots};
 use crate::protocol::{Input, Message};
+use crate::retention::MANY_BACKUPS;
 use crate::{Backup, Description, Error, ErrorKind, Inventory, Result};
 use model::Timestamp;
 use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile};
-use rustic_core::{BackupOptions, OpenStatus, ReadSource, Repository, RusticResult};
+use rustic_core::{BackupOptions, FileType, Id, OpenStatus, ReadSource, Repository, RusticResult};
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-
-/// With more backups than this, a prune reads too much to follow each of them.
-const MANY_BACKUPS: usize = 100;
 
 /// Stores a directory or a stream.
 pub(super) fn back_up(
@@ -48,7 +46,8 @@ pub(super) fn back_up(
     } else {
         let (repository, files) = open(session, Purpose::BackUp)?;
         (stored, last) = snapshots::all(session)?;
-        read_back(session, &stored, None, description.at)?;
+        let packs = super::files::list(session, FileType::Pack)?;
+        read_back(session, packs, &stored, None, description.at);
         snapshot = snapshots::describe(description, last)?;
         let parent = stored.backups.last().map(|it| it.id.clone());
         snapshot = archive(repository, &files, &source, parent, &snapshot)?;
@@ -74,16 +73,17 @@ pub(super) fn back_up(
 /// Reads the share of the data that is due since the newest backup, or since an `earlier` time.
 pub(super) fn read_back(
     session: &Session,
+    packs: Vec<(Id, u32)>,
     stored: &Inventory,
     earlier: Option<Timestamp>,
     now: Timestamp,
-) -> Result<()> {
-    stored.backups.last().map_or(Ok(()), |newest| {
+) {
+    if let Some(newest) = stored.backups.last() {
         let from = earlier
             .into_iter()
             .fold(newest.description.at, Timestamp::min);
-        damage::read_back(session, from, now, !skips_upkeep(stored, now))
-    })
+        damage::read_back(session, packs, from, now, !skips_upkeep(stored, now));
+    }
 }
 
 /// See [`Backup::skips_upkeep`].
@@ -258,5 +258,28 @@ impl Read for Stream {
             self.frame = (!next.is_empty()).then(|| Cursor::new(next));
         }
         Ok(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_many_backups_only_the_first_of_each_hour_has_upkeep() {
+        let minute = |number: usize| Timestamp(number as i64 * 60_000_000_000);
+        let skips = |count: usize| {
+            let mut stored = Inventory::default();
+            for number in 0..count {
+                stored.backups.push(Backup::default());
+                stored.backups[number].description.at = minute(number);
+            }
+            skips_upkeep(&stored, minute(count))
+        };
+        assert!(!(0..=MANY_BACKUPS).any(skips));
+        assert_eq!(
+            Vec::from_iter((101..200).filter(|it| !skips(*it))),
+            [120, 180]
+        );
     }
 }

@@ -12,5 +12,6 @@ mod catalog;
 mod refresh;
 mod tree;
 
+pub(super) use catalog::confirm;
 pub(super) use refresh::refresh;
 pub(super) use tree::TreeBuilder;

@@ -14,6 +14,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
+use volume_fs::changes::{self, BlockSet};
 
 /// The chunks whose changed pages are requested ahead of their turn, so that the disk reads several at once.
 const READ_AHEAD: usize = 32;
@@ -125,7 +126,7 @@ impl Index {
                 }
                 _ => None,
             };
-            refresh(found, old, dirty, step)
+            refresh(found, old.map(|it| (it.size, &it.chunks)), dirty, step)
         };
         Index::list(root, true, listing::Limit::Standby, step, key_of, chunks_of)
     }
@@ -229,19 +230,34 @@ pub(super) fn read_chunks(found: &Found<'_>, step: Step<'_>) -> io::Result<Chunk
     refresh(found, None, Dirty::default(), step)
 }
 
-/// The chunks of a file that equals `old` except where it is dirty.
+/// The chunks of a file that had this size and these chunks before the blocks were written.
+pub(super) fn update_chunks(
+    found: &Found<'_>,
+    old: (u64, &Chunks),
+    written: &BlockSet,
+    step: Step<'_>,
+) -> io::Result<Chunks> {
+    let (mut dirty, size) = (Dirty::default(), found.stat.len());
+    for blocks in written.ranges() {
+        let [start, end] = [blocks.start, blocks.end].map(|it| it.saturating_mul(changes::BLOCK));
+        dirty.add(start.min(size)..if end < size { end } else { u64::MAX });
+    }
+    refresh(found, Some(old), dirty, step)
+}
+
+/// The chunks of a file that has its `old` size and chunks except where it is dirty.
 fn refresh(
     found: &Found<'_>,
-    old: Option<&Indexed>,
+    old: Option<(u64, &Chunks)>,
     mut dirty: Dirty,
     step: Step<'_>,
 ) -> io::Result<Chunks> {
     let size = found.stat.len();
     match old {
         None => dirty.add(0..u64::MAX),
-        Some(old) if old.size != size => dirty.add(old.size.min(size)..u64::MAX),
-        Some(old) if dirty.pages.is_empty() && dirty.from.is_none() => {
-            return Ok(Arc::clone(&old.chunks));
+        Some((old, _)) if old != size => dirty.add(old.min(size)..u64::MAX),
+        Some((_, chunks)) if dirty.pages.is_empty() && dirty.from.is_none() => {
+            return Ok(Arc::clone(chunks));
         }
         Some(_) => {}
     }
@@ -249,7 +265,7 @@ fn refresh(
     let mut next = dirty.from.unwrap_or(size.div_ceil(CHUNK));
     let kept = old
         .iter()
-        .flat_map(|it| &*it.chunks)
+        .flat_map(|(_, chunks)| chunks.iter())
         .filter(|it| it.0 < next);
     let mut chunks = BTreeMap::from_iter(kept.map(|it| (it.0, it.clone())));
     // A live file may have grown beyond `size`.

@@ -24,7 +24,7 @@ const NOCOW: &[u8] = b"trusted.starling.nocow";
 /// Extended attributes by name.
 pub(super) type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Metadata {
     /// With the file's type.
     pub(super) mode: u32,
@@ -88,8 +88,9 @@ pub(crate) fn set_nocow(file: &File, is_set: bool) -> io::Result<()> {
 }
 
 impl Metadata {
-    pub(super) fn of(file: &File, stat: &std::fs::Metadata) -> io::Result<Metadata> {
-        let mut metadata = Metadata {
+    /// That of a file without attributes, and which is no symlink.
+    pub(super) fn plain(stat: &std::fs::Metadata) -> Metadata {
+        Metadata {
             mode: stat.mode(),
             owner: (stat.uid(), stat.gid()),
             size: if stat.is_file() { stat.len() } else { 0 },
@@ -97,8 +98,13 @@ impl Metadata {
             modified: (stat.mtime(), stat.mtime_nsec()),
             accessed: (stat.atime(), stat.atime_nsec()),
             link: Vec::new(),
-            attributes: attributes(&rooted::proc_path(file, b""))?,
-        };
+            attributes: Attributes::new(),
+        }
+    }
+
+    pub(super) fn of(file: &File, stat: &std::fs::Metadata) -> io::Result<Metadata> {
+        let mut metadata = Metadata::plain(stat);
+        metadata.attributes = attributes(&rooted::proc_path(file, b""))?;
         if flags(file, stat)?.is_some_and(|it| it.1.contains(IFlags::NOCOW)) {
             metadata.attributes.insert(NOCOW.into(), Vec::new());
         }

@@ -1,14 +1,10 @@
 //! A copy that leaves out the blocks that a backup already has. Its files have their sizes, and holes instead of those.
 
-use super::{BLOCK, changed};
+use super::changed;
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use volume_fs::Server;
-use volume_fs::changes::{self, Baseline, BlockSet, Mark};
-
-/// The blocks of a copy in one block of the server.
-const PARTS: u64 = changes::BLOCK / BLOCK;
+use volume_fs::changes::{Baseline, BlockSet, Mark};
 
 /// Asks a volume's server what each pass must read.
 pub(crate) struct Partial {
@@ -32,7 +28,7 @@ impl Partial {
     }
 
     fn ask(&self, since: Mark) -> io::Result<(Mark, BTreeMap<u64, BlockSet>)> {
-        let changes = self.server.changes(since)?;
+        let changes = self.server.changes(Some(since))?;
         let lost = || io::Error::other("its server has lost track of the changes: try again");
         Ok((changes.mark, changes.files.ok_or_else(lost)?))
     }
@@ -54,25 +50,11 @@ impl Partial {
         self.baseline.lacks(inode, &self.since_baseline)
     }
 
-    /// The blocks that this pass reads of a file with an inode and a size. `before` has those of the previous pass.
-    pub(super) fn to_read(
-        &self,
-        (inode, size): (u64, u64),
-        before: Option<(u64, u64)>,
-    ) -> Vec<Range<u64>> {
-        let blocks = match before.is_some_and(|it| it.0 == inode) {
-            true => self
-                .since_previous_pass
-                .get(&inode)
-                .cloned()
-                .unwrap_or_default(),
+    /// The blocks of a file that this pass reads, in the server's units.
+    pub(super) fn to_read(&self, inode: u64, was_in_previous_pass: bool) -> BlockSet {
+        match was_in_previous_pass {
+            true => (self.since_previous_pass.get(&inode).cloned()).unwrap_or_default(),
             false => self.copied(inode),
-        };
-        let parts = |it: &Range<u64>| it.start.saturating_mul(PARTS)..it.end.saturating_mul(PARTS);
-        // The copy is resized now, even if the server has not reported that yet. The hashes of its end must follow.
-        let resized = before.filter(|it| it.1 != size);
-        let resized = resized.map(|it| it.1.min(size) / BLOCK..changes::WHOLE.end);
-        let all = BlockSet::from_iter(blocks.ranges().iter().map(parts).chain(resized));
-        all.ranges().to_vec()
+        }
     }
 }

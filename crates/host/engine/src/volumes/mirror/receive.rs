@@ -3,13 +3,14 @@
 use super::frame::invalid;
 use super::metadata::{Metadata, set_nocow};
 use super::seal::{Outline, open_uncached};
-use super::send::{read, seek, walk};
+use super::send::{read, seek, stamp, walk};
 use super::stack::{self, LastWrite, Level, Stack, identity, last_write};
 use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Step, Transfer, Written, digest};
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, Read};
 use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -22,9 +23,12 @@ const ZEROS: [u8; 4096] = [0; 4096];
 const BLOCKS_PER_WRITEBACK: u32 = 128;
 
 /// A file that was received.
+#[derive(Default)]
 struct Held {
     blocks: Blocks,
     last_write: LastWrite,
+    /// See [`state_of`]; absent unless the file was seen to have the metadata that was sent.
+    state: Option<u64>,
     /// The last pass that listed the file.
     pass: u32,
     is_inode: bool,
@@ -238,7 +242,7 @@ impl Receiver {
                 let parent = advance(level, Some(&name))?;
                 let old = self.files.remove(&key);
                 let written = &mut self.written;
-                let (blocks, last_write) = match is_inode {
+                let updated = match is_inode {
                     true => update(
                         &self.inodes,
                         &inode_name(&key),
@@ -250,10 +254,9 @@ impl Receiver {
                     false => update(parent, &name, &metadata, old, input, written)?,
                 };
                 let held = Held {
-                    blocks,
-                    last_write,
                     pass: self.pass,
                     is_inode,
+                    ..updated
                 };
                 self.files.insert(key, held);
                 match is_inode {
@@ -304,6 +307,11 @@ pub(super) fn link(inodes: &File, key: &Hash, parent: &File, name: &[u8]) -> io:
     replace(parent, name, make)
 }
 
+/// Changes with a file of the copy, and with the metadata that it should have.
+fn state_of(stat: &std::fs::Metadata, metadata: &Metadata) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one((stamp(stat), metadata))
+}
+
 /// Creates a file, or updates the one that an earlier pass has left.
 fn update(
     directory: &File,
@@ -312,7 +320,7 @@ fn update(
     old: Option<Held>,
     input: &mut Input<'_, impl Read>,
     written: &mut Written,
-) -> io::Result<(Blocks, LastWrite)> {
+) -> io::Result<Held> {
     let is_new = old.is_none();
     if is_new {
         create(directory, name, metadata)?;
@@ -325,11 +333,17 @@ fn update(
     {
         return Err(disturbed());
     }
-    let mut blocks = old.map(|it| it.blocks).unwrap_or_default();
+    let mut held = old.unwrap_or_default();
     if FileType::from_raw_mode(stat.mode()) != metadata.kind() {
         return Err(invalid());
     }
     if stat.is_file() {
+        let first = input.read()?;
+        if held.state == Some(state_of(&stat, metadata))
+            && matches!(first, Frame::End(sent) if sent == digest(&held.blocks))
+        {
+            return Ok(held);
+        }
         let content = stack::reopen(&file, OFlags::RDWR)?;
         if is_new {
             set_nocow(&content, metadata.is_nocow())?;
@@ -339,17 +353,21 @@ fn update(
             changes(stat.len().min(metadata.size)..u64::MAX);
             content.set_len(metadata.size)?;
         }
-        blocks = receive_blocks(&content, metadata.size, blocks, input, changes)?;
+        held.blocks = receive_blocks(&content, metadata.size, held.blocks, first, input, changes)?;
     }
     metadata.apply(&file, input.is_last)?;
-    Ok((blocks, last_write(&file.metadata()?)))
+    let stat = file.metadata()?;
+    held.last_write = last_write(&stat);
+    held.state = (Metadata::of(&file, &stat)? == *metadata).then(|| state_of(&stat, metadata));
+    Ok(held)
 }
 
-/// Applies the changed blocks, and compares the whole content with the sender's digest.
+/// Applies the changed blocks from the frame `first` on, and compares the whole content with the sender's digest.
 fn receive_blocks(
     file: &File,
     size: u64,
     old: Blocks,
+    first: Frame,
     input: &mut Input<'_, impl Read>,
     mut changes: impl FnMut(std::ops::Range<u64>),
 ) -> io::Result<Blocks> {
@@ -361,8 +379,9 @@ fn receive_blocks(
         changes(offset..offset + length);
         io::Result::Ok((offset, length))
     };
+    let mut first = Some(first);
     let expected = loop {
-        match input.read()? {
+        match first.take().map_or_else(|| input.read(), Ok)? {
             Frame::Block {
                 number,
                 is_sparse,

@@ -3,7 +3,7 @@
 use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Partial, digest, hash};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, PARTS, Partial, Writes, digest, hash};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-use volume_fs::changes::WHOLE;
+use volume_fs::changes::{BlockSet, WHOLE};
 
 /// From this size in bytes, a renamed file is not sent again. That costs the receiver a hard link, whose removal
 /// prolongs the last pass.
@@ -31,10 +31,20 @@ struct Sent {
     blocks: Blocks,
     /// The file's [`stamp`] if any later write changes it, or else 0.
     stamp: u64,
-    /// For a partial copy: the inode and the size of the regular file. A small one's key has only its path.
-    file: Option<(u64, u64)>,
+    /// A stamp with which it has no attributes, or else 0.
+    plain_stamp: u64,
+    /// Present for a regular file. A small one's key has only its path.
+    file: Option<Seen>,
     /// The last pass that found the file.
     pass: u32,
+}
+
+/// A file as a pass has found it.
+#[derive(Clone, Copy)]
+struct Seen {
+    inode: u64,
+    size: u64,
+    stamp: u64,
 }
 
 #[derive(Default)]
@@ -45,6 +55,8 @@ pub(crate) struct Sender {
     pub(crate) thaws_at: Option<Instant>,
     pub(crate) block_hash: BlockHash,
     pub(crate) partial: Option<Partial>,
+    /// For a whole copy. The caller begins its passes.
+    pub(crate) writes: Writes,
 }
 
 /// An entry of a directory.
@@ -204,7 +216,7 @@ impl Sender {
 
     /// For a partial copy: the key and the inode of each regular file.
     pub(crate) fn inodes(&self) -> impl Iterator<Item = (&Hash, u64)> {
-        (self.files.iter()).filter_map(|(key, sent)| Some((key, sent.file?.0)))
+        (self.files.iter()).filter_map(|(key, sent)| Some((key, sent.file?.inode)))
     }
 
     /// `is_trusted` is called before a file is read, and tells whether any later change sets a new change time.
@@ -215,30 +227,35 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         let (name, stat) = (found.name.to_vec(), found.stat);
-        let metadata = Metadata::of(found.file, stat)?;
         if stat.is_dir() {
+            let metadata = Metadata::of(found.file, stat)?;
             return Frame::Enter { name, metadata }.write(out);
         }
+        let mut metadata = Metadata::plain(stat);
         let is_inode = stat.nlink() > 1 || metadata.size >= LARGE;
         let which = match is_inode {
             true => hash(&[&stat.dev().to_be_bytes(), &stat.ino().to_be_bytes()]),
             false => found.path,
         };
         // The key includes what the receiver cannot change in an existing file.
-        let kind = metadata.kind().as_raw_mode().to_be_bytes();
-        let nocow = [u8::from(metadata.is_nocow())];
-        let key = hash(&[
-            &which,
-            &kind,
-            &nocow,
-            &stat.rdev().to_be_bytes(),
-            &metadata.link,
-        ]);
+        let key_of = |metadata: &Metadata| {
+            let kind = metadata.kind().as_raw_mode().to_be_bytes();
+            let (nocow, device) = ([u8::from(metadata.is_nocow())], stat.rdev().to_be_bytes());
+            hash(&[&which, &kind, &nocow, &device, &metadata.link])
+        };
+        let (mut key, mut plain_stamp) = (key_of(&metadata), stamp(stat));
+        // Reading the attributes would take most of a pass over unchanged files.
+        if (self.files.get(&key)).is_none_or(|it| it.plain_stamp != plain_stamp) {
+            let is_old = is_settled(stat, SystemTime::now().checked_sub(GRANULARITY));
+            metadata = Metadata::of(found.file, stat)?;
+            key = key_of(&metadata);
+            plain_stamp *= u64::from(is_old && stat.is_file() && metadata.attributes.is_empty());
+        }
         let sent = self.files.entry(key).or_default();
         if sent.pass == self.pass {
             return Frame::Link { name, key }.write(out);
         }
-        sent.pass = self.pass;
+        (sent.pass, sent.plain_stamp) = (self.pass, plain_stamp);
         let frame = Frame::File {
             name,
             key,
@@ -249,12 +266,31 @@ impl Sender {
         if !stat.is_file() {
             return Ok(());
         }
-        if let Some(partial) = &self.partial {
-            let now = (stat.ino(), stat.len());
-            let wanted = partial.to_read(now, sent.file.replace(now));
-            if !wanted.is_empty() {
+        let now = Seen {
+            inode: stat.ino(),
+            size: stat.len(),
+            stamp: stamp(stat),
+        };
+        let before = sent.file.replace(now);
+        let same = before.filter(|it| it.inode == now.inode);
+        let written = match &self.partial {
+            Some(partial) => Some(partial.to_read(now.inode, same.is_some())),
+            None => same.and_then(|it| self.writes.of(stat, it.stamp == now.stamp)),
+        };
+        if let Some(written) = written {
+            let due = self.writes.due(stat);
+            // The copy is resized now, even if the server has not reported that yet. The hashes of its end must follow.
+            let resized = before.filter(|it| it.size != now.size);
+            let resized = resized.map(|it| it.size.min(now.size) / BLOCK..WHOLE.end);
+            let all = written.ranges().iter().chain(due.ranges()).map(parts);
+            let wanted = BlockSet::from_iter(all.chain(resized));
+            if !wanted.ranges().is_empty() {
                 let (file, hash) = (stack::reopen(found.file, OFlags::RDONLY)?, self.block_hash);
-                sent.blocks = send_blocks(&file, stat.len(), &wanted, &sent.blocks, hash, out)?;
+                let new = send_blocks(&file, now.size, wanted.ranges(), &sent.blocks, hash, out)?;
+                let old = std::mem::replace(&mut sent.blocks, new);
+                let mut differing = differing([&old, &sent.blocks], &due, now.size, hash);
+                differing.retain(|block| !written.contains(*block));
+                self.writes.judge(&file, &differing)?;
             }
         } else if sent.stamp != stamp(stat) {
             let file = stack::reopen(found.file, OFlags::RDONLY)?;
@@ -265,6 +301,27 @@ impl Sender {
         }
         Frame::End(digest(&sent.blocks)).write(out)
     }
+}
+
+/// Converts the server's blocks.
+fn parts(blocks: &Range<u64>) -> Range<u64> {
+    blocks.start.saturating_mul(PARTS)..blocks.end.saturating_mul(PARTS)
+}
+
+/// Those of the server's blocks `among` these in which two readings of a file differ.
+fn differing(readings: [&Blocks; 2], among: &BlockSet, size: u64, hash: BlockHash) -> Vec<u64> {
+    let differs = |number: &u64| {
+        let [old, new] = readings.map(|all| {
+            let position = all.binary_search_by_key(number, |it| it.0);
+            position.ok().map(|it| all[it].1)
+        });
+        // A file system may report a hole as data, and later as a hole again.
+        let zeros = || hash.of(&vec![0; (size - number * BLOCK).min(BLOCK) as usize]);
+        old != new && old.unwrap_or_else(zeros) != new.unwrap_or_else(zeros)
+    };
+    let numbers = among.ranges().iter().flat_map(parts);
+    let within = numbers.take_while(|number| number * BLOCK < size);
+    within.filter(differs).map(|it| it / PARTS).collect()
 }
 
 /// The offset of the next data or hole, unless the file ends before it.

@@ -35,6 +35,8 @@ pub(super) struct Copier {
     method: Method,
     /// The directory that the last pass has read.
     pub(super) copied: Option<File>,
+    /// Why that pass is no snapshot, although the copy can be used again.
+    pub(super) disturbance: Option<io::Error>,
 }
 
 enum Method {
@@ -110,6 +112,7 @@ impl Copier {
             _mount: mount,
             method,
             copied: None,
+            disturbance: None,
         })
     }
 
@@ -117,13 +120,22 @@ impl Copier {
         matches!(self.method, Method::Reflinks(_))
     }
 
-    fn is_partial(&self) -> bool {
-        matches!(&self.method, Method::Blocks(sender, _) if sender.partial.is_some())
+    /// Whether the copy takes space only for what has changed.
+    fn is_small(&self) -> bool {
+        match &self.method {
+            Method::Reflinks(_) => true,
+            Method::Blocks(sender, _) => sender.partial.is_some(),
+        }
     }
 
-    /// Whether a pass reads only what has changed, and the copy takes space only for that.
+    /// Whether the volume's server says what a pass must read.
+    fn is_tracked(&self) -> bool {
+        matches!(&self.method, Method::Blocks(it, _) if it.partial.is_some() || it.writes.is_tracked())
+    }
+
+    /// Whether a pass reads only what has changed.
     pub(super) fn is_incremental(&self) -> bool {
-        self.has_reflinks() || self.is_partial()
+        self.has_reflinks() || self.is_tracked()
     }
 
     /// What the copy has after its last pass, if that is not everything.
@@ -158,7 +170,17 @@ impl Copier {
     fn pass(&mut self, area: &Area, is_last: bool) -> io::Result<u64> {
         // An import may have replaced the directory since the previous pass.
         let root = &File::open(&self.live)?;
-        let needs_times = !is_last && !self.is_partial();
+        if let Method::Blocks(sender, _) = &mut self.method
+            && sender.partial.is_none()
+        {
+            if sender.writes.has_untracked {
+                area.engine.note_untracked_write(&self.name);
+                area.engine.discard_catalog(&self.name);
+            }
+            let server = area.engine.lasting_tracking_server(&self.name);
+            sender.writes.begin_pass(server, is_last);
+        }
+        let needs_times = !is_last && !self.is_tracked();
         let settled = if needs_times {
             mirror::settle(root)?
         } else {
@@ -194,6 +216,10 @@ impl Copier {
                 return Err(io::Error::other("it was removed or replaced meanwhile"));
             }
             self.copied = Some(root.try_clone()?);
+            if let Method::Blocks(sender, _) = &self.method {
+                let checked = sender.writes.check_still();
+                self.disturbance = checked.err().map(|error| explain(&self.name, error));
+            }
         }
         Ok(transfer.bytes.load(Relaxed))
     }
@@ -209,7 +235,7 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
     for copier in copiers.iter() {
         let bytes = File::open(&copier.live).and_then(|root| mirror::measure(&root));
         let bytes = bytes.map_err(|error| explain(&copier.name, error))?;
-        *(if copier.is_incremental() {
+        *(if copier.is_small() {
             &mut shared
         } else {
             &mut copied

@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
+use volume_fs::Server;
 
 /// How long a last round may read the whole volume, because a restart has lost its hashes. The service is down meanwhile,
 /// and the leader sees progress.
@@ -22,7 +23,13 @@ pub struct MoveSource(LiveTree);
 
 impl MoveSource {
     /// Lists the volume, and tells the target of the progress.
-    fn index(&mut self, root: &File, kind: Kind, out: &mut impl Write) -> io::Result<Index> {
+    fn index(
+        &mut self,
+        root: &File,
+        server: Option<Server>,
+        kind: Kind,
+        out: &mut impl Write,
+    ) -> io::Result<Index> {
         let (is_last, is_known, begun) = (kind == Kind::Last, self.0.is_known, Instant::now());
         if !is_known && !is_last {
             Frame::Estimate(mirror::measure(root)?).write(out)?;
@@ -43,7 +50,7 @@ impl MoveSource {
             Frame::Working.write(out)?;
             out.flush()
         };
-        self.0.index(root, settled, is_last, &step)
+        self.0.index(root, server, settled, is_last, &step)
     }
 }
 
@@ -90,7 +97,7 @@ impl Engine {
         // An import may have replaced the volume since the previous round.
         let volume = self.volume(name).map_err(io::Error::other)?.volume;
         let root = File::open(&volume.mountpoint)?;
-        let index = source.index(&root, kind, out)?;
+        let index = source.index(&root, self.lasting_tracking_server(name), kind, out)?;
         let description = Description {
             labels: volume.labels,
             created_at: volume.created_at,

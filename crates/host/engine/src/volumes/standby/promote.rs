@@ -7,12 +7,13 @@ use crate::engine::Engine;
 use crate::volumes::Volume;
 use crate::volumes::copies::{as_retired, write_unmarked_chain};
 use crate::volumes::mirror::seal::{self, Outline};
-use crate::volumes::mirror::{Step, listing};
+use crate::volumes::mirror::{Step, Transfer, listing};
 use model::volume::copies::VolumeCopy;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 /// What a copy is reserved for while it is being retired. No mark has a space.
@@ -203,8 +204,13 @@ impl Engine {
     ///
     /// # Errors
     /// When it has no complete snapshot, is damaged, is partly installed with another mark, or [`Engine::make_vacant`] fails.
-    pub fn reserve_standby(&self, id: &str, mark: &str) -> io::Result<()> {
-        self.reserve(id, mark, None)
+    pub fn reserve_standby(&self, id: &str, mark: &str, transfer: &Transfer) -> io::Result<()> {
+        // The leader ends a move that shows no progress. A reservation is never canceled.
+        let step = || {
+            transfer.steps.fetch_add(1, Relaxed);
+            Ok(())
+        };
+        self.reserve(id, mark, None, &step)
     }
 
     /// The same after reading the copy from the disk for a limited time. A move has read all of it shortly before.
@@ -212,10 +218,17 @@ impl Engine {
     /// # Errors
     /// As [`Engine::reserve_standby`].
     pub fn reserve_for_failover(&self, id: &str, mark: &str) -> io::Result<()> {
-        self.reserve(id, mark, Some(model::volume::standby::FAILOVER_READING))
+        let reading = Some(model::volume::standby::FAILOVER_READING);
+        self.reserve(id, mark, reading, &|| Ok(()))
     }
 
-    fn reserve(&self, id: &str, mark: &str, reading: Option<Duration>) -> io::Result<()> {
+    fn reserve(
+        &self,
+        id: &str,
+        mark: &str,
+        reading: Option<Duration>,
+        step: Step<'_>,
+    ) -> io::Result<()> {
         self.0.volumes.standbys.change(id, |directory, _| {
             super::convert::adopt_rounds(directory)?;
             let Some(mut record) = Record::read(directory)?.filter(|it| it.snapshot.is_some())
@@ -233,11 +246,11 @@ impl Engine {
                 reading
                     .filter(|_| !record.is_streamed)
                     .map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
-                build(directory, &record, false)?;
+                build_in_steps(directory, &record, false, step)?;
                 // A failover installs it at once, and must not wait for a further reading.
                 if record.is_streamed && reading.is_none() {
                     for tree in record.volumes.keys().map(|it| tree(directory, it)) {
-                        Outline::of(&tree, &|| Ok(()))?.write_seal(&tree)?;
+                        Outline::of(&tree, step)?.write_seal(&tree)?;
                     }
                 }
             }

@@ -149,6 +149,16 @@ impl ClaimBackups {
         self.last_good.iter().any(|it| it.at.is_future(now))
     }
 
+    /// Whether the schedule wanted the run, after one that succeeded. Whoever asks for a backup expects a new one.
+    pub fn is_routine_run(&self) -> bool {
+        let last = self.last_good.as_ref().filter(|_| self.failure.is_none());
+        let due = last
+            .zip(self.policy.every)
+            .map(|(last, every)| last.at + every);
+        due.zip(self.run.as_ref())
+            .is_some_and(|(due, run)| due <= run.began)
+    }
+
     /// When the schedule wants the next backup, and its interval.
     fn due(&self, now: Timestamp) -> Option<(Timestamp, Duration)> {
         let every = self.policy.every?;

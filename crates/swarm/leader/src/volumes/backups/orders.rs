@@ -63,6 +63,9 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
                 ..policy(first).snapshot
             },
             may_snapshot: group.iter().all(|(_, run)| run.phase >= Phase::Snapshot),
+            may_skip: group
+                .iter()
+                .any(|(claim, _)| claim.backups.as_ref().is_some_and(|it| it.is_routine_run())),
         };
         all.entry(run.node.clone()).or_default().push(order);
     }

@@ -22,6 +22,8 @@ use store::Store;
 
 /// How long a standby has to reserve its copy, for which it may have to finish applying a round.
 const RESERVE_LIMIT: Duration = Duration::from_secs(60);
+/// The same for one that reports no error, if no other could do better. It links each file, and may have millions.
+const LONG_RESERVE_LIMIT: Duration = Duration::from_secs(15 * 60);
 /// The least time from the failure of one failover to the next automatic one. A client that waits sees the failure.
 const BEGIN_AGAIN: Duration = Duration::from_secs(5);
 
@@ -282,9 +284,16 @@ impl Coordinator {
         else {
             // A copy that turns out to be damaged is reported without a snapshot.
             let has_failed = |it: &CopyReport| it.snapshot.is_none() && !it.error.is_empty();
-            if now < began + RESERVE_LIMIT && !report.as_ref().is_some_and(has_failed) {
+            let is_working = report.as_ref().is_some_and(|it| it.error.is_empty());
+            let notes = self.notes(group);
+            let limit = match is_working && (group.state.members.len() == 1 || notes.was_too_slow) {
+                true => LONG_RESERVE_LIMIT,
+                false => RESERVE_LIMIT,
+            };
+            if now < began + limit && !report.as_ref().is_some_and(has_failed) {
                 return Ok(None);
             }
+            notes.was_too_slow |= is_working;
             let error = report.map(|it| it.error).filter(|it| !it.is_empty());
             return Err(format!(
                 "{host} could not prepare its copy: {}",

@@ -68,6 +68,8 @@ struct Notes {
     reported_in: BTreeMap<StandbyId, MoveId>,
     /// The last failover, and when it was first seen or has failed.
     failover: Option<(MoveId, Duration)>,
+    /// Whether a standby has taken too long to reserve its copy. The others have as many files.
+    was_too_slow: bool,
     images: Vec<Image>,
     shortage: String,
     obstacle: String,

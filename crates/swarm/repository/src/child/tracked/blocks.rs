@@ -8,8 +8,8 @@ use crate::child::packs::{self, Entry, Writer};
 use crate::child::session::Session;
 use crate::child::snapshots::SnapshotFiles;
 use crate::{Error, Result};
-use rustic_core::Id;
 use rustic_core::repofile::BlobType;
+use rustic_core::{FileType, Id};
 use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,19 +82,21 @@ fn read(file: &File, block: u64, size: u64) -> io::Result<Vec<u8>> {
 
 impl BlockStore {
     /// Opens the repository. It takes the catalog's evidence, and reads the indexes unless that holds. `look` runs
-    /// before that, with the snapshot files that are known, so that the damage which it finds counts.
+    /// before that, so that the damage which it finds counts. Without `lists_packs`, they are taken to be as a moment ago:
+    /// a prune deletes no pack before the indexes that name it.
     pub(super) fn open(
         session: &'static Session,
         mut catalog: Option<&mut Catalog>,
-        look: impl FnOnce(&mut SnapshotFiles) -> Result<()>,
+        lists_packs: bool,
+        look: impl FnOnce(&mut Evidence) -> Result<()>,
     ) -> Result<BlockStore> {
         let (repository, files) = open(session, Purpose::BackUp)?;
-        let mut evidence = Evidence::take(session)?;
         let mut earlier = catalog.as_mut().and_then(|it| it.evidence.take());
+        let mut evidence = Evidence::take(session, earlier.as_ref().filter(|_| !lists_packs))?;
         if let Some(earlier) = earlier.as_mut().filter(|it| it.hour == evidence.hour) {
             evidence.snapshots = std::mem::take(&mut earlier.snapshots);
         }
-        look(&mut evidence.snapshots)?;
+        look(&mut evidence)?;
         let mut stored = Stored {
             index: None,
             known: BTreeSet::new(),
@@ -205,7 +207,12 @@ impl BlockStore {
     /// Writes what is left, and then the catalog without the blobs that are lost. Returns the bytes by which the repository has grown.
     pub(super) fn finish(mut self, catalog: &mut Catalog, live: &Path) -> Result<u64> {
         let (added, written) = self.writer.finish_and_list()?;
-        self.evidence.files.extend(written);
+        for (kind, id, size) in written {
+            match kind {
+                FileType::Index => self.evidence.indexes.insert(id, size),
+                _ => self.evidence.packs.insert(id, size),
+            };
+        }
         let kind = |is_tree| {
             if is_tree {
                 BlobType::Tree

@@ -1,7 +1,7 @@
 //! The blob of each block of a volume. The file is safe to lose.
 
 use crate::child::session::Session;
-use crate::child::snapshots::SnapshotFiles;
+use crate::child::snapshots::{self, SnapshotFiles};
 use crate::child::{damage, files, hour_of, now};
 use crate::{Error, Result};
 use rustic_core::{FileType, Id};
@@ -33,30 +33,50 @@ pub(super) struct Catalog {
 pub(super) struct Evidence {
     /// The hour since 1970 in which the indexes were read. It counts only in that hour, because a disk can change a file.
     pub(super) hour: i64,
-    /// The sizes of the indexes and the packs.
-    pub(super) files: BTreeMap<Id, u32>,
+    /// Their sizes.
+    pub(super) indexes: BTreeMap<Id, u32>,
+    pub(super) packs: BTreeMap<Id, u32>,
     pub(super) snapshots: SnapshotFiles,
 }
 
+fn is_subset(some: &BTreeMap<Id, u32>, all: &BTreeMap<Id, u32>) -> bool {
+    some.iter().all(|(id, size)| all.get(id) == Some(size))
+}
+
 impl Evidence {
-    /// The repository's files as they are now.
-    pub(super) fn take(session: &Session) -> Result<Evidence> {
-        let mut sizes = files::list(session, FileType::Index)?;
-        sizes.extend(files::list(session, FileType::Pack)?);
+    /// The repository's files as they are now. It has the packs of `recent`, if it has all indexes of that.
+    pub(super) fn take(session: &Session, recent: Option<&Evidence>) -> Result<Evidence> {
+        let list = |kind| files::list(session, kind).map(BTreeMap::from_iter);
+        let indexes = list(FileType::Index)?;
         Ok(Evidence {
             hour: hour_of(now()),
-            files: sizes.into_iter().collect(),
+            packs: match recent.filter(|it| is_subset(&it.indexes, &indexes)) {
+                Some(recent) => recent.packs.clone(),
+                None => list(FileType::Pack)?,
+            },
+            indexes,
             snapshots: SnapshotFiles::new(),
         })
     }
 
     /// Whether the repository, of which `now` was taken, still has all that it had.
     pub(super) fn holds(&self, session: &Session, now: &Evidence) -> Result<bool> {
-        let is_there = |(id, size)| now.files.get(id) == Some(size);
         Ok(self.hour == now.hour
             && isolation::lock(&session.noted).is_none()
-            && self.files.iter().all(is_there)
+            && is_subset(&self.indexes, &now.indexes)
+            && is_subset(&self.packs, &now.packs)
             && damage::records(session)?.is_empty())
+    }
+}
+
+/// See [`crate::confirm`].
+pub(in crate::child) fn confirm(session: &Session, live: &Path, id: &str) -> Result<()> {
+    snapshots::get(session, id)?;
+    match Catalog::read(live).and_then(|it| it.evidence) {
+        Some(evidence) if evidence.holds(session, &Evidence::take(session, None)?)? => Ok(()),
+        _ => Err(Error::other(
+            "the repository has changed, or its indexes are due to be read",
+        )),
     }
 }
 

@@ -19,12 +19,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 use volume_fs::Server;
-use volume_fs::changes::{BLOCK, Baseline, BlockSet, WHOLE, catalog_of};
+use volume_fs::changes::{BLOCK, Baseline, BlockSet, WHOLE, catalog_of, due_blocks};
 
-/// The seconds in which every block is compared once: a day, as in a standby.
-const COMPARED_EVERY: u64 = 24 * 3600;
-/// The blocks that are compared together: 8 MiB, which a disk reads at full speed.
-const COMPARED_TOGETHER: u64 = 64;
 /// The most passes. A volume that changes faster than it is stored never converges.
 const MAX_PASSES: usize = 4;
 /// The blocks that are left to the snapshot: 64 MiB.
@@ -64,9 +60,11 @@ pub(in crate::child) fn refresh(
     }
     // The previous refresh has read back up to its own start, which is before its backup's time.
     let previous = catalog.as_ref().map(|it| timestamp(it.compared_at));
-    let mut store = BlockStore::open(session, catalog.as_mut(), |known| {
-        let stored = snapshots::all_beside(session, known)?.0;
-        save::read_back(session, &stored, previous, timestamp(began))
+    let mut store = BlockStore::open(session, catalog.as_mut(), true, |evidence| {
+        let stored = snapshots::all_beside(session, &mut evidence.snapshots)?.0;
+        let packs = evidence.packs.clone().into_iter().collect();
+        save::read_back(session, packs, &stored, previous, timestamp(began));
+        Ok(())
     })?;
     let mut due = catalog
         .as_ref()
@@ -76,8 +74,7 @@ pub(in crate::child) fn refresh(
         .map(|it| std::mem::take(&mut it.others))
         .unwrap_or_default();
     let (mut refreshed, mut previous) = (Refreshed::default(), u64::MAX);
-    // Until the catalog is written, the server must keep all that was written since the stored one.
-    let mut changes = server.changes_and_forget(catalog.as_ref().map(|it| it.mark));
+    let mut changes = server.changes(catalog.as_ref().map(|it| it.mark));
     for passes in 1.. {
         let asked = changes.map_err(unanswered)?;
         let (old, written) = catalog
@@ -103,7 +100,7 @@ pub(in crate::child) fn refresh(
             return Ok(refreshed);
         }
         let (mark, blocks_read) = (asked.mark, pass.blocks_read);
-        changes = server.changes(mark);
+        changes = server.changes(Some(mark));
         let since = changes.as_ref().ok().and_then(|it| it.files.as_ref());
         let is_wrong = since.is_some_and(|since| pass.has_untracked_write(since));
         let left = since.map_or(u64::MAX, |since| pass.count(since));
@@ -153,18 +150,6 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// Each group of blocks has its own second of the day.
-    fn due_blocks(&self, inode: u64, size: u64) -> impl Iterator<Item = Range<u64>> + use<> {
-        let (start, length) = (self.due.start, self.due.end.saturating_sub(self.due.start));
-        let is_due = move |group: &u64| {
-            // Consecutive multiples of this number are spread evenly over a day.
-            let second = inode.wrapping_add(*group) % COMPARED_EVERY * 53_399;
-            (second + COMPARED_EVERY - start % COMPARED_EVERY) % COMPARED_EVERY < length
-        };
-        let groups = (0..size.div_ceil(BLOCK * COMPARED_TOGETHER)).filter(is_due);
-        groups.map(|group| group * COMPARED_TOGETHER..(group + 1) * COMPARED_TOGETHER)
-    }
-
     fn file(&mut self, file: &File, size: u64, inode: u64) -> Result<()> {
         if self.new.contains_key(&inode) {
             return Ok(());
@@ -179,10 +164,9 @@ impl Pass<'_> {
             .filter(|(_, id)| !self.store.has(**id, BlobType::Data));
         let lost = lost.map(|(block, _)| *block..block + 1);
         let resized = (size != content.size).then(|| size.min(content.size) / BLOCK..WHOLE.end);
-        let more = lost
-            .chain(resized.clone())
-            .chain(self.due_blocks(inode, size));
-        let wanted = BlockSet::from_iter(written.ranges().iter().cloned().chain(more));
+        let due = due_blocks(inode, size, &self.due);
+        let known = written.ranges().iter().chain(due.ranges()).cloned();
+        let wanted = BlockSet::from_iter(known.chain(lost).chain(resized.clone()));
         let mut differing = Vec::from_iter(resized.map(|it| it.start));
         if !wanted.ranges().is_empty() {
             let readable = File::open(rooted::proc_path(file, b"")).map_err(unreadable)?;

@@ -49,7 +49,7 @@ impl<'a> TreeBuilder<'a> {
         Ok(TreeBuilder {
             session,
             live,
-            store: BlockStore::open(session, Some(&mut catalog), |_| Ok(()))?,
+            store: BlockStore::open(session, Some(&mut catalog), false, |_| Ok(()))?,
             copy,
             catalog,
             others: BTreeSet::new(),

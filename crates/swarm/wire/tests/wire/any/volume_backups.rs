@@ -276,7 +276,8 @@ pub fn orders() -> BoxedStrategy<(Vec<Order>, BTreeMap<String, Access>)> {
             volumes,
             policy
         }),
-        (id(), volumes, snapshot(), any::<bool>()).prop_map(|it| Order::Volumes {
+        (id(), volumes, snapshot(), any::<bool>(), any::<bool>()).prop_map(|it| Order::Volumes {
+            may_skip: it.4,
             id: it.0,
             volumes: it.1,
             snapshot: it.2,

@@ -147,7 +147,7 @@ impl Primary {
             .then(past_tick)
             .filter(|_| mirror::settle(&live).unwrap().is_some());
         let (mut tree, change) = (std::mem::take(&mut self.tree), RefCell::new(change));
-        let index = tree.index(&live, settled, is_last, &|| {
+        let index = tree.index(&live, None, settled, is_last, &|| {
             change.borrow_mut()(self);
             Ok(())
         });

@@ -1,6 +1,6 @@
-//! The servers whose record of written blocks a backup may rely on.
+//! The servers whose record of written blocks backups, rounds and moves may rely on.
 
-use super::lock;
+use super::{TRACKED, lock};
 use crate::config::{ContainerConfig, MountKind};
 use crate::engine::Engine;
 use model::VolumeLabels;
@@ -35,9 +35,24 @@ impl Engine {
         });
         if server.is_none() {
             // It may be wrong by the time that a server is relied on again.
-            let _ = std::fs::remove_file(catalog_of(&content));
+            self.discard_catalog(name);
         }
         server
+    }
+
+    /// The same, if it also stays while the volume has no containers, as it must for a move's last round.
+    pub(crate) fn lasting_tracking_server(&self, name: &str) -> Option<Server> {
+        let server = self.tracking_server(name)?;
+        let reasons = [self.0.volumes.marker(name), server.0.join(TRACKED)];
+        let stays = reasons
+            .iter()
+            .any(|it| matches!(disk::exists(it), Ok(true)));
+        stays.then_some(server)
+    }
+
+    /// Makes the next backup read everything.
+    pub(crate) fn discard_catalog(&self, name: &str) {
+        let _ = std::fs::remove_file(catalog_of(&self.0.volumes.data_of(name)));
     }
 
     /// Records that a volume had other bytes than its server knew of.
@@ -66,7 +81,7 @@ impl Engine {
             Problem::warning(
                 "volumes",
                 format!(
-                    "volume {name} has track=writes, but was in use without it, so its backups read everything"
+                    "volume {name} has track=writes, but was in use without it, so its backups, rounds and moves read everything"
                 ),
                 "stop all of its containers at once, and start one with the label first",
             )

@@ -1,0 +1,168 @@
+//! What a volume's server has seen written between two passes, so that the second reads only that of a file.
+
+use super::changed;
+use std::collections::BTreeMap;
+use std::fs::{File, Metadata};
+use std::io;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
+use std::time::{SystemTime, UNIX_EPOCH};
+use volume_fs::Server;
+use volume_fs::changes::{BlockSet, Mark, due_blocks};
+
+/// Reading a file with fewer bytes takes no longer than another call to the server.
+const WORTH_A_CALL: u64 = 4 << 20;
+
+/// By default, nothing is known.
+#[derive(Default)]
+pub(crate) struct Writes {
+    /// The server, and when the latest pass began.
+    began: Option<(Server, Mark)>,
+    /// By inode, since the previous pass began.
+    files: Option<BTreeMap<u64, BlockSet>>,
+    /// The seconds whose share of the other blocks the latest pass compares.
+    due: Range<u64>,
+    /// Whether that has found a difference.
+    pub(crate) has_untracked: bool,
+}
+
+impl Writes {
+    /// Without a server that has seen all writes since the previous pass, this one goes by the files' times.
+    pub(crate) fn begin_pass(&mut self, server: Option<Server>, is_last: bool) {
+        let since = self.began.take().map(|(_, mark)| mark);
+        let since = since.filter(|_| !std::mem::take(&mut self.has_untracked));
+        let changes = server.as_ref().and_then(|it| it.changes(since).ok());
+        self.began = server.zip(changes.as_ref().map(|it| it.mark));
+        self.files = changes.and_then(|it| it.files);
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.map_or(0, |it| it.as_secs());
+        self.due = match self.files {
+            None => now..now,
+            Some(_) if is_last => self.due.end..self.due.end,
+            Some(_) => self.due.end..now,
+        };
+    }
+
+    /// Whether the next pass is likely to know the writes.
+    pub(crate) fn is_tracked(&self) -> bool {
+        self.began.is_some()
+    }
+
+    /// What was written since the latest pass began.
+    fn meanwhile(&self) -> Option<BTreeMap<u64, BlockSet>> {
+        let (server, mark) = self.began.as_ref()?;
+        server.changes(Some(*mark)).ok()?.files
+    }
+
+    /// The blocks in which a file may differ from what the previous pass has found, if that is known. It is not if the
+    /// file's times show a change of which the server has no write.
+    pub(super) fn of(&self, stat: &Metadata, has_same_times: bool) -> Option<BlockSet> {
+        let written = self.files.as_ref()?.get(&stat.ino()).cloned();
+        let is_being_written = || {
+            stat.len() >= WORTH_A_CALL
+                && (self.meanwhile()).is_some_and(|it| it.contains_key(&stat.ino()))
+        };
+        written.or_else(|| (has_same_times || is_being_written()).then(BlockSet::default))
+    }
+
+    /// The blocks of a file that this pass compares, whether or not they were written.
+    pub(super) fn due(&self, stat: &Metadata) -> BlockSet {
+        due_blocks(stat.ino(), stat.len(), &self.due)
+    }
+
+    /// Takes blocks that differ although they were not written before this pass.
+    pub(super) fn judge(&mut self, file: &File, blocks: &[u64]) -> io::Result<()> {
+        if let Some(mut files) = (!blocks.is_empty()).then(|| self.meanwhile()).flatten() {
+            let stat = file.metadata()?;
+            let written = files.remove(&stat.ino()).unwrap_or_default();
+            // The server does not track a file that has been deleted.
+            self.has_untracked |=
+                stat.nlink() > 0 && !blocks.iter().all(|it| written.contains(*it));
+        }
+        Ok(())
+    }
+
+    /// Fails if this pass has skipped blocks, and anything may have been written since it began.
+    pub(crate) fn check_still(&self) -> io::Result<()> {
+        let is_still = self.files.is_none() || self.meanwhile().is_some_and(|it| it.is_empty());
+        is_still.then_some(()).ok_or_else(changed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volumes::mirror::Sender;
+    use serde_json::{Value, json};
+    use std::io::{BufRead, BufReader, Write};
+    use std::os::unix::fs::FileExt;
+    use std::os::unix::net::UnixListener;
+    use std::sync::{Arc, Mutex};
+    use volume_fs::changes::BLOCK;
+
+    #[test]
+    fn a_pass_skips_only_what_the_server_vouches_for() {
+        let directory = tempfile::tempdir().unwrap();
+        let (volume, server) = (
+            directory.path().join("volume"),
+            Server(directory.path().into()),
+        );
+        let (listener, files) = (
+            UnixListener::bind(server.0.join("socket")).unwrap(),
+            Arc::new(Mutex::new(Value::Null)),
+        );
+        let answered = Arc::clone(&files);
+        std::thread::spawn(move || {
+            for mut socket in listener.incoming().flatten() {
+                let mut call = String::new();
+                BufReader::new(&socket).read_line(&mut call).unwrap();
+                let files =
+                    Some(answered.lock().unwrap().clone()).filter(|_| call.contains("server"));
+                let answer = json!({"mark": {"server": 1, "generation": 1}, "files": files, "is_idle": false});
+                writeln!(socket, "{answer}").unwrap();
+            }
+        });
+        std::fs::create_dir(&volume).unwrap();
+        let file = File::create(volume.join("file")).unwrap();
+        file.write_all_at(&[1; 4 * BLOCK as usize], 0).unwrap();
+        let first_block =
+            json!({file.metadata().unwrap().ino().to_string(): [{"start": 0, "end": 1}]});
+        let mut sender = Sender::default();
+        // Writes to these blocks. Returns how many the pass has sent, and whether it has found an untracked write.
+        let mut pass = |blocks: &[u64], byte: u8, reported: &Value, due: Range<u64>| {
+            for block in blocks {
+                file.write_all_at(&[byte; BLOCK as usize], block * BLOCK)
+                    .unwrap();
+            }
+            files.lock().unwrap().clone_from(reported);
+            sender.writes.begin_pass(Some(server.clone()), false);
+            sender.writes.due = due;
+            let mut sent = Vec::new();
+            sender
+                .pass(&File::open(&volume).unwrap(), None, false, &mut sent)
+                .unwrap();
+            (sent.len() as u64 / BLOCK, sender.writes.has_untracked)
+        };
+        assert_eq!(pass(&[], 0, &Value::Null, 0..0), (4, false));
+        assert_eq!(pass(&[0], 2, &first_block, 0..86_400), (1, false));
+        assert_eq!(pass(&[0, 2], 3, &first_block, 0..0), (1, false));
+        assert_eq!(pass(&[], 0, &first_block, 0..86_400), (1, true));
+        assert_eq!(
+            pass(&[0, 3], 4, &first_block, 0..0),
+            (2, false),
+            "after a difference"
+        );
+        assert_eq!(
+            pass(&[1], 5, &Value::Null, 0..0),
+            (1, false),
+            "after a restart"
+        );
+        // The clock of change times may not have advanced.
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        assert_eq!(
+            pass(&[1], 6, &json!({}), 0..0),
+            (1, false),
+            "with another time"
+        );
+    }
+}
