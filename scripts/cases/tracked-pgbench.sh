@@ -45,6 +45,9 @@ for _ in $(seq "$minutes"); do
     wait "$minute"
 done
 wait "$load"
+# Then the disk needs room for only one database.
+starling rm -f db >/dev/null
+starling volume rm data >/dev/null
 timed restore volume backup restore data --as restored
 start_database restored keep-last=10
 # Each transaction adds the same amount to an account and to a branch.

@@ -46,6 +46,7 @@ mod protect;
 mod recovery;
 mod registry_credentials;
 mod released;
+mod releases;
 mod rented;
 mod rotation;
 mod routes;

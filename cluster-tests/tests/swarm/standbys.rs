@@ -8,6 +8,7 @@ mod measure;
 mod postgres;
 mod promises;
 mod remedies;
+mod sizes;
 mod sync;
 mod tracked;
 mod writer;

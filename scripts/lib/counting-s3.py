@@ -1,0 +1,71 @@
+"""An S3 server in memory, on port 9000 of the loopback device. `GET /counts` returns what it has served since the last such request."""
+
+import collections
+import http.server
+import urllib.parse
+
+PAGE = 1000
+files = {}
+counts = collections.Counter()
+
+
+def page(prefix, after, delimiter):
+    keys = sorted(key for key in list(files) if key.startswith(prefix) and key > after)
+    folders = {prefix + key[len(prefix) :].split("/")[0] for key in keys if delimiter and "/" in key[len(prefix) :]}
+    keys = [key for key in keys if not (delimiter and "/" in key[len(prefix) :])]
+    entries = [f"<Contents><Key>{key}</Key><Size>{len(files[key])}</Size></Contents>" for key in keys[:PAGE]]
+    entries += [f"<CommonPrefixes><Prefix>{folder}/</Prefix></CommonPrefixes>" for folder in sorted(folders)]
+    if len(keys) > PAGE:
+        entries.append(f"<IsTruncated>true</IsTruncated><NextContinuationToken>{keys[PAGE - 1]}</NextContinuationToken>")
+    return f"<ListBucketResult>{''.join(entries)}</ListBucketResult>".encode()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def parts(self):
+        url = urllib.parse.urlsplit(self.path)
+        return urllib.parse.unquote(url.path).removeprefix("/bucket/"), dict(urllib.parse.parse_qsl(url.query))
+
+    def answer(self, kind, status, body=b""):
+        counts.update({kind: 1, "bytes down": len(body)} if kind else {})
+        self.send_response(status)
+        self.send_header("Content-Length", len(body))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_PUT(self):
+        files[self.parts()[0]] = body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        counts["bytes up"] += len(body)
+        self.answer("PUT", 200)
+
+    def do_DELETE(self):
+        files.pop(self.parts()[0], None)
+        self.answer("DELETE", 204)
+
+    def do_GET(self):
+        key, query = self.parts()
+        if key == "/counts":
+            text = ", ".join(f"{count} {kind}" for kind, count in sorted(counts.items()))
+            counts.clear()
+            self.answer(None, 200, text.encode())
+        elif "list-type" in query:
+            self.answer("LIST", 200, page(query.get("prefix", ""), query.get("continuation-token", ""), "delimiter" in query))
+        elif key not in files:
+            self.answer("GET", 404, b"<Code>NoSuchKey</Code>")
+        elif "Range" in self.headers:
+            first, last = map(int, self.headers["Range"].removeprefix("bytes=").split("-"))
+            self.answer("GET", 206, files[key][first : last + 1])
+        else:
+            self.answer("GET", 200, files[key])
+
+    def log_message(self, *_):
+        pass
+
+
+class Server(http.server.ThreadingHTTPServer):
+    request_queue_size = 64
+
+
+Server(("127.0.0.1", 9000), Handler).serve_forever()
