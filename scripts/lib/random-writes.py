@@ -16,8 +16,12 @@ MIB = 1 << 20
 PAGE = 4096
 # These stay, and most of their blocks do not change between two backups.
 LARGE = {"large": 24 * MIB, "mapped": 8 * MIB}
-SMALL = [f"file-{number}" for number in range(12)]
+# Most of the directories do not change between two passes of a snapshot.
+DIRECTORIES = [f"{top}/{name}" for top in "abc" for name in "de"]
+FILES = ["one", "two"]
+SMALL = [f"{directory}/{name}" for directory in DIRECTORIES for name in FILES]
 PUNCH_HOLE = 3
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 
 def read(directory):
@@ -34,6 +38,8 @@ def choose(dice, files):
     """The next step: its kind, the file, and the arguments."""
     name, other = dice.sample(SMALL, 2)
     kind = dice.choice(["store", "direct", "write", "write", "write", "punch", "truncate", "remove", "rename", "link"])
+    if dice.random() < 0.03:
+        return "exchange", *dice.sample(DIRECTORIES, 2)
     if kind == "store":
         return kind, "mapped", dice.randrange(LARGE["mapped"]), dice.randbytes(1)
     if kind in ("direct", "write", "punch") and dice.random() < 0.3:
@@ -70,6 +76,9 @@ def predict(files, step):
             files[other] = files.pop(name)
         case "link", name, other:
             files[other] = files[name]
+        case "exchange", one, other:
+            paths = [(f"{old}/{name}", f"{new}/{name}") for old, new in [(one, other), (other, one)] for name in FILES]
+            files.update({new: files.pop(old) for old, new in paths if old in files})
 
 
 def take(step, mapped):
@@ -96,10 +105,14 @@ def take(step, mapped):
             os.rename(name, other)
         case "link", name, other:
             os.link(name, other)
+        case "exchange", one, other:
+            assert ctypes.CDLL(None).renameat2(AT_FDCWD, one.encode(), AT_FDCWD, other.encode(), RENAME_EXCHANGE) == 0
 
 
 def write():
     os.chdir("/data")
+    for directory in DIRECTORIES:
+        os.makedirs(directory, exist_ok=True)
     for name, size in LARGE.items():
         with open(name, "ab") as file:
             file.write(os.urandom(size - file.tell()))

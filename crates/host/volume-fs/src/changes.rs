@@ -61,8 +61,9 @@ pub struct Changes {
     pub mark: Mark,
     /// By inode, or `None` if that is unknown. A new file has all its blocks, because its inode may have been another's.
     pub files: Option<BTreeMap<u64, BlockSet>>,
-    /// Whether nothing at all has changed, not even a name or a time.
-    pub is_idle: bool,
+    /// The inodes with a change of any kind, and the directories above them, unless `files` is unknown. Of a file with
+    /// several names, only some of the directories are known.
+    pub touched: BTreeSet<u64>,
 }
 
 /// The files whose content at a mark a reader has, except for the blocks that were written after it.
@@ -114,6 +115,13 @@ impl FromIterator<Range<u64>> for BlockSet {
     }
 }
 
+impl Changes {
+    /// Whether nothing at all has changed, not even a name or a time.
+    pub fn is_idle(&self) -> bool {
+        self.files.is_some() && self.touched.is_empty()
+    }
+}
+
 impl Baseline {
     /// The blocks of a file that it lacks, given all that were written since its mark.
     pub fn lacks(&self, inode: u64, written: &BTreeMap<u64, BlockSet>) -> BlockSet {
@@ -129,6 +137,8 @@ impl Baseline {
 enum Reach {
     Block,
     EndOfFile,
+    /// No block: see [`Changes::touched`].
+    Inode,
 }
 
 /// The marks of a server. It keeps none until somebody has asked.
@@ -139,8 +149,6 @@ pub(crate) struct Tracker {
     complete_after: Option<u64>,
     /// The last generation in which each block has changed.
     marks: BTreeMap<(Id, u64, Reach), u64>,
-    /// The last generation with a change of any kind.
-    last_change: u64,
 }
 
 impl Tracker {
@@ -152,7 +160,6 @@ impl Tracker {
             },
             complete_after: None,
             marks: BTreeMap::new(),
-            last_change: 0,
         }
     }
 
@@ -160,9 +167,14 @@ impl Tracker {
         self.complete_after.is_some()
     }
 
-    /// Notes that anything is about to change.
-    pub(crate) fn touch(&mut self) {
-        self.last_change = self.now.generation;
+    /// Notes a change of any kind, of a file or below a directory. Returns whether that is news since the last answer.
+    pub(crate) fn touch(&mut self, id: Id) -> bool {
+        let key = (id, 0, Reach::Inode);
+        let is_news = self.is_on() && self.marks.get(&key) != Some(&self.now.generation);
+        if is_news {
+            self.mark(key);
+        }
+        is_news
     }
 
     /// Notes that these bytes of a file that has `size` bytes are about to be replaced.
@@ -207,12 +219,17 @@ impl Tracker {
         let (mark, since) = (self.now, since.and_then(|it| self.generation_of(it)));
         self.complete_after.get_or_insert(mark.generation);
         self.now.generation += 1;
+        let mut touched = BTreeSet::new();
         let files = since.map(|since| {
             let mut files = BTreeMap::<u64, BlockSet>::new();
             for ((id, block, reach), _) in self.marks.iter().filter(|it| *it.1 > since) {
                 let end = match reach {
                     Reach::Block => block + 1,
                     Reach::EndOfFile => WHOLE.end,
+                    Reach::Inode => {
+                        touched.insert(inode_of(*id));
+                        continue;
+                    }
                 };
                 files.entry(inode_of(*id)).or_default().push(*block..end);
             }
@@ -221,7 +238,7 @@ impl Tracker {
         Changes {
             mark,
             files,
-            is_idle: since.is_some_and(|it| self.last_change <= it),
+            touched,
         }
     }
 }
@@ -255,9 +272,9 @@ mod tests {
         assert_eq!(blocks(&mut tracker, second).unwrap(), later);
         assert_eq!(blocks(&mut tracker, first).unwrap()[0], (0, 2));
         let third = ask(&mut tracker, None).mark;
-        assert!(ask(&mut tracker, Some(third)).is_idle);
-        tracker.touch();
-        assert!(!ask(&mut tracker, Some(third)).is_idle);
+        assert!(ask(&mut tracker, Some(third)).is_idle());
+        assert!(tracker.touch(7) && !tracker.touch(7));
+        assert!(!ask(&mut tracker, Some(third)).is_idle());
         tracker.overwrite(7, BLOCK..1 << 60, 1 << 60);
         assert_eq!(blocks(&mut tracker, third).unwrap(), [(1, WHOLE.end)]);
     }
@@ -269,7 +286,7 @@ mod tests {
         let mut restarted = Tracker::new(2);
         ask(&mut restarted, None);
         assert_eq!(blocks(&mut restarted, mark), None);
-        assert!(!ask(&mut restarted, Some(mark)).is_idle);
+        assert!(!ask(&mut restarted, Some(mark)).is_idle());
         (8..8 + MAX_MARKS as u64 - 1).for_each(|id| tracker.resize(id, 0));
         let later = ask(&mut tracker, None).mark;
         tracker.overwrite(7, 0..2 * BLOCK, 9 * BLOCK);

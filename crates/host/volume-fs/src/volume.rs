@@ -280,8 +280,8 @@ pub(crate) fn has_bit(thread: u32, fields: &[&str], bit: u64) -> bool {
 impl Editor<'_> {
     pub(crate) fn create(&mut self, new: NewFile<'_>) -> Result<Id> {
         self.prepare(new.at.0, &[new.at]);
+        self.touch(new.at.0);
         let Files { tree, tracker, .. } = &mut *self.files;
-        tracker.touch();
         let created = tree.create(new, None);
         // Without an ID, a file that was made after all could be taken for an earlier one with its inode.
         let id = created.inspect_err(|error| {
@@ -290,6 +290,7 @@ impl Editor<'_> {
             }
         })?;
         tracker.resize(id, 0);
+        tracker.touch(id);
         self.files
             .listings
             .iter_mut()
@@ -365,10 +366,22 @@ impl Editor<'_> {
         awaited.inspect(|_| volume.queued.notify_all())
     }
 
+    /// Marks a file, and the directories above it.
+    fn touch(&mut self, id: Id) {
+        let (Files { tree, tracker, .. }, mut pending) = (&mut *self.files, Vec::new());
+        let mut next = Some(id);
+        while let Some(id) = next {
+            if tracker.touch(id) {
+                pending.extend(tree.names(id).map(|Name(directory, _)| directory));
+            }
+            next = pending.pop();
+        }
+    }
+
     /// Marks the blocks that a change is about to alter, because one that fails may have altered some.
     fn track(&mut self, id: Id, change: Change<'_>) {
+        change.touched(id).for_each(|it| self.touch(it));
         let Files { tree, tracker, .. } = &mut *self.files;
-        tracker.touch();
         let bytes = match change {
             _ if !tracker.is_on() || tree.is_deleted(id) => return,
             Change::Write { offset, data } => offset..offset.saturating_add(data.len() as u64),

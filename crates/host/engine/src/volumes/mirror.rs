@@ -15,6 +15,7 @@
 pub(super) mod chunk;
 mod clone;
 mod contained;
+mod directories;
 mod extents;
 mod frame;
 mod in_flight;

@@ -175,6 +175,7 @@ impl PreparedSnapshot {
                 true => self.take_stopped().await?,
                 false => self.take_frozen().await?,
             };
+            self.on_thread(copier::check_skipped).await?;
             self.on_thread(copier::finish).await?;
             self.log(pause);
             let area = self.area.share();

@@ -29,7 +29,7 @@ pub(super) struct LastBackups(Arc<Mutex<BTreeMap<String, LastBackup>>>);
 fn if_idle(engine: &Engine, name: &str, mark: Mark) -> Option<PathBuf> {
     let server = engine.tracking_server(name)?;
     server.write_back(Instant::now() + WRITE_BACK_LIMIT).ok()?;
-    server.changes(Some(mark)).ok().filter(|it| it.is_idle)?;
+    server.changes(Some(mark)).ok().filter(|it| it.is_idle())?;
     Some(engine.volume(name).ok()?.volume.mountpoint)
 }
 

@@ -47,6 +47,8 @@ pub(crate) enum Frame {
     Failed(String),
     /// The bytes that a moving volume occupies. It precedes the first live round, whose listing takes long.
     Estimate(u64),
+    /// A directory that stays as it is. It is never sent to another host.
+    Skip(Vec<u8>),
 }
 
 pub(crate) fn invalid() -> io::Error {
@@ -172,6 +174,7 @@ impl Frame {
             Frame::Working => put(out, &[9], &[]),
             Frame::Failed(text) => put(out, &[10], &[text.as_bytes()]),
             Frame::Estimate(bytes) => put(out, &[11, *bytes], &[]),
+            Frame::Skip(name) => put(out, &[12], &[name]),
         }
     }
 
@@ -210,6 +213,7 @@ impl Frame {
                 return Err(io::Error::other(text));
             }
             11 => Frame::Estimate(fields.number()?),
+            12 => Frame::Skip(fields.name()?),
             _ => return Err(invalid()),
         })
     }

@@ -1,10 +1,10 @@
 //! A copy that leaves out the blocks that a backup already has. Its files have their sizes, and holes instead of those.
 
 use super::changed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use volume_fs::Server;
-use volume_fs::changes::{Baseline, BlockSet, Mark};
+use volume_fs::changes::{Baseline, BlockSet, Changes, Mark};
 
 /// Asks a volume's server what each pass must read.
 pub(crate) struct Partial {
@@ -14,6 +14,8 @@ pub(crate) struct Partial {
     mark: Mark,
     since_baseline: BTreeMap<u64, BlockSet>,
     since_previous_pass: BTreeMap<u64, BlockSet>,
+    /// See [`volume_fs::changes::Changes::touched`]; since the previous pass.
+    pub(super) touched: BTreeSet<u64>,
 }
 
 impl Partial {
@@ -24,17 +26,21 @@ impl Partial {
             baseline,
             since_baseline: BTreeMap::new(),
             since_previous_pass: BTreeMap::new(),
+            touched: BTreeSet::new(),
         }
     }
 
-    fn ask(&self, since: Mark) -> io::Result<(Mark, BTreeMap<u64, BlockSet>)> {
-        let changes = self.server.changes(Some(since))?;
+    fn ask(&self, since: Mark) -> io::Result<(Changes, BTreeMap<u64, BlockSet>)> {
+        let mut changes = self.server.changes(Some(since))?;
         let lost = || io::Error::other("its server has lost track of the changes: try again");
-        Ok((changes.mark, changes.files.ok_or_else(lost)?))
+        let files = changes.files.take().ok_or_else(lost)?;
+        Ok((changes, files))
     }
 
     pub(super) fn begin_pass(&mut self) -> io::Result<()> {
-        (self.mark, self.since_previous_pass) = self.ask(self.mark)?;
+        let (changes, files) = self.ask(self.mark)?;
+        (self.mark, self.touched, self.since_previous_pass) =
+            (changes.mark, changes.touched, files);
         self.since_baseline = self.ask(self.baseline.mark)?.1;
         Ok(())
     }

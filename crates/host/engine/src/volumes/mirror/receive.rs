@@ -129,6 +129,17 @@ impl Receiver {
         is_last: bool,
         transfer: &Transfer,
     ) -> io::Result<()> {
+        self.receive(stream, is_last, transfer)?;
+        self.forget_unlisted(|_| false)
+    }
+
+    /// The first half of a pass.
+    pub(crate) fn receive(
+        &mut self,
+        stream: &mut impl Read,
+        is_last: bool,
+        transfer: &Transfer,
+    ) -> io::Result<()> {
         self.pass += 1;
         let mut input = Input {
             stream,
@@ -152,12 +163,17 @@ impl Receiver {
             let applied = self.apply(frame, &mut stack, &mut input);
             applied.map_err(|error| stack.explain(&name, error))?;
         }
-        for (key, held) in &self.files {
-            if held.is_inode && held.pass != self.pass {
-                remove(&self.inodes, &inode_name(key))?;
+        Ok(())
+    }
+
+    /// The second half. It keeps the files that the sender has skipped.
+    pub(crate) fn forget_unlisted(&mut self, is_skipped: impl Fn(&Hash) -> bool) -> io::Result<()> {
+        let is_gone = |key: &Hash, held: &mut Held| held.pass != self.pass && !is_skipped(key);
+        for (key, held) in self.files.extract_if(.., is_gone) {
+            if held.is_inode {
+                remove(&self.inodes, &inode_name(&key))?;
             }
         }
-        self.files.retain(|_, held| held.pass == self.pass);
         Ok(())
     }
 
@@ -264,6 +280,7 @@ impl Receiver {
                     false => Ok(()),
                 }
             }
+            Frame::Skip(name) => advance(level, Some(&name)).map(drop),
             Frame::Link { name, key } => {
                 link(&self.inodes, &key, advance(level, Some(&name))?, &name)
             }

@@ -1,5 +1,6 @@
 //! Walks a tree and writes what the receiver lacks.
 
+use super::directories::Directories;
 use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
@@ -35,6 +36,8 @@ struct Sent {
     plain_stamp: u64,
     /// Present for a regular file. A small one's key has only its path.
     file: Option<Seen>,
+    /// The hash of its directory's path.
+    directory: Hash,
     /// The last pass that found the file.
     pass: u32,
 }
@@ -50,7 +53,10 @@ struct Seen {
 #[derive(Default)]
 pub(crate) struct Sender {
     files: BTreeMap<Hash, Sent>,
+    directories: Directories,
     pass: u32,
+    /// Whether a pass skips the directories without tracked changes. Only the copy's receiver on this host knows that frame.
+    pub(crate) may_skip: bool,
     /// See [`is_frozen`].
     pub(crate) thaws_at: Option<Instant>,
     pub(crate) block_hash: BlockHash,
@@ -140,6 +146,15 @@ pub(super) fn walk(
     is_still: &dyn Fn() -> bool,
     mut visit: impl FnMut(Option<Found<'_>>) -> io::Result<()>,
 ) -> io::Result<()> {
+    walk_some(root, is_still, |found| visit(found).map(|()| true))
+}
+
+/// As [`walk`], but it enters a directory only if `visit` returns true for it.
+fn walk_some(
+    root: &File,
+    is_still: &dyn Fn() -> bool,
+    mut visit: impl FnMut(Option<Found<'_>>) -> io::Result<bool>,
+) -> io::Result<()> {
     let mut stack = Stack::<Hash>::new();
     let (mut name, mut path) = (Vec::new(), Hash::default());
     let mut opened = root.try_clone().map(Some);
@@ -149,7 +164,7 @@ pub(super) fn walk(
                 return if is_still() { Err(changed()) } else { Ok(()) };
             };
             let stat = file.metadata()?;
-            visit(Some(Found {
+            let enters = visit(Some(Found {
                 name: &name,
                 path,
                 file: &file,
@@ -158,7 +173,7 @@ pub(super) fn walk(
             if is_still() && stamp(&file.metadata()?) != stamp(&stat) {
                 return Err(changed());
             }
-            match stat.is_dir() {
+            match stat.is_dir() && enters {
                 true => stack.push(&name, file, path),
                 false => Ok(()),
             }
@@ -195,23 +210,48 @@ impl Sender {
         let long_ago = SystemTime::now()
             .checked_sub(LONG_AGO)
             .filter(|_| has_old_files);
-        walk(root, &|| is_last && is_frozen(thaws_at), |found| {
+        walk_some(root, &|| is_last && is_frozen(thaws_at), |found| {
             let Some(found) = found else {
-                return Frame::Leave.write(out);
+                self.directories.leave();
+                return Frame::Leave.write(out).map(|()| true);
             };
+            if found.stat.is_dir() {
+                return self.directory(&found, out);
+            }
             let is_settled_at = |time| is_settled(found.stat, time);
             let is_trusted = |file: &File| {
                 is_settled_at(settled.max(long_ago))
                     && in_flight.wait(file, found.stat).is_ok()
                     && is_settled_at(settled)
             };
-            self.entry(&found, is_trusted, out)
+            self.entry(&found, is_trusted, out).map(|()| true)
         })?;
-        self.files.retain(|_, sent| sent.pass == self.pass);
+        let skipped = self.directories.end_pass();
+        (self.files).retain(|_, sent| sent.pass == self.pass || skipped.contains(&sent.directory));
         if is_last {
             self.partial.iter().try_for_each(Partial::check_still)?;
         }
         out.flush()
+    }
+
+    /// Whether the latest pass has found or skipped the file with this key.
+    pub(crate) fn has(&self, key: &Hash) -> bool {
+        self.files.contains_key(key)
+    }
+
+    /// Returns whether the pass enters it.
+    fn directory(&mut self, found: &Found<'_>, out: &mut impl Write) -> io::Result<bool> {
+        let partial = self.partial.as_ref().map(|it| &it.touched);
+        let touched = partial.or(self.writes.touched()).filter(|_| self.may_skip);
+        let (name, enters) = (found.name.to_vec(), self.directories.enter(found, touched));
+        let frame = match enters {
+            true => Frame::Enter {
+                name,
+                metadata: Metadata::of(found.file, found.stat)?,
+            },
+            false => Frame::Skip(name),
+        };
+        frame.write(out).map(|()| enters)
     }
 
     /// For a partial copy: the key and the inode of each regular file.
@@ -227,10 +267,6 @@ impl Sender {
         out: &mut impl Write,
     ) -> io::Result<()> {
         let (name, stat) = (found.name.to_vec(), found.stat);
-        if stat.is_dir() {
-            let metadata = Metadata::of(found.file, stat)?;
-            return Frame::Enter { name, metadata }.write(out);
-        }
         let mut metadata = Metadata::plain(stat);
         let is_inode = stat.nlink() > 1 || metadata.size >= LARGE;
         let which = match is_inode {
@@ -252,6 +288,7 @@ impl Sender {
             plain_stamp *= u64::from(is_old && stat.is_file() && metadata.attributes.is_empty());
         }
         let sent = self.files.entry(key).or_default();
+        sent.directory = self.directories.note_file(found);
         if sent.pass == self.pass {
             return Frame::Link { name, key }.write(out);
         }

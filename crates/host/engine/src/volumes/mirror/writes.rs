@@ -1,7 +1,7 @@
 //! What a volume's server has seen written between two passes, so that the second reads only that of a file.
 
 use super::changed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Metadata};
 use std::io;
 use std::ops::Range;
@@ -20,6 +20,7 @@ pub(crate) struct Writes {
     began: Option<(Server, Mark)>,
     /// By inode, since the previous pass began.
     files: Option<BTreeMap<u64, BlockSet>>,
+    touched: BTreeSet<u64>,
     /// The seconds whose share of the other blocks the latest pass compares.
     due: Range<u64>,
     /// Whether that has found a difference.
@@ -27,18 +28,19 @@ pub(crate) struct Writes {
 }
 
 impl Writes {
-    /// Without a server that has seen all writes since the previous pass, this one goes by the files' times.
-    pub(crate) fn begin_pass(&mut self, server: Option<Server>, is_last: bool) {
+    /// Without a server that has seen all writes since the previous pass, this one goes by the files' times. A brief pass
+    /// compares no other blocks.
+    pub(crate) fn begin_pass(&mut self, server: Option<Server>, is_brief: bool) {
         let since = self.began.take().map(|(_, mark)| mark);
         let since = since.filter(|_| !std::mem::take(&mut self.has_untracked));
         let changes = server.as_ref().and_then(|it| it.changes(since).ok());
         self.began = server.zip(changes.as_ref().map(|it| it.mark));
-        self.files = changes.and_then(|it| it.files);
+        (self.files, self.touched) = changes.map(|it| (it.files, it.touched)).unwrap_or_default();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.map_or(0, |it| it.as_secs());
         self.due = match self.files {
             None => now..now,
-            Some(_) if is_last => self.due.end..self.due.end,
+            Some(_) if is_brief => self.due.end..self.due.end,
             Some(_) => self.due.end..now,
         };
     }
@@ -46,6 +48,11 @@ impl Writes {
     /// Whether the next pass is likely to know the writes.
     pub(crate) fn is_tracked(&self) -> bool {
         self.began.is_some()
+    }
+
+    /// See [`volume_fs::changes::Changes::touched`].
+    pub(super) fn touched(&self) -> Option<&BTreeSet<u64>> {
+        self.files.as_ref().map(|_| &self.touched)
     }
 
     /// What was written since the latest pass began.
@@ -118,7 +125,8 @@ mod tests {
                 BufReader::new(&socket).read_line(&mut call).unwrap();
                 let files =
                     Some(answered.lock().unwrap().clone()).filter(|_| call.contains("server"));
-                let answer = json!({"mark": {"server": 1, "generation": 1}, "files": files, "is_idle": false});
+                let answer =
+                    json!({"mark": {"server": 1, "generation": 1}, "files": files, "touched": []});
                 writeln!(socket, "{answer}").unwrap();
             }
         });

@@ -166,6 +166,15 @@ impl Copier {
         }
     }
 
+    /// Returns whether it was allowed before.
+    fn allow_skipping(&mut self, is_allowed: bool) -> bool {
+        let is_allowed = is_allowed && self.is_tracked();
+        match &mut self.method {
+            Method::Reflinks(_) => false,
+            Method::Blocks(sender, _) => std::mem::replace(&mut sender.may_skip, is_allowed),
+        }
+    }
+
     /// Returns the bytes that were copied.
     fn pass(&mut self, area: &Area, is_last: bool) -> io::Result<u64> {
         // An import may have replaced the directory since the previous pass.
@@ -178,7 +187,7 @@ impl Copier {
                 area.engine.discard_catalog(&self.name);
             }
             let server = area.engine.lasting_tracking_server(&self.name);
-            sender.writes.begin_pass(server, is_last);
+            sender.writes.begin_pass(server, is_last || sender.may_skip);
         }
         let needs_times = !is_last && !self.is_tracked();
         let settled = if needs_times {
@@ -197,7 +206,7 @@ impl Copier {
                 });
                 let sending = std::thread::Builder::new().spawn_scoped(scope, send)?;
                 let mut stream = BufReader::with_capacity(BUFFER, Watched(ours, area));
-                let received = receiver.pass(&mut stream, is_last, &transfer);
+                let received = receiver.receive(&mut stream, is_last, &transfer);
                 drop(stream);
                 let sent = sending
                     .join()
@@ -208,6 +217,9 @@ impl Copier {
                     received => sent.and(received),
                 }
             })?,
+        }
+        if let Method::Blocks(sender, receiver) = &mut self.method {
+            receiver.forget_unlisted(|key| sender.has(key))?;
         }
         if is_last {
             area.engine.0.volumes.check_filled(&self.name)?;
@@ -261,11 +273,30 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
     )))
 }
 
-/// Copies what can be copied while the writers run.
+/// Copies what can be copied while the writers run. The first pass visits every file, and so sees by their times what
+/// has bypassed a server. Later ones may skip directories.
 pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     for copier in copiers {
-        let copied = mirror::converge(|| copier.pass(area, false));
+        copier.allow_skipping(false);
+        let copied = mirror::converge(|| {
+            let bytes = copier.pass(area, false)?;
+            copier.allow_skipping(true);
+            Ok(bytes)
+        });
         copied.map_err(|error| explain(&copier.name, error))?;
+    }
+    Ok(())
+}
+
+/// Checks, after the pause, that no program has changed what the passes have skipped in the copies.
+pub(super) fn check_skipped(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
+    for copier in copiers {
+        if copier.allow_skipping(false)
+            && let Method::Blocks(_, receiver) = &copier.method
+        {
+            let verified = receiver.verify(false, &|| area.step());
+            verified.map_err(|error| explain(&copier.name, error))?;
+        }
     }
     Ok(())
 }

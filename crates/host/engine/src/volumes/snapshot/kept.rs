@@ -96,7 +96,11 @@ impl KeptSnapshot {
         if !is_down || earlier.is_none() {
             prepared.on_thread(copier::first_passes).await?;
         }
-        let (_, pause) = prepared.take_frozen().await?;
+        let taken = prepared.take_frozen().await;
+        // Also after a failure, so that a last round, which has no first pass, skips nothing.
+        let checked = prepared.on_thread(copier::check_skipped).await;
+        let (_, pause) = taken?;
+        checked?;
         prepared.log(pause);
         let (mut copiers, area) = (std::mem::take(&mut prepared.copiers), prepared.area.share());
         let taken_at = prepared.still_at;
