@@ -5,10 +5,13 @@ use std::fs;
 use anyhow::{Context, Result};
 use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::{Cluster, Host, IMAGE};
+use serde_json::json;
 
 /// The releases between two rows of the table, and between two previews.
 const ROW_EVERY: u64 = 50;
 const PREVIEW_EVERY: u64 = 5;
+/// The records that a swarm keeps.
+const AUDIT_RECORDS: u64 = 10_000;
 
 /// A daemon's heap and stacks in MiB.
 fn memory(host: &Host) -> Result<u64> {
@@ -32,6 +35,12 @@ fn the_memory_of_managers_over_releases_with_builds_and_previews() -> Result<()>
     let service = "{build: ., command: [sleep, 1d], stop_signal: SIGKILL, deploy: {replicas: 3, update_config: {monitor: 1ms, parallelism: 0}}}";
     sh(host, &format!("mkdir app; cd app; printf 'FROM {IMAGE}\\nCOPY version /\\nRUN cp version copy\\n' >Dockerfile
         echo 'services: {{web: {service}}}' >compose.yaml"))?;
+    // Releases alone would take hours to fill the audit log.
+    for _ in 0..AUDIT_RECORDS / 2 {
+        let config = json!({"Name": "filler", "Data": "eA=="});
+        host.api().post("/configs/create", &config)?;
+        host.api().delete("/configs/filler")?;
+    }
     println!("| releases | m1, which builds | m2 | m3 |");
     for number in 0..=count {
         sh(

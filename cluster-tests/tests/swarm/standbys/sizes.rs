@@ -30,7 +30,7 @@ struct Bench {
 }
 
 impl Bench {
-    /// The workload is `pgbench:SCALE` or `files:COUNT`.
+    /// The workload is `pgbench:SCALE`, `files:COUNT` or `large:MEGABYTES`.
     fn start(workload: &str) -> Result<Bench> {
         let swarm = Swarm::of(Cluster::builder().workers(2).daemon_args(&ALLOWED), DISK)?;
         swarm.load_postgres("bare")?;
@@ -52,7 +52,12 @@ impl Bench {
                 exec postgres -c jit=off -c wal_recycle=off"
             ),
             Some(("files", count)) => format!("[ -e 0 ] || {{ {WRITER} fill {count}; sync; }}; exec {WRITER} write {count}"),
-            _ => bail!("a workload is pgbench:SCALE or files:COUNT"),
+            Some(("large", megabytes)) => format!(
+                "[ -e d ] || {{ for name in a b c d; do dd if=/dev/urandom of=$name bs=250000 count={megabytes}; done; sync; }}
+                (while sleep 1; do for name in a b c d; do dd if=/dev/urandom of=$name bs=8k count=1 seek=$((RANDOM % 1000)) conv=notrunc; done; done) &
+                exec {WRITER} write 0"
+            ),
+            _ => bail!("a workload is pgbench:SCALE, files:COUNT or large:MEGABYTES"),
         };
         let flags = "--mount src=data,dst=/var/lib/postgresql/data -w /var/lib/postgresql/data --restart-delay 200ms postgres:17";
         swarm.create("data", flags, &script)?;
@@ -183,6 +188,8 @@ impl Bench {
 
     fn rounds(&self) -> Result<()> {
         self.measure("first round", || self.round("1h"))?;
+        // It brings what was written during the first.
+        self.round("5s")?;
         let began = Instant::now();
         std::thread::sleep(WRITING);
         self.measure("round", || {

@@ -161,6 +161,9 @@ pub(super) fn header(session: &Session, pack: &[u8]) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
+/// A pack or an index, with its size.
+pub(super) type Written = (FileType, Id, u32);
+
 /// Stores blobs in new packs, and lists packs in new indexes.
 pub(super) struct Writer<'a> {
     session: &'a Session,
@@ -172,7 +175,7 @@ pub(super) struct Writer<'a> {
     /// The bytes of the packs that were written.
     added: u64,
     /// The packs and indexes that were written, with their sizes.
-    written: Vec<(FileType, Id, u32)>,
+    written: Vec<Written>,
 }
 
 impl Writer<'_> {
@@ -224,7 +227,7 @@ impl Writer<'_> {
     }
 
     /// Also returns the files that it has written, with their sizes.
-    pub(super) fn finish_and_list(mut self) -> Result<(u64, Vec<(FileType, Id, u32)>)> {
+    pub(super) fn finish_and_list(mut self) -> Result<(u64, Vec<Written>)> {
         self.write_pack(0)?;
         self.write_pack(1)?;
         self.write_index().map(|()| (self.added, self.written))
