@@ -257,7 +257,13 @@ impl Bench {
 #[ignore = "scripts/bench sizes"]
 fn each_operation() -> Result<()> {
     let bench = Bench::start(&std::env::var("STARLING_WORKLOAD")?)?;
-    let label = std::env::var("STARLING_BACKUP")?;
+    let has_reflinks = std::env::var("STARLING_FILE_SYSTEM")? == "xfs";
+    let usual = if has_reflinks {
+        "keep-last=9"
+    } else {
+        "keep-last=9,track=writes"
+    };
+    let label = std::env::var("STARLING_BACKUP").unwrap_or(usual.into());
     bench.update(&format!("--force --stop-grace-period 5m --label-add starling.snapshot=max-pause=2m --label-add starling.backup={label}"))?;
     println!();
     let parts = std::env::var("STARLING_PARTS")?;

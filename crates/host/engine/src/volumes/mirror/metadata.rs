@@ -88,7 +88,7 @@ pub(crate) fn set_nocow(file: &File, is_set: bool) -> io::Result<()> {
 }
 
 impl Metadata {
-    /// That of a file without attributes, and which is no symlink.
+    /// That of a regular file without attributes.
     pub(super) fn plain(stat: &std::fs::Metadata) -> Metadata {
         Metadata {
             mode: stat.mode(),

@@ -35,7 +35,7 @@ pub(super) struct Copier {
     method: Method,
     /// The directory that the last pass has read.
     pub(super) copied: Option<File>,
-    /// Why that pass is no snapshot, although the copy can be used again.
+    /// Why that pass has failed, although the copy can be used again.
     pub(super) disturbance: Option<io::Error>,
 }
 

@@ -60,6 +60,9 @@ fn no_failover_begins_while_its_standby_is_blocked() {
 fn a_failed_failover_stays_visible_before_the_next_attempt() {
     let mut s = Swarm::stuck(AUTO);
     let first = s.claim().failing_over().unwrap().id.clone();
+    // The only standby may have many files.
+    s.pass(14 * 60);
+    assert_eq!(s.claim().failing_over().unwrap().id, first);
     let mut seen = 0;
     for _ in 0..70 {
         s.pass(1);

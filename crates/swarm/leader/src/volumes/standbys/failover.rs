@@ -284,7 +284,9 @@ impl Coordinator {
         else {
             // A copy that turns out to be damaged is reported without a snapshot.
             let has_failed = |it: &CopyReport| it.snapshot.is_none() && !it.error.is_empty();
-            let is_working = report.as_ref().is_some_and(|it| it.error.is_empty());
+            let is_working = report
+                .as_ref()
+                .is_some_and(|it| it.snapshot.is_some() && it.error.is_empty());
             let notes = self.notes(group);
             let limit = match is_working && (group.state.members.len() == 1 || notes.was_too_slow) {
                 true => LONG_RESERVE_LIMIT,
