@@ -15,6 +15,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// How often a step is tried. Pebble rejects 5% of nonces, and `instant-acme` gives up after three in a row.
 const TRIES: usize = 4;
+/// On 127.0.0.1, another test could take the free port before Pebble binds it.
+const PEBBLE_HOST: &str = "127.0.0.14";
 
 struct Pebble(Child);
 
@@ -25,10 +27,10 @@ impl Drop for Pebble {
     }
 }
 
-/// A root, and a certificate for the loopback address.
-fn loopback_identity() -> (String, Issued) {
+/// A root, and a certificate for an address.
+fn identity_of(address: &str) -> (String, Issued) {
     let ca = pki::sites::create_ca().unwrap();
-    let issued = pki::sites::issue(&ca, "127.0.0.1").unwrap();
+    let issued = pki::sites::issue(&ca, address).unwrap();
     (ca.cert_pem, issued)
 }
 
@@ -61,8 +63,8 @@ async fn tried<T>(step: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failu
 #[tokio::test]
 async fn pebble_issues_one_certificate_for_an_order_however_often_it_is_continued() {
     let dir = tempfile::tempdir().unwrap();
-    let (roots, identity) = loopback_identity();
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr());
+    let (roots, identity) = identity_of(PEBBLE_HOST);
+    let free = TcpListener::bind((PEBBLE_HOST, 0)).and_then(|it| it.local_addr());
     let address = free.unwrap();
     let config = format!(
         r#"{{"pebble": {{"listenAddress": "{address}", "certificate": "cert", "privateKey": "key",
@@ -155,7 +157,7 @@ async fn pebble_issues_one_certificate_for_an_order_however_often_it_is_continue
 
 /// A root, and the TLS server that it certifies.
 pub(super) fn acceptor() -> (String, tokio_rustls::TlsAcceptor) {
-    let (roots, identity) = loopback_identity();
+    let (roots, identity) = identity_of("127.0.0.1");
     let chain = vec![CertificateDer::from_pem_slice(identity.chain_pem.as_bytes()).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(identity.key.0.as_bytes()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
