@@ -209,8 +209,6 @@ pub struct Inventory {
 pub struct Refreshed {
     /// What the next snapshot may leave out. A volume with too many files has none.
     pub baseline: Option<Baseline>,
-    /// The bytes by which the repository grew.
-    pub added: u64,
     /// Whether a block had changed without a write through the server. Everything was read again then.
     pub has_untracked_write: bool,
     /// What it has found wrong with the repository.

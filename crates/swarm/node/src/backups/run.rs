@@ -341,7 +341,7 @@ impl Run {
             id: backup.id,
             at,
             bytes: backup.bytes,
-            added: backup.added + member.refreshed.added,
+            added: backup.added,
             pause: snapshot.pause(),
             shrunk_from: backup.shrunk_from,
         };

@@ -204,8 +204,8 @@ impl BlockStore {
         Ok(())
     }
 
-    /// Writes what is left, and then the catalog without the blobs that are lost. Returns the bytes by which the repository has grown.
-    pub(super) fn finish(mut self, catalog: &mut Catalog, live: &Path) -> Result<u64> {
+    /// Writes what is left, and then the catalog without the blobs that are lost.
+    pub(super) fn finish(mut self, catalog: &mut Catalog, live: &Path) -> Result<()> {
         let (added, written) = self.writer.finish_and_list()?;
         for (kind, id, size) in written {
             match kind {
@@ -225,6 +225,7 @@ impl BlockStore {
         // While there is damage, each backup must find it again, and report it.
         let is_intact = isolation::lock(&self.session.noted).is_none() && catalog.blobs().all(has);
         catalog.evidence = is_intact.then_some(self.evidence);
-        catalog.write(live).map(|()| added)
+        catalog.added += added;
+        catalog.write(live)
     }
 }

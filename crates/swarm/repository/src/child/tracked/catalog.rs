@@ -22,6 +22,9 @@ pub(super) struct Catalog {
     pub(super) others: BTreeSet<(Id, bool)>,
     /// Why all these blobs are taken to be in the repository, if they are.
     pub(super) evidence: Option<Evidence>,
+    /// The bytes by which the repository has grown since the refresh began. They count for the backup that follows it.
+    #[serde(default)]
+    pub(super) added: u64,
     /// Up to when the blocks have been compared with the volume. It is the file's time.
     #[serde(skip, default = "SystemTime::now")]
     pub(super) compared_at: SystemTime,

@@ -109,6 +109,7 @@ pub(in crate::child) fn refresh(
             files: pass.new,
             others: BTreeSet::new(),
             evidence: None,
+            added: 0,
             compared_at: began,
         });
         if is_wrong && !std::mem::replace(&mut refreshed.has_untracked_write, true) {
@@ -125,7 +126,7 @@ pub(in crate::child) fn refresh(
         return Ok(refreshed);
     };
     catalog.others.append(&mut others);
-    refreshed.added = store.finish(&mut catalog, live)?;
+    store.finish(&mut catalog, live)?;
     refreshed.damage = isolation::lock(&session.noted).take().map(|it| it.text);
     refreshed.baseline = Some(Baseline {
         mark: catalog.mark,

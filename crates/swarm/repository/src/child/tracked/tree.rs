@@ -96,7 +96,8 @@ impl<'a> TreeBuilder<'a> {
         let top = std::mem::take(&mut self.top);
         snapshot.tree = self.store_directory(&top)?;
         self.catalog.others = self.others;
-        summary.data_added_packed = self.store.finish(&mut self.catalog, self.live)?;
+        self.store.finish(&mut self.catalog, self.live)?;
+        summary.data_added_packed = self.catalog.added;
         snapshot.paths.add(walk::ROOT.into());
         snapshot.summary = Some(summary);
         Ok(())
