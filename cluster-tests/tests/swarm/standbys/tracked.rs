@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::{refuses, says, sh};
 use cluster_tests::hosts::{Cluster, Host, IMAGE, Story, eventually};
+use serde_json::Value;
 use test_support::DEADLINE;
 
 use super::hosts::{Swarm, files};
@@ -73,6 +74,20 @@ fn a_skipped_block_is_never_a_changed_block() -> Result<()> {
         starling exec db sh -c 'head -c 1000000 /dev/zero | tr \"\\0\" a >/data/still'",
         shared.display()
     ))?;
+    story.step("the list counts what is stored before the snapshot", || {
+        writes(shared)?;
+        let said = sh(host, BACK_UP)?;
+        let added = said.split(", ").find_map(|it| it.strip_suffix(" added"));
+        let added = added.with_context(|| said.clone())?;
+        // The writer begins with 32 MiB of random bytes.
+        let megabytes: f64 = added.trim_end_matches("MB").parse()?;
+        ensure!(megabytes > 30.0, "{said}");
+        says(
+            host,
+            "starling volume backup ls data | awk '{ print $4 }'",
+            added,
+        )
+    })?;
     story.step("backups follow the writes", || backs_up(host, shared, 3))?;
     story.step("the daemon, the server and the host crash", || {
         host.kill_daemon()?;
@@ -198,31 +213,54 @@ fn backups_have_the_real_bytes_after_power_cuts() -> Result<()> {
     swarm.take_down()
 }
 
+/// Without reflinks or tracked writes, a snapshot needs room for a second copy.
 #[test]
-fn an_idle_volume_uploads_nothing() -> Result<()> {
-    let cluster = Cluster::builder().start()?;
-    let host = cluster.host("m1");
-    prepare(host, &cluster.dir().join("shared"))?;
+#[ignore = "scripts/slow tracked-writes"]
+fn a_volume_that_fills_most_of_its_disk_is_backed_up() -> Result<()> {
+    let swarm = Swarm::start(1, 0)?;
+    let (host, shared) = (swarm.cluster.host("m1"), &swarm.shared(""));
+    swarm.check_disks()?;
+    prepare(host, shared)?;
+    let flags = format!("--mount src=data,dst=/data --label starling.backup=track=writes {IMAGE}");
+    swarm.create("db", &flags, &format!("exec {WRITE}"))?;
+    writes(shared)?;
+    let megabytes = "$(( $(df -m --output=size data | tail -n 1) * 60 / 100 ))";
     sh(
         host,
         &format!(
-            "starling service create -q --no-resolve-image --name db --mount src=data,dst=/data \
-        --label starling.backup=every=1m,track=writes {IMAGE} sh -c 'echo text >/data/file; sleep 1d'"
+            "starling exec $(starling ps -q) dd if=/dev/zero of=/data/filler bs=1M count={megabytes} conv=fsync"
         ),
     )?;
-    let last = || {
-        let claims = host.api().get("/volumes?claims=1")?;
-        anyhow::Ok(claims["Starling"]["Claims"][0]["Backups"]["LastGood"].clone())
-    };
-    let next = || {
-        let before = last()?;
-        eventually("the schedule makes a backup", 2 * DEADLINE, || {
-            std::thread::sleep(Duration::from_secs(1));
-            Some(last()?)
-                .filter(|it| *it != before)
-                .with_context(|| before.to_string())
-        })
-    };
+    backs_up(host, shared, 2)?;
+    sh(
+        host,
+        "cmp $(find copy -name filler) data/volumes/data/_data/filler",
+    )?;
+    swarm.take_down()
+}
+
+/// The flags and the command of a container or a service that writes once.
+fn idle_writer() -> String {
+    format!(
+        "--name db --mount src=data,dst=/data --label starling.backup=every=1m,track=writes {IMAGE} sh -c 'echo text >/data/file; sleep 1d'"
+    )
+}
+
+/// Returns the state of the volume's backups once the schedule has changed its last backup or its failure.
+fn after_schedule(state: &dyn Fn() -> Result<Value>) -> Result<Value> {
+    let outcome = |it: &Value| [it["LastGood"].clone(), it["Failure"].clone()];
+    let before = outcome(&state()?);
+    eventually("the schedule makes a backup", 2 * DEADLINE, || {
+        std::thread::sleep(Duration::from_secs(1));
+        Some(state()?)
+            .filter(|it| outcome(it) != before)
+            .with_context(|| format!("{before:?}"))
+    })
+}
+
+/// Requests a backup, and checks that the next scheduled one leaves the target alone. Returns the backup's ID.
+fn uploads_nothing(host: &Host, state: &dyn Fn() -> Result<Value>) -> Result<Value> {
+    let last = || anyhow::Ok(state()?["LastGood"].clone());
     // A lock would change its directory's time.
     let target = || {
         sh(
@@ -230,7 +268,7 @@ fn an_idle_volume_uploads_nothing() -> Result<()> {
             "date -u +%H; find ../backups/data -printf '%p %T@\\n' | sort",
         )
     };
-    let backup = loop {
+    loop {
         let before = last()?;
         sh(host, BACK_UP)?;
         let (requested, files) = (last()?, target()?);
@@ -238,20 +276,57 @@ fn an_idle_volume_uploads_nothing() -> Result<()> {
             requested["ID"] != before["ID"],
             "a request has made no backup"
         );
-        let (scheduled, after) = (next()?, target()?);
+        let (scheduled, after) = (after_schedule(state)?, target()?);
         // The first backup of each hour is always made.
         if requested["Time"].as_str().map(|it| &it[11..13]) == after.get(..2) {
             ensure!(
-                after == files && scheduled["ID"] == requested["ID"],
-                "{files}\n\n{after}"
+                after == files && scheduled["LastGood"]["ID"] == requested["ID"],
+                "{scheduled}\n\n{files}\n\n{after}"
             );
-            break scheduled;
+            ensure!(scheduled["Failure"].is_null(), "{scheduled}");
+            return Ok(requested["ID"].clone());
         }
+    }
+}
+
+#[test]
+fn an_idle_volume_uploads_nothing() -> Result<()> {
+    let cluster = Cluster::builder().start()?;
+    let host = cluster.host("m1");
+    prepare(host, &cluster.dir().join("shared"))?;
+    let create = "starling service create -q --no-resolve-image";
+    sh(host, &format!("{create} {}", idle_writer()))?;
+    let state = || {
+        let claims = host.api().get("/volumes?claims=1")?;
+        Ok(claims["Starling"]["Claims"][0]["Backups"].clone())
     };
+    let id = uploads_nothing(host, &state)?;
     sh(host, "starling exec $(starling ps -q) chmod 600 /data/file")?;
     ensure!(
-        next()?["ID"] != backup["ID"],
+        after_schedule(&state)?["LastGood"]["ID"] != id,
         "a changed mode was not saved"
+    );
+    cluster.take_down()
+}
+
+#[test]
+fn an_idle_volume_of_a_single_host_notices_a_lost_pack() -> Result<()> {
+    let cluster = Cluster::builder().without_swarm().start()?;
+    let host = cluster.host("m1");
+    prepare(host, &cluster.dir().join("shared"))?;
+    sh(host, &format!("starling run -d {}", idle_writer()))?;
+    let state = || Ok(host.api().get("/volume-backups")?["Volumes"][0]["Backups"].clone());
+    eventually("the first backup is made", DEADLINE, || {
+        let state: Value = state()?;
+        ensure!(state["LastGood"].is_object(), "{state}");
+        Ok(())
+    })?;
+    let id = uploads_nothing(host, &state)?;
+    sh(host, "rm ../backups/data/data/*/*")?;
+    let state = after_schedule(&state)?;
+    ensure!(
+        state["LastGood"]["ID"] != id || state["Failure"].is_object(),
+        "a backup without its packs counts as new: {state}"
     );
     cluster.take_down()
 }

@@ -67,3 +67,25 @@ impl Missed {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_standby_that_has_gone_back_in_its_session_is_not_covered() {
+        let missed = Missed {
+            standby: String::new(),
+            applied: 5,
+            files: BTreeMap::new(),
+            ranges: 0,
+        };
+        let hello = |applied| Hello {
+            version: 0,
+            session: Some(1),
+            applied,
+        };
+        let covered = [4, 5, 6].map(|it| missed.covers(&hello(it)));
+        assert_eq!(covered, [false, true, true]);
+    }
+}

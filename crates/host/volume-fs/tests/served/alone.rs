@@ -2,6 +2,7 @@
 
 use crate::rig::{Rig, until};
 use rustix::process::{Pid, Signal, kill_process};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::ExitStatusExt;
 use std::process::Child;
 
@@ -152,4 +153,27 @@ fn a_server_that_dies_or_hangs_frees_its_writers() {
         rig.start();
         rig.sh("sync mount/file");
     }
+}
+
+#[test]
+fn a_change_marks_its_file_and_the_directories_above_it() {
+    let rig = Rig::new("mkdir -p content/a/b content/c/d; echo text >content/a/b/file");
+    let names = ["a", "a/b", "a/b/file", "c", "c/d", "c/d/b", "c/d/b/file"];
+    let touched_by = |script: &str| {
+        let mark = rig.server.changes(None).unwrap().mark;
+        rig.sh(&format!("cd mount; {script}"));
+        let touched = rig.server.changes(Some(mark)).unwrap().touched;
+        let inode = |name: &str| Some(rig.path("content").join(name).metadata().ok()?.ino());
+        let is_touched = |name: &&str| inode(name).is_some_and(|it| touched.contains(&it));
+        Vec::from_iter(names.into_iter().filter(is_touched)).join(" ")
+    };
+    assert_eq!(touched_by("cat a/b/file"), "");
+    for change in ["echo more >>a/b/file", "chmod 600 a/b/file"] {
+        assert_eq!(touched_by(change), "a a/b a/b/file", "{change}");
+    }
+    assert_eq!(touched_by("mkdir c/d/new"), "c c/d");
+    // The file is then below other directories than at its first change.
+    let moved = "echo >>a/b/file; mv a/b c/d; echo >>c/d/b/file";
+    assert_eq!(touched_by(moved), "a c c/d c/d/b c/d/b/file");
+    assert_eq!(touched_by("rm c/d/b/file"), "c c/d c/d/b");
 }

@@ -104,32 +104,72 @@ mod tests {
     use std::io::{BufRead, BufReader, Write};
     use std::os::unix::fs::FileExt;
     use std::os::unix::net::UnixListener;
+    use std::path::Path;
     use std::sync::{Arc, Mutex};
     use volume_fs::changes::BLOCK;
 
-    #[test]
-    fn a_pass_skips_only_what_the_server_vouches_for() {
-        let directory = tempfile::tempdir().unwrap();
-        let (volume, server) = (
-            directory.path().join("volume"),
-            Server(directory.path().into()),
-        );
-        let (listener, files) = (
-            UnixListener::bind(server.0.join("socket")).unwrap(),
-            Arc::new(Mutex::new(Value::Null)),
-        );
-        let answered = Arc::clone(&files);
+    /// A server in this directory that reports the returned value as the changes since any mark.
+    fn mock_server(directory: &Path) -> (Server, Arc<Mutex<Value>>) {
+        let listener = UnixListener::bind(directory.join("socket")).unwrap();
+        let changes = Arc::new(Mutex::new(json!({"files": null, "touched": []})));
+        let answered = Arc::clone(&changes);
         std::thread::spawn(move || {
             for mut socket in listener.incoming().flatten() {
                 let mut call = String::new();
                 BufReader::new(&socket).read_line(&mut call).unwrap();
-                let files =
-                    Some(answered.lock().unwrap().clone()).filter(|_| call.contains("server"));
-                let answer =
-                    json!({"mark": {"server": 1, "generation": 1}, "files": files, "touched": []});
+                let mut answer = answered.lock().unwrap().clone();
+                answer["mark"] = json!({"server": 1, "generation": 1});
+                if !call.contains("server") {
+                    answer["files"] = Value::Null;
+                }
                 writeln!(socket, "{answer}").unwrap();
             }
         });
+        (Server(directory.into()), changes)
+    }
+
+    #[test]
+    fn a_pass_skips_only_directories_without_changes_and_hard_links() {
+        let directory = tempfile::tempdir().unwrap();
+        let (server, changes) = mock_server(directory.path());
+        let path = |name: &str| directory.path().join("volume").join(name);
+        let files = ["a/b/first", "c/d/second", "e/f/third"];
+        for name in files {
+            std::fs::create_dir_all(path(name).parent().unwrap()).unwrap();
+            File::create(path(name)).unwrap();
+        }
+        std::fs::hard_link(path("e/f/third"), path("link")).unwrap();
+        let mut sender = Sender::default();
+        sender.may_skip = true;
+        // Returns the files that the pass has visited.
+        let mut pass = |written: Value, touched: &[&str]| {
+            let touched = touched.iter().map(|it| path(it).metadata().unwrap().ino());
+            *changes.lock().unwrap() =
+                json!({"files": written, "touched": Vec::from_iter(touched)});
+            sender.writes.begin_pass(Some(server.clone()), true);
+            let (root, mut sent) = (File::open(path("")).unwrap(), Vec::new());
+            sender.pass(&root, None, false, &mut sent).unwrap();
+            assert_eq!(sender.inodes().count(), files.len(), "a file is forgotten");
+            let sent = String::from_utf8_lossy(&sent).into_owned();
+            let names = files.map(|it| &it[4..]).into_iter();
+            Vec::from_iter(names.filter(|it| sent.contains(it))).join(" ")
+        };
+        assert_eq!(pass(json!({}), &[]), "first second third");
+        assert_eq!(pass(json!({}), &[]), "third");
+        assert_eq!(pass(json!({}), &["a", "a/b", "c"]), "first third");
+        assert_eq!(pass(Value::Null, &[]), "first second third");
+        // A directory that is only moved is not touched itself.
+        for (old, new) in [("a/b", "moved"), ("c/d", "a/b"), ("moved", "c/d")] {
+            std::fs::rename(path(old), path(new)).unwrap();
+        }
+        assert_eq!(pass(json!({}), &["a", "c"]), "first second third");
+    }
+
+    #[test]
+    fn a_pass_skips_only_what_the_server_vouches_for() {
+        let directory = tempfile::tempdir().unwrap();
+        let (server, changes) = mock_server(directory.path());
+        let volume = directory.path().join("volume");
         std::fs::create_dir(&volume).unwrap();
         let file = File::create(volume.join("file")).unwrap();
         file.write_all_at(&[1; 4 * BLOCK as usize], 0).unwrap();
@@ -142,7 +182,7 @@ mod tests {
                 file.write_all_at(&[byte; BLOCK as usize], block * BLOCK)
                     .unwrap();
             }
-            files.lock().unwrap().clone_from(reported);
+            changes.lock().unwrap()["files"].clone_from(reported);
             sender.writes.begin_pass(Some(server.clone()), false);
             sender.writes.due = due;
             let mut sent = Vec::new();
@@ -172,5 +212,8 @@ mod tests {
             (1, false),
             "with another time"
         );
+        assert!(sender.writes.check_still().is_ok());
+        changes.lock().unwrap()["files"] = first_block;
+        assert!(sender.writes.check_still().is_err(), "during the pass");
     }
 }
