@@ -10,6 +10,8 @@ use serde_json::json;
 /// The releases between two rows of the table, and between two previews.
 const ROW_EVERY: u64 = 50;
 const PREVIEW_EVERY: u64 = 5;
+/// From this release on, each row ends with a prune of images. The executor's list of pulls is full by then.
+const PRUNED_FROM: u64 = 950;
 /// The records that a swarm keeps.
 const AUDIT_RECORDS: u64 = 10_000;
 
@@ -60,6 +62,10 @@ fn the_memory_of_managers_over_releases_with_builds_and_previews() -> Result<()>
         if number % ROW_EVERY == 0 {
             let all = cluster.hosts().map(memory).collect::<Result<Vec<_>>>()?;
             println!("| {number} | {} | {} | {} |", all[0], all[1], all[2]);
+            // Each image takes memory, and these are too small to reach `unused-images-limit`.
+            for host in cluster.hosts().filter(|_| number >= PRUNED_FROM) {
+                sh(host, "starling image prune -f")?;
+            }
         }
     }
     cluster.take_down()
