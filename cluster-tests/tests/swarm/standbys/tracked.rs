@@ -217,10 +217,13 @@ fn backups_have_the_real_bytes_after_power_cuts() -> Result<()> {
 #[test]
 #[ignore = "scripts/slow tracked-writes"]
 fn a_volume_that_fills_most_of_its_disk_is_backed_up() -> Result<()> {
-    let swarm = Swarm::start(1, 0)?;
-    let (host, shared) = (swarm.cluster.host("m1"), &swarm.shared(""));
+    let swarm = Swarm::start(1, 1)?;
+    let ([manager, host], shared) = (
+        ["m1", "w1"].map(|it| swarm.cluster.host(it)),
+        &swarm.shared(""),
+    );
     swarm.check_disks()?;
-    prepare(host, shared)?;
+    prepare(manager, shared)?;
     let flags = format!("--mount src=data,dst=/data --label starling.backup=track=writes {IMAGE}");
     swarm.create("db", &flags, &format!("exec {WRITE}"))?;
     writes(shared)?;
@@ -231,10 +234,10 @@ fn a_volume_that_fills_most_of_its_disk_is_backed_up() -> Result<()> {
             "starling exec $(starling ps -q) dd if=/dev/zero of=/data/filler bs=1M count={megabytes} conv=fsync"
         ),
     )?;
-    backs_up(host, shared, 2)?;
+    backs_up(manager, shared, 2)?;
     sh(
         host,
-        "cmp $(find copy -name filler) data/volumes/data/_data/filler",
+        "cmp $(find ../m1/copy -name filler) data/volumes/data/_data/filler",
     )?;
     swarm.take_down()
 }
