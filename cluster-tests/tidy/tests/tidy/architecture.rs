@@ -283,7 +283,14 @@ const GROUPS: [&str; 5] = ["shared", "host", "builds", "swarm", "client"];
 const FOR_ALL: [&str; 3] = ["async-impl", "backoff", "isolation"];
 
 /// The binary and the packages of tests may use every crate.
-const FREE: &[&str] = &["starling", "cluster-tests", "scale", "sim", "tidy"];
+const FREE: &[&str] = &[
+    "starling",
+    "cluster-tests",
+    "mutants",
+    "scale",
+    "sim",
+    "tidy",
+];
 
 /// No clock, no file, no socket, no thread: for these, not even a crate that has them.
 const PURE: &[&str] = &[
