@@ -37,6 +37,27 @@ jobs:
             notes.md
           if-no-files-found: error
 
+  # The gate tests a debug build. This runs the demo and a sample of the host tests on the binary that is published.
+  packaged:
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged --init --cgroupns host --volume /var/tmp --volume /lib/modules:/lib/modules:ro
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - uses: actions/download-artifact@v4
+        with:
+          name: packages
+      - run: |
+          scripts/released-binaries
+          scripts/slow packaged packages
+
   install:
     needs: packages
     strategy:
@@ -80,7 +101,7 @@ jobs:
 
   # The only job that may write runs nothing from the checkout or the packages.
   publish:
-    needs: [gate, install, client]
+    needs: [gate, packaged, install, client]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
