@@ -11,6 +11,8 @@
 //!
 //! With `STARLING_SHOW=1`, a test prints each difference and goes on, so that one run shows an author all of a page's output.
 
+mod scripted;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,6 +27,7 @@ use regex::Regex;
 use test_support::DEADLINE;
 
 use super::{Cluster, IMAGE, eventually, exit_code};
+pub use scripted::run_page;
 
 /// The root of the checkout.
 pub const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

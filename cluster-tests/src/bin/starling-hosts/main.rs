@@ -32,6 +32,11 @@ enum Command {
         /// The directory crates/client/dashboard/web, after `npm ci`
         web: PathBuf,
     },
+    /// Run and check the examples on a page of the reference
+    Page {
+        /// Its path in the repository, as in docs/reference/standbys.md
+        path: String,
+    },
     /// Start one host without a swarm, print its directory, and keep it up until a signal arrives
     One,
     /// Show the clusters that were left up
@@ -79,6 +84,7 @@ fn run(command: Command) -> Result<i32> {
         Command::Browse { web } => {
             cluster_tests::dashboard::browse(&web.canonicalize()?).map(|()| 0)
         }
+        Command::Page { path } => cluster_tests::hosts::manual::run_page(&path).map(|()| 0),
         Command::One => one().map(|never| match never {}),
         Command::List => list().map(|()| 0),
         Command::Exec { host, command } => exec(&host, &command),

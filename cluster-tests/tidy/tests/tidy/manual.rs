@@ -63,6 +63,21 @@ fn a_test_names_each_guide_that_shows_output() {
 }
 
 #[test]
+fn each_page_of_the_reference_that_shows_output_can_be_run() {
+    let mut pages = pages();
+    pages.retain(|(path, page)| {
+        path.starts_with("reference")
+            && page.contains("```console")
+            && !page.contains("\n<!-- test ")
+    });
+    let untested = Vec::from_iter(pages.iter().map(|(path, _)| path));
+    assert!(
+        untested.is_empty(),
+        "prepare the examples of these pages as hosts/manual/scripted.rs says: {untested:?}"
+    );
+}
+
+#[test]
 fn no_guide_begins_with_a_warning() {
     let mut pages = pages();
     pages.retain(|(path, page)| {
