@@ -4,7 +4,7 @@ use std::fs;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::registries::sh;
 use cluster_tests::hosts::scrape::{self, Scrape};
 use cluster_tests::hosts::{Cluster, Host, IMAGE};
@@ -50,6 +50,70 @@ const FAULTS: [Fault; 10] = [
     Fault::CutWhileCatchingUp(Victim::Both),
 ];
 
+/// What a fault has led to, besides losing no commit.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Outcome {
+    PrimaryStayed,
+    StandbyTookOver,
+    /// The standby was not in step, as the leader said.
+    FailoverRefused,
+    CutDuringCatchingUp,
+    /// The standby had caught up before the cut took effect.
+    CutTooLate,
+}
+
+/// Fails if the faults could have passed with a standby that never takes over, or that nothing interrupts.
+fn check_coverage(history: &[(Fault, Outcome)]) -> Result<()> {
+    type Selection = fn(Fault) -> bool;
+    let expectations: [(Selection, Outcome); 3] = [
+        (
+            |fault| matches!(fault, Fault::Cut(Victim::Primary)),
+            Outcome::StandbyTookOver,
+        ),
+        (
+            |fault| matches!(fault, Fault::OneWay),
+            Outcome::StandbyTookOver,
+        ),
+        (
+            |fault| matches!(fault, Fault::CutWhileCatchingUp(_)),
+            Outcome::CutDuringCatchingUp,
+        ),
+    ];
+    for (is_meant, expected) in expectations {
+        let meant = Vec::from_iter(history.iter().filter(|(fault, _)| is_meant(*fault)));
+        ensure!(
+            meant.iter().any(|(_, outcome)| *outcome == expected),
+            "no fault has led to {expected:?}; if there are few, raise STARLING_FAULTS: {meant:?}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn faults_without_a_failover_or_an_interrupted_standby_do_not_pass() {
+    let history = [
+        (Fault::Cut(Victim::Primary), Outcome::StandbyTookOver),
+        (Fault::OneWay, Outcome::StandbyTookOver),
+        (
+            Fault::CutWhileCatchingUp(Victim::Both),
+            Outcome::CutDuringCatchingUp,
+        ),
+    ];
+    assert!(check_coverage(&history).is_ok());
+    for (at, instead) in [
+        Outcome::FailoverRefused,
+        Outcome::FailoverRefused,
+        Outcome::CutTooLate,
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let mut history = history;
+        history[at].1 = instead;
+        assert!(check_coverage(&history).is_err(), "{history:?}");
+    }
+}
+
 fn is_catching_up(host: &Host) -> bool {
     let mut copies = fs::read_dir(host.dir().join("data/standbys"))
         .into_iter()
@@ -84,21 +148,19 @@ impl Database {
             .map(|_| has_moved)
     }
 
-    /// Returns what has happened.
-    fn suffers(&self, fault: Fault, delay: Duration) -> Result<String> {
+    fn suffers(&self, fault: Fault, delay: Duration) -> Result<Outcome> {
         let (primary, standby) = self.in_step()?;
         let hosts = |victim| match victim {
             Victim::Primary => vec![primary],
             Victim::Standby => vec![standby],
             Victim::Both => vec![primary, standby],
         };
-        let (began, mut outcome) = (Instant::now(), String::new());
+        let (began, mut outcome) = (Instant::now(), Outcome::PrimaryStayed);
         let failover = || {
-            anyhow::Ok(format!(
-                "failed over: {} after {:.1?}",
-                self.fails_over(standby)?,
-                began.elapsed()
-            ))
+            anyhow::Ok(match self.fails_over(standby)? {
+                true => Outcome::StandbyTookOver,
+                false => Outcome::FailoverRefused,
+            })
         };
         match fault {
             Fault::Cut(Victim::Standby) => self
@@ -107,7 +169,7 @@ impl Database {
                 .map(drop)?,
             Fault::Cut(victim) => {
                 self.cut(&hosts(victim), delay)?;
-                // It is promoted with only what its disk has kept.
+                // It takes over with only what its disk has kept.
                 (victim == Victim::Both)
                     .then(|| standby.start())
                     .transpose()?;
@@ -121,7 +183,10 @@ impl Database {
                     sleep(Duration::from_millis(2));
                 }
                 hosts(victim)[0].cut()?;
-                outcome = format!("in time: {}", is_catching_up(standby));
+                outcome = match is_catching_up(standby) {
+                    true => Outcome::CutDuringCatchingUp,
+                    false => Outcome::CutTooLate,
+                };
                 self.cut(&hosts(victim), delay)?;
             }
             Fault::Apart => {
@@ -170,18 +235,27 @@ fn loses_nothing(kind: &str, mode: &str) -> Result<()> {
         Random::new(setting("STARLING_SEED", 0)?),
     );
     let faults = &FAULTS[..FAULTS.len() - if mode == "write" { 3 } else { 0 }];
-    for (number, fault) in (1..=count).zip(faults.iter().cycle()) {
-        let outcome = db.suffers(*fault, Duration::from_millis(random.below(500)));
-        println!(
-            "{kind} {number}: {fault:?} {}",
-            outcome.map_err(|it| it.context(format!("{number}: {fault:?}")))?
-        );
+    let mut history = Vec::new();
+    for (number, &fault) in (1..=count).zip(faults.iter().cycle()) {
+        let outcome = db.suffers(fault, Duration::from_millis(random.below(500)));
+        let outcome = outcome.with_context(|| format!("{number}: {fault:?}"))?;
+        println!("{kind} {number}: {fault:?}: {outcome:?}");
+        history.push((fault, outcome));
     }
     db.updates("--force")?;
+    let count_of = |wanted| {
+        history
+            .iter()
+            .filter(|(_, outcome)| *outcome == wanted)
+            .count()
+    };
     println!(
-        "{kind} has all {} commits after {count} faults",
-        db.acknowledged()?.lines().count()
+        "{kind} has all {} commits after {count} faults, with {} failovers and {} cuts during catching up",
+        db.acknowledged()?.lines().count(),
+        count_of(Outcome::StandbyTookOver),
+        count_of(Outcome::CutDuringCatchingUp),
     );
+    check_coverage(&history)?;
     db.0.take_down()
 }
 
@@ -330,7 +404,7 @@ fn a_standby_that_keeps_failing_is_replaced_for_writers_that_wait() -> Result<()
 
 #[test]
 #[ignore = "scripts/slow sync-faults"]
-fn a_forced_new_cluster_promotes_no_standby_from_a_list_that_may_be_stale() -> Result<()> {
+fn a_forced_new_cluster_fails_over_to_no_standby_from_a_list_that_may_be_stale() -> Result<()> {
     let db = Database::on(
         Swarm::start(3, 2)?,
         "sqlite-full",
