@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, UnmountFlags, fsconfig_create, fsmount, fsopen,
 };
+use sandbox::systemd::in_own_scope;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -27,6 +28,8 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+/// Without default dependencies, a shutdown leaves the server running while the containers on its volume stop.
+const SCOPE_PROPERTIES: [&str; 2] = ["DefaultDependencies=no", "TasksMax=infinity"];
 pub(crate) const MOUNT: &str = "mount";
 pub(crate) const SOCKET: &[u8] = b"socket";
 /// How long either side waits for a line. No call needs the disk.
@@ -112,19 +115,45 @@ impl Server {
     /// # Errors
     /// When the host has no FUSE, or another server has the directory.
     pub fn start(&self, program: &Path, content: &Path) -> io::Result<()> {
+        // In the daemon's unit, `systemctl kill` would end the server, and so the volume's containers.
+        let unit = format!("starling-volume-{:x}.scope", crate::process::random()?);
+        // For `systemd-run`, `/proc/self` is its own process.
+        let named = match program.strip_prefix("/proc/self") {
+            Ok(rest) => Path::new(&format!("/proc/{}", std::process::id())).join(rest),
+            Err(_) => program.to_owned(),
+        };
+        if let Some(mut scoped) = in_own_scope(
+            &named,
+            &unit,
+            "Starling's server of a volume",
+            &SCOPE_PROPERTIES,
+        ) {
+            scoped.env_clear();
+            scoped.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+            // If systemd refuses the scope, a server without one is better than none. Any other error recurs below.
+            if self.start_with(scoped, content).is_ok() {
+                return Ok(());
+            }
+        }
+        let mut direct = Command::new(program);
+        direct.arg0("starling").env_clear();
+        self.start_with(direct, content)
+    }
+
+    fn start_with(&self, mut program: Command, content: &Path) -> io::Result<()> {
         disk::create_private_dir(&self.mountpoint())?;
         let (output, writer) = io::pipe()?;
         let mut said = String::new();
-        let child = Command::new(program)
-            .arg0("starling")
+        let child = program
             .arg(crate::COMMAND)
             .args([&*self.0, content])
-            .env_clear()
             .current_dir("/")
             .stdin(Stdio::null())
             .stdout(writer)
             .stderr(Stdio::null())
             .spawn();
+        // The command has the pipe's other end, which would keep the read below from ending.
+        drop(program);
         let read = child.and_then(|mut child| {
             std::thread::Builder::new().spawn(move || child.wait())?;
             BufReader::new(output).read_line(&mut said)
