@@ -91,7 +91,7 @@ impl Session {
         names: &[String],
         mut act: impl AsyncFnMut(&mut Session, &str) -> Result<String>,
     ) -> Result<()> {
-        let mut failed = false;
+        let (mut failed, mut would_fail) = (false, None);
         for name in names {
             match act(self, name).await {
                 Ok(text) if text.is_empty() => {}
@@ -102,13 +102,26 @@ impl Session {
                     | Error::Permission { .. }
                     | Error::Detached),
                 ) => return Err(err),
+                // The last verdict of a dry run is returned, because it has an exit code of its own.
+                Err(verdict @ Error::WouldFail(_)) => {
+                    if let Some(earlier) = would_fail.replace(verdict) {
+                        self.console.line_err(earlier.to_string());
+                    }
+                }
                 Err(err) => {
                     failed = true;
                     self.console.line_err(err.to_string());
                 }
             }
         }
-        if failed { Err(Error::Silent) } else { Ok(()) }
+        match (would_fail, failed) {
+            (None, false) => Ok(()),
+            (Some(verdict), false) => Err(verdict),
+            (verdict, true) => {
+                verdict.inspect(|it| self.console.line_err(it.to_string()));
+                Err(Error::Silent)
+            }
+        }
     }
 }
 

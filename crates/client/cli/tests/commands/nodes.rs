@@ -213,3 +213,16 @@ fn events_resume_from_an_index() {
     assert_eq!(cmd.code, 1);
     assert!(cmd.err.contains("begin at 4000"), "{}", cmd.err);
 }
+
+#[test]
+fn a_drain_that_would_fail_has_the_exit_code_of_dry_runs() {
+    let daemon = start("failing-drain", |request| match request.path.as_str() {
+        "/nodes/w1" => json(NODE),
+        "/nodes/n1/update?dryRun=1&version=9" => json(r#"{"Fails":true}"#),
+        other => error(404, other),
+    });
+    let code =
+        |nodes: &[&str]| run(&daemon, &[&["node", "drain", "--dry-run"], nodes].concat()).code;
+    assert_eq!([code(&["w1"]), code(&["w1", "w1"])], [3, 3]);
+    assert_eq!(code(&["w1", "unknown"]), 1);
+}
