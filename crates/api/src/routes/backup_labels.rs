@@ -16,7 +16,13 @@ pub(super) async fn warnings(
     services: &[(&ServiceId, &ServiceSpec)],
 ) -> Vec<Vec<String>> {
     let has_data = |(id, spec): &(&ServiceId, &ServiceSpec)| {
-        spec.asks_for_protection() || !spec.local_volumes(id).is_empty()
+        let writes = spec
+            .task
+            .container
+            .mounts
+            .iter()
+            .any(|mount| !mount.read_only);
+        writes || spec.asks_for_protection() || !spec.local_volumes(id).is_empty()
     };
     let mut listed = Vec::new();
     if services.iter().any(has_data) {
