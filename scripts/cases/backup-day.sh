@@ -34,7 +34,7 @@ run_container() {
 
 counts 2>/dev/null
 echo 'only for this measurement' | AWS_ACCESS_KEY_ID=any AWS_SECRET_ACCESS_KEY=any \
-    starling volume backup target set s3://bucket/backups --s3-endpoint http://127.0.0.1:9000 --passphrase-file - >/dev/null
+    starling backup set s3://bucket/backups --s3-endpoint http://127.0.0.1:9000 --passphrase-file - >/dev/null
 tar -C / -ch bin/busybox | starling import - busybox >/dev/null
 run_container keep-within=24h,track=writes
 mountpoint=/proc/$daemon/root$(starling volume inspect -f '{{.Mountpoint}}' data)

@@ -11,7 +11,7 @@ start_host
 export RESTIC_REPOSITORY="$scratch/restic" RESTIC_PASSWORD_FILE="$scratch/passphrase" RESTIC_CACHE_DIR="$scratch/cache"
 echo 'only for this measurement' >"$scratch/passphrase"
 mkdir "$scratch/starling"
-starling volume backup target set "$scratch/starling" --passphrase-file "$scratch/passphrase" >/dev/null
+starling backup set "$scratch/starling" --passphrase-file "$scratch/passphrase" >/dev/null
 restic init >/dev/null
 restic version
 starling volume create data >/dev/null

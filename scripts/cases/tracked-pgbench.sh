@@ -8,7 +8,7 @@ make_scratch
 start_host
 echo 'only for this measurement' >"$scratch/passphrase"
 mkdir "$scratch/starling"
-starling volume backup target set "$scratch/starling" --passphrase-file "$scratch/passphrase" >/dev/null
+starling backup set "$scratch/starling" --passphrase-file "$scratch/passphrase" >/dev/null
 (cd "$scratch" && "$repository/scripts/lib/postgres-image" "$STARLING_BIN" bare >/dev/null)
 
 start_database() { # VOLUME LABEL

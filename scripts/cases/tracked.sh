@@ -7,7 +7,7 @@ start_host
 export RESTIC_PASSWORD_FILE="$scratch/passphrase" RESTIC_CACHE_DIR="$scratch/cache"
 echo 'only for this measurement' >"$scratch/passphrase"
 mkdir "$scratch/starling"
-starling volume backup target set "$scratch/starling" --passphrase-file "$scratch/passphrase" >/dev/null
+starling backup set "$scratch/starling" --passphrase-file "$scratch/passphrase" >/dev/null
 tar -C / -ch bin/busybox | starling import - busybox >/dev/null
 daemon=$(pgrep -of "^[^ ]* daemon --data-root $host/data")
 cpu_time() { awk '{ print ($14 + $15 + $16 + $17) * 10 }' "/proc/$daemon/stat"; }

@@ -8,6 +8,7 @@ mod any_manager;
 pub mod completion;
 mod flag_names;
 pub mod manual;
+pub mod older;
 #[cfg(test)]
 mod quoted_commands;
 mod shortcut;
@@ -39,22 +40,25 @@ const HELP: &str = "\
 
 {usage-heading} {usage}
 
-Swarm:
-  swarm       Initialize, join, update and leave a swarm
-  node        Manage swarm nodes
-  service     Manage swarm services
-  stack       Manage swarm stacks
+Every day:
+  stack       Deploy a Compose file to the swarm, and roll it back
+  service     List, update and scale services; read their logs; run a command
+  node        List, drain and reboot the swarm's hosts
+  swarm       Find problems (doctor, what-if); create, join and restore a swarm
+  volume      List volumes; back them up, restore them and move them
+  secret      Manage swarm secrets
   route       List HTTP routes, and manage their certificates
-  address     Manage floating addresses
-  provider    Manage the APIs of hosting providers
-  volume      Manage volumes, with their backups, standbys and moves
+  ui          Serve the dashboard to a browser on this computer
+
+Setting up a swarm:
+  machine     Install Starling on hosts over SSH, and manage them
+  context     Choose the daemon that this client talks to
   backup      Back up the swarm's state and its volumes
   notify      Send notifications about problems
-  secret      Manage swarm secrets
-  config      Manage swarm configs
   user        Manage users and their roles
-  ui          Serve the dashboard to a browser on this computer
-  machine     Install Starling on hosts over SSH, and manage them
+  address     Manage floating addresses
+  provider    Manage the APIs of hosting providers
+  config      Manage swarm configs
   migrate     Copy a Compose project or a Docker swarm into this swarm
 
 Containers:
@@ -81,7 +85,6 @@ This host:
   inspect     Return low-level information on any object
   version     Show version information
   login       Log in to a registry (also: logout)
-  context     Manage contexts
   daemon      Run the daemon
   completion  Generate the completion script for bash, zsh or fish
 

@@ -1,8 +1,9 @@
 //! `backup`: one destination and one passphrase for the backups of volumes and of the swarm's state.
 
-use crate::swarm::{print, schedule};
-use crate::volume::backup::target::{SetArgs, read_passphrase};
+use crate::swarm::{VerifyArgs, print, schedule, verify};
+use crate::volume::backup::target::{self, SetArgs, read_passphrase};
 use api_types::backup::{SavedState, Setup};
+use api_types::system::Info;
 use api_types::volume_backup::{NewPassphrase, Overview};
 use clap::Subcommand;
 use client::{BoxedFuture, Error, Result};
@@ -24,6 +25,7 @@ const STATES: Layout = Layout {
 /// The text below the subcommands.
 pub const HELP: &str = "\
 Run this on a manager. The swarm's state has its services, secrets, configs, networks, users and keys.
+A host without a swarm has only volumes to save, and takes 'set', 'show' and 'rm'.
 'starling volume backup' lists and restores volumes, and 'starling swarm restore' the whole swarm.";
 
 const SET_HELP: &str = "\
@@ -56,6 +58,13 @@ pub enum BackupCommand {
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
     },
+    /// Save the swarm's state now
+    Create,
+    /// Read a saved state, and display what it contains; needs no daemon
+    #[command(
+        after_help = "Example:\n  starling backup verify /mnt/backups --passphrase-file pass.txt"
+    )]
+    Verify(Box<VerifyArgs>),
     /// List the saved states, oldest first
     #[command(visible_alias = "list")]
     Ls {
@@ -74,7 +83,11 @@ pub enum BackupCommand {
     },
     /// End the backups to the destination; those that are stored stay
     #[command(visible_alias = "remove")]
-    Rm,
+    Rm {
+        /// Remove only the destination that this host had before it joined a swarm
+        #[arg(long)]
+        local: bool,
+    },
 }
 
 /// Runs a subcommand.
@@ -83,11 +96,13 @@ pub fn run<'a>(session: &'a mut Session, command: &'a BackupCommand) -> BoxedFut
         match command {
             BackupCommand::Set { target, every } => set(session, target, *every).await,
             BackupCommand::Show { format } => show(session, format.as_deref()).await,
+            BackupCommand::Create => schedule::run_now(session).await,
+            BackupCommand::Verify(args) => verify(session, args).await,
             BackupCommand::Ls { format } => list(session, format.clone()).await,
             BackupCommand::Passphrase { passphrase_file } => {
                 change_passphrase(session, passphrase_file).await
             }
-            BackupCommand::Rm => remove(session).await,
+            BackupCommand::Rm { local } => remove(session, *local).await,
         }
     })
 }
@@ -105,7 +120,23 @@ fn unless_older(error: Error) -> Error {
     }
 }
 
+/// Whether the daemon is in no swarm. A user whose role may not ask is in one.
+async fn is_alone(session: &Session) -> Result<bool> {
+    match session.client.get::<Info>("/info", &[]).await {
+        Ok(info) => Ok(info.swarm.local_node_state == "inactive"),
+        Err(Error::Api { status: 403, .. }) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
 async fn set(session: &mut Session, args: &SetArgs, every: i64) -> Result<()> {
+    if is_alone(session).await? {
+        let destination = target::set(session, args).await?;
+        return session.console.line(format!(
+            "Backups of volumes go to {destination}. Keep the passphrase elsewhere: a restore needs it.\n\
+             If this host creates a swarm, repeat this command, so that the swarm's state is saved too."
+        ));
+    }
     let (target, query) = args.read()?;
     let setup = Setup { target, every };
     let set = session
@@ -134,6 +165,9 @@ async fn change_passphrase(session: &mut Session, file: &std::path::Path) -> Res
 }
 
 async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {
+    if is_alone(session).await? {
+        return target::show(session, format).await;
+    }
     let status = schedule::status(session).await?;
     let mut text = schedule::describe(&status);
     if !status.uses_target {
@@ -172,10 +206,14 @@ async fn list(session: &mut Session, format: Option<String>) -> Result<()> {
     format.write(session, &STATES, states.into_iter().map(describe).collect())
 }
 
-async fn remove(session: &mut Session) -> Result<()> {
+async fn remove(session: &mut Session, is_local: bool) -> Result<()> {
+    if is_local || is_alone(session).await? {
+        target::remove(session, is_local).await?;
+        let text = "This host's own destination is removed. The backups stay.";
+        return session.console.line(text);
+    }
     let status = schedule::status(session).await?;
-    let removed = session.client.delete("/volume-backups/target", &[]).await;
-    removed.map_err(unless_older)?;
+    target::remove(session, false).await?;
     session.console.line(match status.schedule.is_some() && !status.uses_target {
         true => "Volumes are no longer saved, but 'starling swarm backup schedule' goes on. The backups stay.",
         false => "Volumes and the swarm's state are no longer saved. The backups stay.",

@@ -120,7 +120,7 @@ fn a_drain_names_the_volume_that_fits_nowhere_and_leaves_the_node_active() {
 }
 
 #[test]
-fn a_drain_tries_the_next_node_when_a_target_cannot_take_the_volume() {
+fn a_drain_tries_the_next_node_when_a_receiver_cannot_take_the_volume() {
     let mut state = ("n1", r#""Phase":"done""#);
     let daemon = start("drain-next", move |request| {
         match request.path.as_str() {
@@ -140,7 +140,7 @@ fn a_drain_tries_the_next_node_when_a_target_cannot_take_the_volume() {
 }
 
 #[test]
-fn a_release_and_the_removal_of_a_node_name_what_is_given_up() {
+fn volume_release_and_the_removal_of_a_node_name_what_is_given_up() {
     let daemon = start("give-up", |request| match request.path.as_str() {
         "/nodes/w1" => json(r#"{"ID":"n1","Description":{"Hostname":"w1"}}"#),
         _ => json(

@@ -91,17 +91,17 @@ fn ls_lists_a_repository_or_all_volumes_and_repositories() {
 }
 
 #[test]
-fn volume_ls_has_a_column_for_backups_only_with_a_target() {
+fn volume_ls_has_a_column_for_backups_only_with_a_destination() {
     let claims = r#","Starling":{"Claims":[{"Volume":"data","Local":true}]}"#;
-    let target = r#","StarlingBackups":{"data":{"Overdue":true}}"#;
-    for more in ["", claims, target, &format!("{claims}{target}")] {
+    let destination = r#","StarlingBackups":{"data":{"Overdue":true}}"#;
+    for more in ["", claims, destination, &format!("{claims}{destination}")] {
         let answer = format!(r#"{{"Volumes":[{{"Name":"data"}}]{more}}}"#);
         let daemon = start("ls-backups", move |_| json(&answer));
         let ls = |args: &[&str]| run(&daemon, &[&["volume", "ls"], args].concat()).out;
-        let has_target = more.contains(target);
-        assert_eq!(ls(&[]).contains("BACKUP\n"), has_target);
+        let has_destination = more.contains(destination);
+        assert_eq!(ls(&[]).contains("BACKUP\n"), has_destination);
         assert!(!ls(&["--format", "json"]).contains("Backup"));
-        let shown = if has_target {
+        let shown = if has_destination {
             "none (overdue)\n"
         } else {
             "none\n"

@@ -10,9 +10,9 @@ mod token;
 mod unlock;
 pub mod what_if;
 
-pub(crate) use self::backup::print;
+pub use self::backup::VerifyArgs;
 pub(crate) use self::backup::s3::S3Flags;
-pub(crate) use self::backup::schedule;
+pub(crate) use self::backup::{print, schedule, verify};
 
 use crate::parse::csv;
 use api_types::starling::Change;
@@ -67,7 +67,7 @@ pub enum SwarmCommand {
         command: token::TokenCommand,
     },
     /// Save the swarm's state to an encrypted file, once or by schedule
-    #[command(after_help = backup::HELP)]
+    #[command(hide = true, after_help = backup::HELP)]
     Backup(backup::BackupArgs),
     /// Recover or clone a swarm from a backup
     #[command(after_help = backup::restore::HELP)]
@@ -185,7 +185,7 @@ pub struct SpecFlags {
     /// Number of log entries between Raft snapshots (default 10000)
     #[arg(long, value_name = "N")]
     pub snapshot_interval: Option<u64>,
-    /// Keep tasks on the hosts that have their volumes (default true in new swarms); false releases all claims
+    /// Keep tasks on the hosts that have their volumes (default true in new swarms); false gives up all claims
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     pub volume_claims: Option<bool>,
     /// Encrypt all traffic of tasks between hosts (default true in a new swarm with a public address)

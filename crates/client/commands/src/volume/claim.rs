@@ -48,7 +48,7 @@ pub(super) async fn give(session: &Session, volume: &str, node: &str) -> Result<
         .map(drop)
 }
 
-/// What the release of a volume gives up. `claim` is absent if it has none, or the claims could not be read.
+/// What `volume release` gives up. `claim` is absent if it has none, or the claims could not be read.
 fn warning(volume: &str, claim: Option<&VolumeClaim>, now: Timestamp) -> String {
     let who = match claim.map_or(&[][..], |it| it.services.as_slice()) {
         [] => "the next service that mounts it".into(),
@@ -76,11 +76,11 @@ fn warning(volume: &str, claim: Option<&VolumeClaim>, now: Timestamp) -> String 
 
 pub(crate) async fn release(session: &mut Session, args: &ReleaseArgs) -> Result<()> {
     let query = [WITH_CLAIMS, ("services", "1")];
-    // The release reports what keeps this from being read.
+    // The request reports what keeps this from being read.
     let listed: Result<VolumeList> = session.client.get("/volumes", &query).await;
     let ours = listed.ok().and_then(|it| it.starling);
     let asks = !args.force && session.console.terminal && std::io::stdin().is_terminal();
-    let release = async |session: &mut Session, name: &str| {
+    let give_up = async |session: &mut Session, name: &str| {
         let path = object("/swarm/claims", name, "")?;
         let mut claims = ours.iter().flat_map(|it| &it.claims);
         let warning = warning(
@@ -89,7 +89,7 @@ pub(crate) async fn release(session: &mut Session, args: &ReleaseArgs) -> Result
             Timestamp::now(),
         );
         if asks && !confirmed(session, &warning)? {
-            return Err(Error::Failed(format!("volume {name} was not released")));
+            return Err(Error::Failed(format!("volume {name} was not given up")));
         }
         session.client.delete(&path, &[]).await?;
         if !asks {
@@ -97,5 +97,5 @@ pub(crate) async fn release(session: &mut Session, args: &ReleaseArgs) -> Result
         }
         Ok(name.to_owned())
     };
-    session.each(&args.names, release).await
+    session.each(&args.names, give_up).await
 }

@@ -287,8 +287,8 @@ pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<St
         let host = &node.description.hostname;
         let claims = ours.claims.iter().filter(|it| it.node_id == node.id);
         let claims = claims.map(|it| {
-            let or = if standbys::has_member(it) { "a standby is promoted, or " } else { "" };
-            format!("volume {} of service {} is on {host}: its tasks wait until {or}you restore, import or release it", it.volume, it.service)
+            let or = if standbys::has_member(it) { "a standby takes over, or " } else { "" };
+            format!("volume {} of service {} is on {host}: its tasks wait until {or}you restore or import it, or give it up", it.volume, it.service)
         });
         let copies = ours
             .copies

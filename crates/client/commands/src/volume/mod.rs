@@ -64,7 +64,7 @@ pub enum VolumeCommand {
     Rm(RmArgs),
     /// Write the content of a volume to a tar archive
     #[command(
-        after_help = "Containers that write to the volume are frozen briefly, for a snapshot. On a manager, a claimed volume is read from its node.\n\nExamples:\n  starling volume export data -o data.tar\n  starling volume export data | gzip >data.tar.gz"
+        after_help = "Containers that write to the volume are paused briefly, for a snapshot. On a manager, a claimed volume is read from its node.\n\nExamples:\n  starling volume export data -o data.tar\n  starling volume export data | gzip >data.tar.gz"
     )]
     Export(archive::ExportArgs),
     /// Create a volume, or replace its content, from a tar archive
@@ -96,17 +96,18 @@ pub enum VolumeCommand {
         after_help = "Run this on a manager. The tasks run during the first copy, and stop for the\nlast one. If the move fails, they restart where they were.\n\nExamples:\n  starling volume move data w2\n  starling volume move --cancel data"
     )]
     Move(MoveArgs),
-    /// Promote a standby copy of a claimed volume; unless it is in step, the writes since that copy are lost
+    /// Let a standby take over a claimed volume; unless it is in step, the writes since that copy are lost
     #[command(
-        after_help = "Run this on a manager, when the volume's host is down. While it is up, use\n'volume move', which loses nothing. The old copy is kept as a retired volume.\n\nExamples:\n  starling volume failover data\n  starling volume failover --force data w2"
+        hide = true,
+        after_help = "This is an older command: 'starling volume use VOLUME HOST:standby' also says what is lost."
     )]
     Failover(standbys::FailoverArgs),
-    /// Give a volume's claim to its copy on a node, even if another copy is newer
+    /// Claim a volume for its data on a node
     #[command(
-        after_help = "Run this on a manager. 'volume ls' lists the copies. The others are kept.\n\nExample:\n  starling volume claim data w1"
+        after_help = "Run this on a manager, for data that 'volume copies' does not list, such as that of\nreplicas which each had their own. Other hosts keep theirs. For a copy in that list,\nrun 'volume use', which also says what is lost.\n\nExample:\n  starling volume claim data w1"
     )]
     Claim(ClaimArgs),
-    /// Release volume claims; tasks may then start on another host with an empty volume
+    /// Give up the claims of volumes; tasks may then start on another host with an empty volume
     #[command(
         after_help = "Run this on a manager. The volume stays on its host, and 'volume ls' lists it as released.\n\nExample:\n  starling volume release data"
     )]

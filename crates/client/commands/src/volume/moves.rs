@@ -37,7 +37,7 @@ pub struct MoveArgs {
 /// A move that has not succeeded.
 struct Failure {
     text: String,
-    /// The ID of its target, if another one may do; else empty.
+    /// The ID of its receiver, if another one may do; else empty.
     avoid: String,
 }
 
@@ -85,7 +85,7 @@ pub(crate) async fn run(session: &mut Session, args: &MoveArgs) -> Result<()> {
 /// Moves all claimed volumes off the nodes with these IDs. Fails with the names of those that stay.
 pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()> {
     let mut failures = BTreeMap::new();
-    // The targets that have failed to take each volume.
+    // The receivers that have failed to take each volume.
     let mut tried: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     // Tasks may claim more volumes there meanwhile.
     loop {
@@ -175,7 +175,7 @@ async fn wait(
                 .is_none_or(|it| it.id != *id)
             {
                 let text = format!(
-                    "volume {volume} has been released or moved again: see 'starling volume ls'"
+                    "volume {volume} has been given up or moved again: see 'starling volume ls'"
                 );
                 let avoid = String::new();
                 ended

@@ -53,7 +53,7 @@ pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Res
         let mut group = claims(session).await?;
         let own = group.iter().find(|claim| claim.volume == *volume);
         let why = match own.map(|claim| (claim, failover(claim))) {
-            None => "it has been released".into(),
+            None => "it has been given up".into(),
             Some((claim, None)) => format!("it has got a new claim, on {}", claim.host),
             Some((_, Some(it))) => format!("another failover, to {}, has taken its place", it.to),
         };

@@ -2,7 +2,7 @@
 
 use api_types::backup::S3;
 use api_types::volume_backup::Target;
-use backup::{Chosen, Destination, DestinationError, S3Settings, STATE_ENDING, STATE_FOLDER};
+use backup::{Chosen, DestinationClient, DestinationError, S3Settings, STATE_ENDING, STATE_FOLDER};
 use client::{Error, Result};
 use std::path::Path;
 
@@ -21,7 +21,7 @@ pub(super) struct Fetched {
     pub(super) bytes: Vec<u8>,
     /// See [`backup::Chosen::future`].
     pub(super) future: Option<String>,
-    /// The target of volumes' backups in which it lies, if it does.
+    /// The destination of volumes' backups in which it lies, if it does.
     pub(super) target: Option<Target>,
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn fetch(
         access_key: &s3.access_key,
         secret_key: &s3.secret_key.0,
     });
-    let destination = Destination::new(&folder, settings);
+    let destination = DestinationClient::new(&folder, settings);
     let destination = destination.map_err(|error| Error::usage(error.to_string()))?;
     let destination = destination.patient();
     let chosen = match named {
@@ -115,7 +115,7 @@ pub(super) async fn fetch(
 }
 
 async fn newest(
-    destination: &Destination,
+    destination: &DestinationClient,
     wanted: Wanted,
 ) -> std::result::Result<Option<Chosen>, DestinationError> {
     let mut files = Vec::new();

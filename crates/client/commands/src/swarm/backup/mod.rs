@@ -25,7 +25,7 @@ const NOT_INSIDE: &str =
 
 pub(super) const HELP: &str = "\
 A backup has the swarm's services, networks, secrets, configs, nodes and CA. Volumes and images are not in it.
-These commands encrypt with age. 'starling backup set' protects the state and the volumes with one passphrase.
+These are older commands, which encrypt with age. 'starling backup set' protects the state and the volumes with one passphrase.
 
 Examples:
   age-keygen -o key.txt
@@ -61,16 +61,20 @@ pub struct BackupArgs {
     stale: bool,
 }
 
+/// Flags of `backup verify`.
+#[derive(Debug, Clone, Args)]
+pub struct VerifyArgs {
+    #[command(flatten)]
+    open: OpenFlags,
+    /// Format the output: 'json', or a Go TEMPLATE such as '{{.Index}}'
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<String>,
+}
+
 #[derive(Debug, Clone, Subcommand)]
 enum BackupCommand {
     /// Verify a backup and display what it contains; needs no daemon
-    Inspect {
-        #[command(flatten)]
-        open: OpenFlags,
-        /// Format the output: 'json', or a Go TEMPLATE such as '{{.Index}}'
-        #[arg(long, value_name = "FORMAT")]
-        format: Option<String>,
-    },
+    Inspect(Box<VerifyArgs>),
     /// Manage the backups that the leader makes regularly
     Schedule {
         #[command(subcommand)]
@@ -82,12 +86,14 @@ pub(super) async fn run(session: &mut Session, args: &BackupArgs) -> Result<()> 
     match &args.command {
         None => interruptible(create(session, args)).await,
         Some(BackupCommand::Schedule { command }) => schedule::run(session, command).await,
-        Some(BackupCommand::Inspect { open, format }) => {
-            let Opened { header, .. } = interruptible(open.open(session, None)).await?;
-            let text = format!("{}\nThe backup is intact. {NOT_INSIDE}", describe(&header));
-            print(session, format.as_deref(), &header, &text)
-        }
+        Some(BackupCommand::Inspect(args)) => verify(session, args).await,
     }
+}
+
+pub(crate) async fn verify(session: &mut Session, args: &VerifyArgs) -> Result<()> {
+    let Opened { header, .. } = interruptible(args.open.open(session, None)).await?;
+    let text = format!("{}\nThe backup is intact. {NOT_INSIDE}", describe(&header));
+    print(session, args.format.as_deref(), &header, &text)
 }
 
 /// Ends `work` at Ctrl-C. After a prompt for a passphrase, the signal no longer ends the process by itself.

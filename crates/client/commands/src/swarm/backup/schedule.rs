@@ -81,12 +81,7 @@ pub(super) async fn run(session: &mut Session, command: &ScheduleCommand) -> Res
             }
             report_run(session, None).await
         }
-        ScheduleCommand::Run => {
-            let before = status(session).await?.last_run;
-            let path = format!("{PATH}/run");
-            session.client.post(&path, &[], None::<&()>).await?;
-            report_run(session, before).await
-        }
+        ScheduleCommand::Run => run_now(session).await,
         ScheduleCommand::Show { format } => {
             let status = status(session).await?;
             print(session, format.as_deref(), &status, &describe(&status))
@@ -101,6 +96,13 @@ pub(super) async fn run(session: &mut Session, command: &ScheduleCommand) -> Res
     }
 }
 
+pub(crate) async fn run_now(session: &mut Session) -> Result<()> {
+    let before = status(session).await?.last_run;
+    let path = format!("{PATH}/run");
+    session.client.post(&path, &[], None::<&()>).await?;
+    report_run(session, before).await
+}
+
 pub(crate) async fn status(session: &Session) -> Result<ScheduleStatus> {
     session.client.get(PATH, &[]).await.map_err(unless_older)
 }
@@ -110,7 +112,7 @@ pub(in crate::swarm) async fn advise_after_rotation(session: &Session) {
     if status(session).await.is_ok_and(|it| it.next_run.is_none()) {
         session.console.line_err(
             "Backups from before the end of a rotation cannot recover the swarm, and no schedule makes a new one: \
-             use 'starling swarm backup'.",
+             use 'starling backup set'.",
         );
     }
 }

@@ -75,7 +75,7 @@ impl Request {
             (None, Some(failure)) => Err(format!("cannot back up {volume}: {}", failure.error)),
             (None, None) if state.run.as_ref().is_some_and(|it| is_new(&it.id)) => return None,
             (None, None) => Err(format!(
-                "cannot back up {volume}: the request was canceled, or the volume or the target is gone"
+                "cannot back up {volume}: the request was canceled, or the volume or the destination is gone"
             )),
         })
     }
@@ -140,7 +140,7 @@ pub async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
     Ok(list.starling.ok_or_else(unknown)?.claims)
 }
 
-/// The overview names the target, which a deployer may not know. Each refusal would be a line in the audit log.
+/// The overview names the destination, which a deployer may not know. Each refusal would be a line in the audit log.
 async fn states(session: &Session, is_deployer: bool) -> Result<Vec<VolumeStatus>> {
     if !is_deployer {
         return Ok(overview(session, &[]).await?.volumes);

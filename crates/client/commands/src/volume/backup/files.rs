@@ -142,7 +142,7 @@ pub(super) async fn cat(session: &mut Session, args: &CatArgs) -> Result<()> {
         .filter(|file| file.as_os_str() != "-");
     match crate::image::save_archive(session, &path(volume, "content")?, &query, output).await {
         Err(error @ Error::Transport(_)) => Err(Error::Failed(format!(
-            "{} is incomplete: {error}; 'starling volume backup check --read-data {volume}' looks for damage",
+            "{} is incomplete: {error}; 'starling volume backup verify --read-data {volume}' looks for damage",
             args.path
         ))),
         saved => saved,

@@ -1,7 +1,7 @@
 //! `volume backup ls`, and the column of `volume ls`.
 
 use super::create::activity;
-use super::target::{NO_TARGET, PAUSED};
+use super::target::{NO_DESTINATION, PAUSED};
 use super::{overview, path, short, size, time, unless_older};
 use api_types::Timestamp;
 use api_types::volume_backup::{Backup, Overview, State};
@@ -76,7 +76,7 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
         let mut backups = listed.map_err(unless_older)?;
         for damaged in backups.extract_if(.., |it| it.damaged) {
             session.console.line_err(format!(
-                "WARNING: the backup {} cannot be read: run 'starling volume backup repair {volume}'",
+                "WARNING: the backup {} cannot be read: run 'starling volume backup verify --repair {volume}'",
                 short(&damaged.id)
             ));
         }
@@ -106,7 +106,9 @@ pub(super) async fn run(session: &mut Session, args: &ListArgs) -> Result<()> {
         volume_rows(&all, Timestamp::now()),
     )?;
     match &all.target {
-        None => session.console.line_err(format!("WARNING: {NO_TARGET}")),
+        None => session
+            .console
+            .line_err(format!("WARNING: {NO_DESTINATION}")),
         Some(target) if target.paused => session.console.line_err(PAUSED),
         Some(_) => {}
     }

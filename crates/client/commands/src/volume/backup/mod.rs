@@ -28,10 +28,10 @@ const SHORT_ID: usize = 8;
 
 pub(super) const HELP: &str = "\
 Run this on a manager, or on a host without a swarm. Each volume has a restic
-repository in the target. The label starling.backup schedules backups.
+repository in the destination. The label starling.backup schedules backups.
 
 Examples:
-  starling volume backup target set /mnt/backups --passphrase-file pass.txt
+  starling backup set /mnt/backups --passphrase-file pass.txt
   starling service update --label-add starling.backup=every=1h,keep-last=24 db
   starling volume backup restore data --as data-copy";
 
@@ -39,6 +39,10 @@ Examples:
 #[derive(Debug, Clone, Subcommand)]
 pub enum BackupCommand {
     /// Manage where backups are stored
+    #[command(
+        hide = true,
+        after_help = "These are older commands, for volumes only: see 'starling backup'."
+    )]
     Target {
         /// What to do.
         #[command(subcommand)]
@@ -56,12 +60,13 @@ pub enum BackupCommand {
     )]
     Ls(list::ListArgs),
     /// Check the backups of a volume for damage
-    #[command(after_help = "Example:\n  starling volume backup check --read-data data")]
-    Check(read::CheckArgs),
-    /// Run the scheduled check and restore test of a volume now
     #[command(
-        after_help = "The label starling.backup.verify has the command that must succeed on a restored copy.\n\nExample:\n  starling volume backup verify data"
+        hide = true,
+        after_help = "This is an older command: see 'starling volume backup verify'."
     )]
+    Check(read::CheckArgs),
+    /// Check the backups of a volume and test a restore, or repair them
+    #[command(after_help = verify::HELP)]
     Verify(verify::VerifyArgs),
     /// List the files in a backup
     #[command(after_help = "Example:\n  starling volume backup files data images --at 24h")]
@@ -71,7 +76,7 @@ pub enum BackupCommand {
         after_help = "Examples:\n  starling volume backup cat data images/logo.png -o logo.png\n  starling volume backup cat data images --tar | tar -x"
     )]
     Cat(files::CatArgs),
-    /// Keep backups whatever the retention says, or release them
+    /// Keep backups whatever the retention says, or let them expire again
     #[command(
         after_help = "Examples:\n  starling volume backup hold data 4f2a91c3\n  starling volume backup hold --release data 4f2a91c3\n  starling volume backup hold --release --passed-over data"
     )]
@@ -84,7 +89,8 @@ pub enum BackupCommand {
     Rm(keep::Named),
     /// Remove the damaged data from the backups of a volume
     #[command(
-        after_help = "This reads all data. It fails while some backups cannot be restored in full. A new\nbackup may complete them, because it stores again what the volume still has.\n\nExample:\n  starling volume backup repair data"
+        hide = true,
+        after_help = "This is an older name of 'starling volume backup verify --repair'."
     )]
     Repair(read::RepairArgs),
     /// Create a volume, or replace its content or one path, from a backup
@@ -100,7 +106,7 @@ pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
         BackupCommand::Create(args) => create::run(session, args).await,
         BackupCommand::Ls(args) => list::run(session, args).await,
         BackupCommand::Check(args) => read::check(session, args).await,
-        BackupCommand::Verify(args) => verify::run(session, args).await.map_err(unless_0_4),
+        BackupCommand::Verify(args) => verify::run(session, args).await,
         BackupCommand::Files(args) => files::list(session, args).await.map_err(unless_0_4),
         BackupCommand::Cat(args) => files::cat(session, args).await.map_err(unless_0_4),
         BackupCommand::Hold(args) => keep::hold(session, args).await.map_err(unless_0_4),

@@ -22,13 +22,13 @@ const CLOCK_TOLERANCE: i64 = 60;
 pub struct CheckArgs {
     /// Volume name
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub(super) volume: String,
     /// Also download and verify all data
     #[arg(long)]
-    read_data: bool,
+    pub(super) read_data: bool,
     /// Read the repository on this node (default: the node of the claim, or this host)
     #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
-    node: Option<String>,
+    pub(super) node: Option<String>,
 }
 
 /// Flags of `volume backup repair`.
@@ -36,13 +36,13 @@ pub struct CheckArgs {
 pub struct RepairArgs {
     /// Volume name
     #[arg(value_name = "VOLUME")]
-    volume: String,
+    pub(super) volume: String,
     /// Delete the backups that cannot be restored in full
     #[arg(short, long)]
-    force: bool,
+    pub(super) force: bool,
     /// Repair the repository on this node (default: the node of the claim, or this host)
     #[arg(long, value_name = "NODE", value_parser = NonEmptyStringValueParser::new())]
-    node: Option<String>,
+    pub(super) node: Option<String>,
 }
 
 /// Flags of `volume backup restore`.

@@ -20,23 +20,23 @@ Example:
   starling volume backup target set s3://backups/volumes \\
       --passphrase-file pass.txt --s3-endpoint https://s3.example.com";
 
-/// The subcommands for the target.
+/// The subcommands for the destination.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TargetCommand {
-    /// Set or replace the target; in a clone, this also resumes backups
+    /// Set or replace the destination; in a clone, this also resumes backups
     #[command(after_help = SET_HELP)]
     Set(Box<SetArgs>),
-    /// Display the target
+    /// Display the destination
     #[command(visible_alias = "inspect")]
     Show {
         /// Format the output: 'json', or a Go TEMPLATE such as '{{.Destination}}'
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
     },
-    /// Remove the target, which ends all backups; those that are stored stay
+    /// Remove the destination, which ends all backups; those that are stored stay
     #[command(visible_alias = "remove")]
     Rm {
-        /// Remove the target that this host had before it joined a swarm
+        /// Remove the destination that this host had before it joined a swarm
         #[arg(long)]
         local: bool,
     },
@@ -72,40 +72,55 @@ impl SetArgs {
 }
 
 pub(super) async fn run(session: &mut Session, command: &TargetCommand) -> Result<()> {
-    let path = format!("{PATH}/target");
     match command {
         TargetCommand::Set(args) => {
-            let (target, query) = args.read()?;
-            let set = session.client.post(&path, &query, Some(&target)).await;
-            set.map_err(unless_older)?;
+            set(session, args).await?;
             session.console.line(
                 "The target is set. Keep the passphrase elsewhere: a restore on new hosts needs it.",
             )
         }
-        TargetCommand::Show { format } => {
-            let target = overview(session, &[]).await?.target.ok_or_else(no_target)?;
-            let server = target.s3.as_ref().map(|s3| format!(" at {}", s3.endpoint));
-            let mut text = target.destination.clone() + &server.unwrap_or_default();
-            if target.paused {
-                text = format!("{text}\n{PAUSED}");
-            }
-            print(session, format.as_deref(), &target, &text)
-        }
+        TargetCommand::Show { format } => show(session, format.as_deref()).await,
         TargetCommand::Rm { local } => {
-            let query = Vec::from_iter(local.then_some(("local", "1")));
-            let removed = session.client.delete(&path, &query).await;
-            removed.map_err(unless_older)?;
+            remove(session, *local).await?;
             (session.console).line("The target is removed. Its backups stay.")
         }
     }
 }
 
-pub(super) const PAUSED: &str = "Backups are paused, because this swarm is a clone: give it a target of its own with 'starling volume backup target set'.";
-pub(super) const NO_TARGET: &str =
-    "no target for backups is set: run 'starling volume backup target set'";
+/// Sets the destination for volumes only, and returns its name.
+pub(crate) async fn set(session: &Session, args: &SetArgs) -> Result<String> {
+    let ((target, query), path) = (args.read()?, format!("{PATH}/target"));
+    let set = session.client.post(&path, &query, Some(&target)).await;
+    set.map_err(unless_older)?;
+    Ok(target.destination)
+}
 
-fn no_target() -> Error {
-    Error::Failed(NO_TARGET.into())
+pub(crate) async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {
+    let target = overview(session, &[])
+        .await?
+        .target
+        .ok_or_else(no_destination)?;
+    let server = target.s3.as_ref().map(|s3| format!(" at {}", s3.endpoint));
+    let mut text = target.destination.clone() + &server.unwrap_or_default();
+    if target.paused {
+        text = format!("{text}\n{PAUSED}");
+    }
+    print(session, format, &target, &text)
+}
+
+pub(crate) async fn remove(session: &Session, is_local: bool) -> Result<()> {
+    let query = Vec::from_iter(is_local.then_some(("local", "1")));
+    let path = format!("{PATH}/target");
+    let removed = session.client.delete(&path, &query).await;
+    removed.map(drop).map_err(unless_older)
+}
+
+pub(super) const PAUSED: &str = "Backups are paused, because this swarm is a clone: give it a destination of its own with 'starling backup set'.";
+pub(super) const NO_DESTINATION: &str =
+    "no destination for backups is set: run 'starling backup set'";
+
+fn no_destination() -> Error {
+    Error::Failed(NO_DESTINATION.into())
 }
 
 /// Reads a passphrase from a file, or from stdin if that is `-`.

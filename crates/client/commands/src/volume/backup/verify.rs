@@ -1,20 +1,82 @@
 //! `volume backup verify`.
 
 use super::create::activity;
-use super::{overview, path};
+use super::read::{self, CheckArgs, RepairArgs};
+use super::{overview, path, unless_0_4};
 use api_types::volume_backup::State;
-use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgGroup, Args};
 use client::{Error, Result};
 use console::progress_lines::ProgressLines;
 use console::session::Session;
 use console::wait::poll;
 
+pub(super) const HELP: &str = "\
+Without options, this is the scheduled check: it reads a share of the data. If the
+service has the label starling.backup.verify, that command must succeed on a restored copy.
+
+A repair fails while some backups cannot be restored in full. A new backup may
+complete them, because it stores again what the volume still has.
+
+Examples:
+  starling volume backup verify data
+  starling volume backup verify --read-data data
+  starling volume backup verify --repair data";
+
 /// Flags of `volume backup verify`.
 #[derive(Debug, Clone, Args)]
+#[command(group(ArgGroup::new("all_data").args(["read_data", "repair"])))]
 pub struct VerifyArgs {
     /// Volume name
     #[arg(value_name = "VOLUME")]
     volume: String,
+    /// Download and verify all data, instead of testing a restore
+    #[arg(long)]
+    read_data: bool,
+    /// Read all data, and remove what is damaged
+    #[arg(long)]
+    repair: bool,
+    /// With --repair, delete the backups that cannot be restored in full
+    #[arg(short, long, requires = "repair", conflicts_with = "read_data")]
+    force: bool,
+    /// Read all data on this node (default: the node of the claim, or this host)
+    #[arg(long, value_name = "NODE", requires = "all_data", value_parser = NonEmptyStringValueParser::new())]
+    node: Option<String>,
+}
+
+pub(super) async fn run(session: &mut Session, args: &VerifyArgs) -> Result<()> {
+    let VerifyArgs {
+        volume,
+        read_data,
+        repair,
+        force,
+        node,
+    } = args.clone();
+    if repair {
+        read::repair(
+            session,
+            &RepairArgs {
+                volume,
+                force,
+                node,
+            },
+        )
+        .await
+    } else if read_data {
+        read::check(
+            session,
+            &CheckArgs {
+                volume,
+                read_data,
+                node,
+            },
+        )
+        .await
+    } else {
+        run_scheduled_check(session, &volume)
+            .await
+            .map_err(unless_0_4)
+    }
 }
 
 async fn state(session: &Session, volume: &str) -> Result<State> {
@@ -25,7 +87,7 @@ async fn state(session: &Session, volume: &str) -> Result<State> {
         .backups)
 }
 
-pub(super) async fn run(session: &mut Session, VerifyArgs { volume }: &VerifyArgs) -> Result<()> {
+async fn run_scheduled_check(session: &mut Session, volume: &str) -> Result<()> {
     let before = state(session, volume).await?.checks.unwrap_or_default();
     session
         .client

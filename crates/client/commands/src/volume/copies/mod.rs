@@ -116,7 +116,7 @@ async fn add_backups(session: &Session, inventory: &mut Inventory) -> Option<Gap
         Err(error) => error,
     };
     let last = inventory.last_backup();
-    // There is no repository, or no target.
+    // There is no repository, or no destination.
     if last.is_none()
         && matches!(
             error,

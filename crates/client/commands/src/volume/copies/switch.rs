@@ -92,7 +92,7 @@ pub(in crate::volume) async fn use_copy(session: &mut Session, args: &UseArgs) -
     observed
 }
 
-/// Reads the copies, and the backups only if one is wanted: a target that does not answer must not delay a failover.
+/// Reads the copies, and the backups only if one is wanted: a destination that does not answer must not delay a failover.
 async fn read(session: &Session, args: &UseArgs) -> Result<Inventory> {
     let is_backup = args.copy.starts_with(BACKUP);
     if args.node.is_some() && !is_backup {
