@@ -22,7 +22,7 @@ const HOSTS_PAUSE_FACTOR: u32 = 10;
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// The lines of each manager's log that are shown after a failure.
 const LOG_LINES: usize = 12;
-/// Well above the longest pause between the leader's rounds of facts.
+/// Well above the longest pause between the leader's passes of facts.
 const NO_FACTS_FOR: Duration = Duration::from_secs(1);
 
 struct Swarm<'a> {

@@ -123,8 +123,8 @@ pub struct Summary {
     pub claimed: u64,
     /// Volume claims that were created for a task that was already running.
     pub adopted: u64,
-    /// Volume claims that were released.
-    pub released: u64,
+    /// Volume claims that were given up.
+    pub claims_given_up: u64,
     /// Volume claims that a move has switched.
     pub moved: u64,
     /// Moves that failed after their tasks were told to stop.
@@ -179,7 +179,7 @@ impl std::ops::AddAssign<&Summary> for Summary {
         self.hops += other.hops;
         self.claimed += other.claimed;
         self.adopted += other.adopted;
-        self.released += other.released;
+        self.claims_given_up += other.claims_given_up;
         self.moved += other.moved;
         self.unmoved += other.unmoved;
         self.pruned += other.pruned;

@@ -141,7 +141,7 @@ impl World {
                 self.send_down(manager, &node, session, DownMessage::Routing(update));
             }
             Output::RoutersFollow(_) | Output::CheckRouter(_) => {}
-            Output::ProbeHost { node, target, .. } => self.probe_host(manager, node, target),
+            Output::ProbeHost { node, kind, .. } => self.probe_host(manager, node, kind),
             Output::WakeAt(at) => {
                 let state = &mut self.managers[manager];
                 state.alarms += 1;

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 const SEEDS: u64 = 3000;
 /// Actions with faults in one run.
 const ACTIONS: usize = 150;
-/// Rounds without faults after which the node must have its role.
-const CALM_ROUNDS: usize = 6;
+/// Passes without faults after which the node must have its role.
+const CALM_PASSES: usize = 6;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Raft {
@@ -409,7 +409,7 @@ impl World {
             self.assign(Worker);
             self.assign(Manager);
         }
-        for _ in 0..CALM_ROUNDS {
+        for _ in 0..CALM_PASSES {
             self.background();
             self.unlock();
         }

@@ -6,7 +6,7 @@
 use super::events::{Event, Id};
 use super::world::World;
 use super::{CALM, HOSTS};
-use leader::{Input, ProbeTarget};
+use leader::{Input, ProbeKind};
 use model::{Node, NodeId, NodeState, Timestamp};
 use std::time::Duration;
 
@@ -97,19 +97,19 @@ impl World {
     }
 
     /// Probes a host. Its kernel responds however busy its daemon is.
-    pub(super) fn probe_host(&mut self, manager: Id, node: NodeId, target: ProbeTarget) {
+    pub(super) fn probe_host(&mut self, manager: Id, node: NodeId, kind: ProbeKind) {
         let host = self.hosts.iter().position(|host| host.node == node);
         // In the other seeds, a firewall drops the probes of a host without a supervisor.
         let is_open = |host: Id| self.routing.is_on || self.hosts[host].load.is_supervised;
         if host.is_some_and(|host| is_open(host) && self.net.reaches(manager, host)) {
             let delay = self.net.latency(&mut self.rng) * 2;
-            let input = Box::new(Input::HostAnswers { node, target });
+            let input = Box::new(Input::HostAnswers { node, kind });
             self.after(delay, Event::HostAnswers { manager, input });
         } else {
             if let Some(host) = host {
                 self.routing.missed_at[manager][host] = Some(self.now);
             }
-            let input = Box::new(Input::ProbeFailed { node, target });
+            let input = Box::new(Input::ProbeFailed { node, kind });
             self.after(PROBE_TIMEOUT, Event::HostAnswers { manager, input });
         }
     }

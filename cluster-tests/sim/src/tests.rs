@@ -64,7 +64,7 @@ fn assert_all_events_occurred(total: &Summary) {
         total.hops,
         total.claimed,
         total.adopted,
-        total.released,
+        total.claims_given_up,
         total.moved,
         total.unmoved,
         total.pruned,

@@ -60,7 +60,7 @@ impl World {
         let service = services[self.rng.below(services.len())].clone();
         match dice {
             0..=53 => Some(self.update(&service)),
-            54..=55 => self.release_claim().or_else(|| Some(self.update(&service))),
+            54..=55 => self.give_up_claim().or_else(|| Some(self.update(&service))),
             56..=61 => self.roll_back(&service),
             62..=66 => self.restart_tasks(&service),
             67..=68 => Some(self.rebalance(&services)),

@@ -226,7 +226,7 @@ impl Database {
     }
 
     /// The worker that has the volume, and the other one.
-    pub fn source_and_target(&self) -> Result<(&Host, &Host)> {
+    pub fn source_and_receiver(&self) -> Result<(&Host, &Host)> {
         let (w1, w2) = (self.cluster.host("w1"), self.cluster.host("w2"));
         Ok(if self.claim()?["Host"] == "w1" {
             (w1, w2)
@@ -239,6 +239,6 @@ impl Database {
     pub fn megabytes(&self) -> Result<u64> {
         // A file may vanish while it is counted.
         let script = format!("du -sB1000000 data/volumes/{VOLUME}/_data 2>/dev/null | cut -f1");
-        Ok(sh(self.source_and_target()?.0, &script)?.trim().parse()?)
+        Ok(sh(self.source_and_receiver()?.0, &script)?.trim().parse()?)
     }
 }

@@ -39,12 +39,12 @@ pub enum Step {
 pub enum Victim {
     /// The source's daemon, which starts again at once.
     Source,
-    /// The target's daemon, which starts again at once.
-    Target,
+    /// The receiver's daemon, which starts again at once.
+    Receiver,
     /// The source's daemon, supervisor and containers. They stay away until the node is down.
     AllOfSource,
-    /// The same on the target.
-    AllOfTarget,
+    /// The same on the receiver.
+    AllOfReceiver,
     /// The leader, which stays away until the move has ended.
     Leader,
 }
@@ -52,21 +52,25 @@ pub enum Victim {
 impl Load<'_> {
     /// Moves the volume to the other worker. Returns what the command printed, and the pause that the clients saw.
     pub fn plain_move(&self) -> Result<(String, Duration)> {
-        let (source, target) = self.database.source_and_target()?;
+        let (source, receiver) = self.database.source_and_receiver()?;
         let begin = now();
         let last_move = || anyhow::Ok(self.database.claim()?["Move"]["ID"].take());
         let before = last_move()?;
         // A request may meet an election. A move that began gets no second attempt.
         let said = eventually("the move is requested", DEADLINE, || {
             let manager = self.database.cluster.follower()?;
-            match manager.cli_words("volume move", &[VOLUME, target.name()]) {
+            match manager.cli_words("volume move", &[VOLUME, receiver.name()]) {
                 Err(error) if last_move()? == before => Err(error),
                 outcome => Ok(outcome),
             }
         })??;
-        let expected = format!("moved {VOLUME} from {} to {}", source.name(), target.name());
+        let expected = format!(
+            "moved {VOLUME} from {} to {}",
+            source.name(),
+            receiver.name()
+        );
         ensure!(said.contains(&expected), "{said}");
-        let moved = self.outcome(source, target)?;
+        let moved = self.outcome(source, receiver)?;
         ensure!(moved["Phase"] == "done", "{moved}");
         Ok((said.trim().into(), self.longest_pause(begin)))
     }
@@ -77,17 +81,17 @@ impl Load<'_> {
         let held = Held::at(self.database, step)?;
         let host = match victim {
             Victim::Source | Victim::AllOfSource => held.source,
-            Victim::Target | Victim::AllOfTarget => held.target,
+            Victim::Receiver | Victim::AllOfReceiver => held.receiver,
             Victim::Leader => held.leader,
         };
         match victim {
-            Victim::AllOfSource | Victim::AllOfTarget => host.kill_all()?,
+            Victim::AllOfSource | Victim::AllOfReceiver => host.kill_all()?,
             _ => host.kill_daemon()?,
         }
         held.release()?;
         match victim {
-            Victim::Source | Victim::Target => {}
-            Victim::AllOfSource | Victim::AllOfTarget => {
+            Victim::Source | Victim::Receiver => {}
+            Victim::AllOfSource | Victim::AllOfReceiver => {
                 eventually("the node is down", self.database.limit, || {
                     let nodes = cluster.nodes()?;
                     let status = &nodes.get(host.name()).context("it is not listed")?["Status"];
@@ -104,24 +108,24 @@ impl Load<'_> {
             }
         }
         host.start()?;
-        let moved = self.outcome(held.source, held.target)?;
+        let moved = self.outcome(held.source, held.receiver)?;
         let text = |key| moved[key].as_str().unwrap_or_default();
         Ok(format!("{} {}", text("Phase"), text("Error")).trim().into())
     }
 
     /// Moves the volume from `w1` to `w2`, whose disk gets full during the first copy. An import there fails too.
     pub fn full_disk_at_first_copy(&self) -> Result<()> {
-        let (source, target) = self.database.source_and_target()?;
+        let (source, receiver) = self.database.source_and_receiver()?;
         // Too little for the volume, but enough for the node to take tasks.
-        fill(target, 10_000_000 + 1_250_000 * self.database.scale)?;
+        fill(receiver, 10_000_000 + 1_250_000 * self.database.scale)?;
         let manager = self.database.cluster.follower()?;
-        let refusal = manager.cli_refuses("volume move", &[VOLUME, target.name()])?;
+        let refusal = manager.cli_refuses("volume move", &[VOLUME, receiver.name()])?;
         ensure!(refusal.contains(FULL), "{refusal}");
         let archive = self.database.archive().display().to_string();
-        let refusal = target.cli_refuses("volume import other", &[&archive])?;
+        let refusal = receiver.cli_refuses("volume import other", &[&archive])?;
         ensure!(refusal.contains(NO_SPACE), "{refusal}");
-        sh(target, "test ! -e data/volumes/other")?;
-        self.fails_for_lack_of_space(source, target)
+        sh(receiver, "test ! -e data/volumes/other")?;
+        self.fails_for_lack_of_space(source, receiver)
     }
 
     /// Moves the volume from `w1` to `w2`, whose disk gets full when the task is already stopping.
@@ -134,21 +138,21 @@ impl Load<'_> {
             ensure!(refusal.contains("is being moved"), "{refusal}");
             Ok(())
         })?;
-        fill(held.target, 0)?;
+        fill(held.receiver, 0)?;
         held.release()?;
-        self.fails_for_lack_of_space(held.source, held.target)
+        self.fails_for_lack_of_space(held.source, held.receiver)
     }
 
     /// The disk stays full until the database runs again.
-    fn fails_for_lack_of_space(&self, source: &Host, target: &Host) -> Result<()> {
-        let moved = self.outcome(source, target)?;
+    fn fails_for_lack_of_space(&self, source: &Host, receiver: &Host) -> Result<()> {
+        let moved = self.outcome(source, receiver)?;
         let error = moved["Error"].to_string();
         ensure!(
             error.contains(FULL) || error.contains(NEARLY_FULL),
             "{moved}"
         );
-        sh(target, "rm data/ballast data/ballast-rest")?;
-        eventually("the target takes tasks again", DEADLINE, || {
+        sh(receiver, "rm data/ballast data/ballast-rest")?;
+        eventually("the new host takes tasks again", DEADLINE, || {
             let info = self
                 .database
                 .cluster
@@ -174,13 +178,13 @@ impl Load<'_> {
 
     /// Checks that the database runs with all its rows where the move says, and that the other worker has only a retired
     /// copy, which is then removed. Returns the move.
-    fn outcome(&self, source: &Host, target: &Host) -> Result<Value> {
+    fn outcome(&self, source: &Host, receiver: &Host) -> Result<Value> {
         let (database, moved) = (self.database, self.end_of_move()?);
         let is_done = moved["Phase"] == "done";
         let (owner, other) = if is_done {
-            (target, source)
+            (receiver, source)
         } else {
-            (source, target)
+            (source, receiver)
         };
         database.cluster.wait_all_ready()?;
         let claim = database.claim()?;

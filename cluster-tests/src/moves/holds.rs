@@ -11,7 +11,7 @@ use crate::hosts::{Host, eventually};
 
 /// The port on which a source serves its volume.
 const PORT: u16 = 2378;
-/// The bytes that the target gets before a copy is held: more than a handshake, and less than the changed data.
+/// The bytes that the receiver gets before a copy is held: more than a handshake, and less than the changed data.
 const QUOTA: u32 = 300_000;
 /// The bytes that the volume gains while its task is stopping, so that the last copy has work and needs room.
 const GROWTH: u32 = 2_000_000;
@@ -20,31 +20,34 @@ const GROWTH: u32 = 2_000_000;
 pub(super) struct Held<'a> {
     database: &'a Database,
     pub(super) source: &'a Host,
-    pub(super) target: &'a Host,
+    pub(super) receiver: &'a Host,
     /// The leader when the step was reached.
     pub(super) leader: &'a Host,
     /// Managers that are stopped with SIGSTOP.
-    frozen: Vec<&'a Host>,
+    halted: Vec<&'a Host>,
 }
 
 impl<'a> Held<'a> {
     /// Starts a move to the other worker, and returns when it is held at `step`.
     pub(super) fn at(database: &'a Database, step: Step) -> Result<Held<'a>> {
-        let (source, target) = database.source_and_target()?;
-        let (leader, frozen) = (database.cluster.leader()?, Vec::new());
+        let (source, receiver) = database.source_and_receiver()?;
+        let (leader, halted) = (database.cluster.leader()?, Vec::new());
         let mut held = Held {
             database,
             source,
-            target,
+            receiver,
             leader,
-            frozen,
+            halted,
         };
         match step {
             Step::Copying => held.limit_copy()?,
             Step::Starting => fs::write(database.gate("hold-start"), "")?,
             _ => fs::write(database.gate("hold-stop"), "")?,
         }
-        database.cli(&format!("volume move --detach {VOLUME} {}", target.name()))?;
+        database.cli(&format!(
+            "volume move --detach {VOLUME} {}",
+            receiver.name()
+        ))?;
         match step {
             Step::Copying => held.wait_for_copy("copying")?,
             Step::Starting => held.wait_for_task("start", "starting")?,
@@ -70,7 +73,7 @@ impl<'a> Held<'a> {
         let rule = format!("tcp sport {PORT} quota over {QUOTA} bytes counter drop");
         let chain = format!("chain input {{ type filter hook input priority -10; {rule}; }}");
         sh(
-            self.target,
+            self.receiver,
             &format!("nft 'table inet hold {{ {chain}; }}'"),
         )
         .map(drop)
@@ -78,7 +81,7 @@ impl<'a> Held<'a> {
 
     fn free_copy(&self) -> Result<()> {
         sh(
-            self.target,
+            self.receiver,
             "nft 'add table inet hold; delete table inet hold'",
         )
         .map(drop)
@@ -108,7 +111,7 @@ impl<'a> Held<'a> {
 
     fn wait_for_copy(&self, phase: &str) -> Result<()> {
         self.wait_for(phase, || {
-            Ok(!sh(self.target, "nft list table inet hold")?.contains("counter packets 0 "))
+            Ok(!sh(self.receiver, "nft list table inet hold")?.contains("counter packets 0 "))
         })
     }
 
@@ -121,7 +124,7 @@ impl<'a> Held<'a> {
         self.wait_for(phase, || Ok(sign.exists()))
     }
 
-    /// Lets the target complete its copy while the leader cannot commit the switch.
+    /// Lets the receiver complete its copy while the leader cannot commit the switch.
     fn finish_without_quorum(&mut self) -> Result<()> {
         for manager in self.database.cluster.managers() {
             if manager.name() != self.leader.name() {
@@ -129,21 +132,21 @@ impl<'a> Held<'a> {
                     .daemon()
                     .context("a manager is down")?
                     .signal(Signal::SIGSTOP)?;
-                self.frozen.push(manager);
+                self.halted.push(manager);
             }
         }
         self.free_copy()?;
         eventually(
-            "the target has sealed its copy",
+            "the new host has sealed its copy",
             self.database.limit,
-            || sh(self.target, &format!("ls -d data/incoming/{VOLUME}/*")),
+            || sh(self.receiver, &format!("ls -d data/incoming/{VOLUME}/*")),
         )
         .map(drop)
     }
 
     /// Lets the move go on.
     pub(super) fn release(&self) -> Result<()> {
-        for daemon in self.frozen.iter().filter_map(|manager| manager.daemon()) {
+        for daemon in self.halted.iter().filter_map(|manager| manager.daemon()) {
             daemon.signal(Signal::SIGCONT)?;
         }
         self.free_copy()?;

@@ -26,7 +26,7 @@ fn is_frozen(host: &Host, id: &str) -> bool {
 }
 
 #[test]
-fn an_export_has_one_point_in_time_and_leaves_nothing_frozen() -> Result<()> {
+fn an_export_has_one_point_in_time_and_leaves_nothing_paused() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
     let run = format!("run -d --network none -v data:/data {IMAGE} sh -c");
@@ -49,7 +49,7 @@ fn an_export_has_one_point_in_time_and_leaves_nothing_frozen() -> Result<()> {
             .chain([&*archive]),
     );
     let daemon = host.daemon().context("no daemon")?;
-    let _export = eventually("the daemon is halted during a freeze", DEADLINE, || {
+    let _export = eventually("the daemon is halted during a pause", DEADLINE, || {
         let export = host.follow("export", &command)?;
         while export.runs() && !is_frozen(host, &id) {
             std::thread::sleep(std::time::Duration::from_millis(1));
@@ -57,7 +57,7 @@ fn an_export_has_one_point_in_time_and_leaves_nothing_frozen() -> Result<()> {
         daemon.signal(Signal::SIGSTOP)?;
         if !is_frozen(host, &id) {
             daemon.signal(Signal::SIGCONT)?;
-            anyhow::bail!("the freeze was missed: {}", export.output());
+            anyhow::bail!("the pause was missed: {}", export.output());
         }
         Ok(export)
     })?;

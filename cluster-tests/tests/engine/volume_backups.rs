@@ -32,18 +32,25 @@ fn a_label_schedules_backups_whose_retention_outlasts_the_daemon() -> Result<()>
     let refusal = host.cli_refuses(&labelled("every=soon"), &[])?;
     ensure!(refusal.contains("write a duration"), "{refusal}");
     host.cli_words(&labelled("every=1h,keep-last=2"), &[])?;
-    eventually("the missing target is shown", DEADLINE, || {
+    eventually("the missing destination is shown", DEADLINE, || {
         let warnings = warnings(host)?;
         ensure!(warnings.contains("data is not backed up"), "{warnings}");
         Ok(())
     })?;
 
-    let (target, passphrase) = (host.dir().join("target"), host.dir().join("passphrase"));
-    std::fs::create_dir(&target)?;
+    let (destination, passphrase) = (
+        host.dir().join("destination"),
+        host.dir().join("passphrase"),
+    );
+    std::fs::create_dir(&destination)?;
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
-    let [target, passphrase] = [target, passphrase].map(|it| it.display().to_string());
-    let arguments = [target.as_str(), "--passphrase-file", passphrase.as_str()];
-    host.cli_words("volume backup target set", &arguments)?;
+    let [destination, passphrase] = [destination, passphrase].map(|it| it.display().to_string());
+    let arguments = [
+        destination.as_str(),
+        "--passphrase-file",
+        passphrase.as_str(),
+    ];
+    host.cli_words("backup set", &arguments)?;
     let scheduled = eventually("the schedule makes a backup", DEADLINE, || {
         last_backup(host)
     })?;
@@ -83,13 +90,16 @@ fn a_label_schedules_backups_whose_retention_outlasts_the_daemon() -> Result<()>
 fn a_restore_test_that_is_canceled_or_loses_its_daemon_leaves_nothing_behind() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
-    let (target, passphrase) = (host.dir().join("target"), host.dir().join("passphrase"));
-    std::fs::create_dir(&target)?;
+    let (destination, passphrase) = (
+        host.dir().join("destination"),
+        host.dir().join("passphrase"),
+    );
+    std::fs::create_dir(&destination)?;
     std::fs::write(&passphrase, "first")?;
     host.cli_words(
         &format!(
             "volume backup target set {} --passphrase-file {}",
-            target.display(),
+            destination.display(),
             passphrase.display()
         ),
         &[],

@@ -1,5 +1,5 @@
 //! Acknowledged writes survive `kill -9` under load, and a new leader accepts writes in time.
-//! Needs root. `STARLING_ROUNDS` sets the number of rounds, and `STARLING_FAILOVERS` the number of fail-overs.
+//! Needs root. `STARLING_ROUNDS` sets the number of passes, and `STARLING_FAILOVERS` the number of fail-overs.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::{DEADLINE, expect_within};
 
 /// Covers each choice of victims twice. `scripts/slow speed` raises this and `FAILOVERS` through the environment.
-const ROUNDS: usize = 8;
+const PASSES: usize = 8;
 const FAILOVERS: usize = 4;
 /// How long the writers run before the kill, and after it.
 const LOAD_BEFORE: Duration = Duration::from_millis(400);
@@ -30,11 +30,11 @@ fn acknowledged_writes_survive_and_leaders_are_replaced_in_time() -> Result<()> 
     story.step("a leader that was cut off refuses nothing", || {
         a_stale_leader_refuses_nothing(&cluster)
     })?;
-    let rounds = number("STARLING_ROUNDS", ROUNDS)?;
-    for round in 0..rounds {
+    let passes = number("STARLING_ROUNDS", PASSES)?;
+    for pass in 0..passes {
         story.step(
-            &format!("kill -9 under load, round {} of {rounds}", round + 1),
-            || kill_under_load(&cluster, round),
+            &format!("kill -9 under load, pass {} of {passes}", pass + 1),
+            || kill_under_load(&cluster, pass),
         )?;
     }
     let failovers = number("STARLING_FAILOVERS", FAILOVERS)?;
@@ -87,14 +87,14 @@ fn number(variable: &str, usual: usize) -> Result<usize> {
     Ok(number)
 }
 
-/// The managers to kill, by round: the leader, one follower, all of them, the other follower.
-fn victims(cluster: &Cluster, round: usize) -> Result<Vec<&Host>> {
+/// The managers to kill, by pass: the leader, one follower, all of them, the other follower.
+fn victims(cluster: &Cluster, pass: usize) -> Result<Vec<&Host>> {
     let leader = cluster.leader()?;
     let followers: Vec<&Host> = cluster
         .managers()
         .filter(|host| host.name() != leader.name())
         .collect();
-    Ok(match round % 4 {
+    Ok(match pass % 4 {
         0 => vec![leader],
         1 => vec![followers[0]],
         2 => cluster.managers().collect(),
@@ -102,9 +102,9 @@ fn victims(cluster: &Cluster, round: usize) -> Result<Vec<&Host>> {
     })
 }
 
-fn kill_under_load(cluster: &Cluster, round: usize) -> Result<()> {
-    let victims = victims(cluster, round)?;
-    let writers = Writers::start(cluster, &format!("r{round}"));
+fn kill_under_load(cluster: &Cluster, pass: usize) -> Result<()> {
+    let victims = victims(cluster, pass)?;
+    let writers = Writers::start(cluster, &format!("r{pass}"));
     std::thread::sleep(LOAD_BEFORE);
     let killed = victims.iter().try_for_each(|host| host.kill_daemon());
     std::thread::sleep(LOAD_AFTER);
@@ -121,7 +121,7 @@ fn kill_under_load(cluster: &Cluster, round: usize) -> Result<()> {
     remove_all_but_the_probe(cluster)
 }
 
-/// Removals are acknowledged writes too: what was removed must not come back in a later round.
+/// Removals are acknowledged writes too: what was removed must not come back in a later pass.
 fn remove_all_but_the_probe(cluster: &Cluster) -> Result<()> {
     let api = cluster.leader()?.api();
     for name in service_names(&api)?

@@ -6,7 +6,7 @@ use cluster_tests::hosts::{Cluster, IMAGE, Story, eventually};
 use test_support::DEADLINE;
 
 use super::backup::has;
-use super::volume_retention::set_target;
+use super::volume_retention::set_destination;
 
 #[test]
 fn previews_whose_commands_hang_leave_a_place_for_production() -> Result<()> {
@@ -20,7 +20,7 @@ fn previews_whose_commands_hang_leave_a_place_for_production() -> Result<()> {
     };
     story.step("three previews and production have volumes", || {
         m1.cli_words("swarm update --api-port 2376 --volume-claims", &[])?;
-        set_target(m1, &cluster.dir().join("target"))?;
+        set_destination(m1, &cluster.dir().join("destination"))?;
         let user = "user create previews --role deployer --stack pr-* --output";
         m1.cli_words(user, &[&format!("{dir}/previews.tar")])?;
         let stacks = [

@@ -25,13 +25,13 @@ fn postgresql_moves_and_loses_no_commit() -> Result<()> {
     // A move fails when a worker counts as down, which a busy machine must not cause.
     database.cli("swarm update --dispatcher-heartbeat 20s")?;
     database.under_load(RATE, |load| {
-        story.step("the target's disk is full at the last copy", || {
+        story.step("the new host's disk is full at the last copy", || {
             load.full_disk_at_last_copy()
         })?;
         story.step("a move", || load.plain_move())?;
         for (step, victim) in [
             (Step::Finishing, Victim::Source),
-            (Step::Switching, Victim::Target),
+            (Step::Switching, Victim::Receiver),
             (Step::Stopping, Victim::Leader),
         ] {
             story.step(&format!("kill -9 of {victim:?} at {step:?}"), || {
@@ -49,7 +49,7 @@ fn postgresql_moves_and_loses_no_commit() -> Result<()> {
 }
 
 fn lose_and_restore(database: &Database) -> Result<()> {
-    let (worker, _) = database.source_and_target()?;
+    let (worker, _) = database.source_and_receiver()?;
     let file = database.cluster.dir().join("backup.tar");
     let export = format!("volume export {VOLUME} -o {}", file.display());
     let import = format!("volume import --force {VOLUME} {}", file.display());

@@ -63,7 +63,7 @@ fn an_unchanged_file_deploys_from_a_checkout_and_survives_its_host() -> Result<(
         ];
         ensure!(sources == expected, "{plan:#}");
         let warnings = plan["Warnings"].to_string();
-        ensure!(warnings.matches("no target").count() == 1, "{plan:#}");
+        ensure!(warnings.matches("no destination").count() == 1, "{plan:#}");
         has(&warnings, "Git does not track (rows)")
     })?;
     story.step("files arrive with their modes, and data stays behind", || {

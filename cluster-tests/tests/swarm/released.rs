@@ -70,9 +70,9 @@ fn its_site_and_backups_work(cluster: Cluster, version: &str) -> Result<()> {
     ensure!(page.body.trim() == "served", "{page:?}");
 
     let files = ["volume-backups.tar.xz", "passphrase"];
-    let [target, passphrase] = files.map(|name| used_file(version, name));
+    let [destination, passphrase] = files.map(|name| used_file(version, name));
     let set = format!("volume backup target set $PWD/backups --passphrase-file {passphrase}");
-    sh(host, &format!("tar -xJf {target} && starling {set}"))?;
+    sh(host, &format!("tar -xJf {destination} && starling {set}"))?;
     host.cli_words("volume backup restore rows --as restored", &[])?;
     ensure!(fs::read(host.dir().join("data/volumes/restored/_data/row"))? == b"first\n");
     its_other_files_work(host, version)?;

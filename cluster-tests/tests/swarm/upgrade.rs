@@ -103,13 +103,13 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
     order.splice(1..1, leaders);
     let first = order[0];
     let mut old_managers: BTreeSet<_> = cluster.managers().map(Host::name).collect();
-    for (round, host) in (1..).zip(order) {
+    for (pass, host) in (1..).zip(order) {
         story.step(&format!("upgrade {}", host.name()), || {
             upgrade(&cluster, host, new)?;
             if old_managers.remove(host.name()) {
                 check_feature_gates(
                     host,
-                    round,
+                    pass,
                     !has_networks && !old_managers.is_empty(),
                     !has_networks,
                 )?;
@@ -129,13 +129,13 @@ fn no_write_is_lost_and_no_container_restarts(version: &str) -> Result<()> {
             }
             if let Some(database) = &mut database {
                 // To an upgraded host under the old leader, to an old host under a new one, and back.
-                match round {
+                match pass {
                     1 | 5 => database.move_to(&cluster, first)?,
                     3 => database.move_to(&cluster, cluster.host("w2"))?,
                     _ => database.has_its_data(&cluster)?,
                 }
-                // The site's hosts are old under a new leader in the third round. This is the opposite case.
-                if round == 1 && has_standbys {
+                // The site's hosts are old under a new leader in the third pass. This is the opposite case.
+                if pass == 1 && has_standbys {
                     protected::gets_a_backup_and_a_standby(&cluster, "db", "data")?;
                 }
             }
@@ -209,11 +209,11 @@ impl Database {
         database.has_its_data(cluster).map(|()| database)
     }
 
-    fn move_to(&mut self, cluster: &Cluster, target: &Host) -> Result<()> {
-        let line = format!("volume move data {}", target.name());
+    fn move_to(&mut self, cluster: &Cluster, receiver: &Host) -> Result<()> {
+        let line = format!("volume move data {}", receiver.name());
         // On a busy machine a node may count as down, which fails the move.
         eventually(&line, DEADLINE, || cluster.host("m1").cli_words(&line, &[]))?;
-        (self.host, self.starts) = (target.name().into(), self.starts + 1);
+        (self.host, self.starts) = (receiver.name().into(), self.starts + 1);
         self.has_its_data(cluster)
     }
 
@@ -331,7 +331,7 @@ fn upgrade(cluster: &Cluster, host: &Host, binary: &Path) -> Result<()> {
 /// Checks that features that 0.1.0 hosts would drop are refused by name under any leader, and that the rest works.
 fn check_feature_gates(
     manager: &Host,
-    round: u16,
+    pass: u16,
     old_managers: bool,
     old_hosts: bool,
 ) -> Result<()> {
@@ -358,12 +358,12 @@ fn check_feature_gates(
             "depends on",
             old_managers,
         ),
-        (with(&format!("-p {}:80", 8080 + round)), "ports", old_hosts),
+        (with(&format!("-p {}:80", 8080 + pass)), "ports", old_hosts),
         (with("--network bridge"), "networks", old_hosts),
         (with("--host up:host-gateway"), "host-gateway", old_hosts),
         (with("--log-driver local"), "log driver", old_hosts),
         (
-            format!("network create -d overlay far-{round}"),
+            format!("network create -d overlay far-{pass}"),
             "network",
             old_managers,
         ),

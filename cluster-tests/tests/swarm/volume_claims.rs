@@ -131,7 +131,7 @@ fn a_database_stays_with_its_volume() -> Result<()> {
         manager.docker_words("service update -d --force db", &[])?;
         wait_for_task_error(manager, "db", "was replaced by another one")
     })?;
-    story.step("an operator releases the volume", || {
+    story.step("an operator gives up the volume", || {
         manager.docker_words("node update --availability pause w1", &[])?;
         eventually("the last task on w1 is rejected", DEADLINE, || {
             manager.cli_words("volume release data", &[])

@@ -152,7 +152,7 @@ fn a_restore_on_the_managers_host_keeps_its_place_and_finds_the_newest_copies() 
         )
     })?;
     story.step(
-        "one is released and imported on the worker, and stays stopped",
+        "one is given up and imported on the worker, and stays stopped",
         || {
             m1.cli_words("service stop db", &[])?;
             eventually("the export", DEADLINE, || {
@@ -162,10 +162,10 @@ fn a_restore_on_the_managers_host_keeps_its_place_and_finds_the_newest_copies() 
             let declines = format!("echo n | script -qec '{binary} volume release data' /dev/null");
             let asked = m1.exec(&["sh", "-c", &declines])?;
             ensure!(!asked.status.success(), "{asked:?}");
-            has(&String::from_utf8(asked.stdout)?, "data was not released")?;
-            let released = m1.try_cli(&["volume", "release", "data"])?;
+            has(&String::from_utf8(asked.stdout)?, "data was not given up")?;
+            let given_up = m1.try_cli(&["volume", "release", "data"])?;
             has(
-                &String::from_utf8(released.stderr)?,
+                &String::from_utf8(given_up.stderr)?,
                 "service db will start with an empty volume",
             )?;
             m1.cli_words("volume import --node w1 data", &[&archive])?;

@@ -11,7 +11,7 @@ use test_support::DEADLINE;
 use super::backup::has;
 use super::volume_claims::{create, volume};
 
-const RELEASE: &str = "volume backup hold --release --passed-over data";
+const LIFT: &str = "volume backup hold --release --passed-over data";
 
 /// Runs a command that must succeed or fail, and returns both of its outputs.
 fn said(host: &Host, line: &str, succeeds: bool) -> Result<String> {
@@ -27,12 +27,13 @@ fn rows(host: &Host) -> PathBuf {
 
 /// The arguments that name a new destination and its passphrase.
 fn destination(cluster: &Cluster) -> Result<String> {
-    let [target, passphrase] = ["target", "passphrase"].map(|name| cluster.dir().join(name));
-    fs::create_dir(&target)?;
+    let [destination, passphrase] =
+        ["destination", "passphrase"].map(|name| cluster.dir().join(name));
+    fs::create_dir(&destination)?;
     fs::write(&passphrase, "correct horse battery staple")?;
     Ok(format!(
         "{} --passphrase-file {}",
-        target.display(),
+        destination.display(),
         passphrase.display()
     ))
 }
@@ -75,7 +76,7 @@ fn a_lone_host_restores_what_the_volume_last_had_and_keeps_the_rest() -> Result<
         !holds(host)?.contains("passed-over"),
         "a refusal holds nothing"
     );
-    has(&said(host, &format!("{undo} --force"), true)?, RELEASE)?;
+    has(&said(host, &format!("{undo} --force"), true)?, LIFT)?;
     has(&takes(&good)?, &format!("passed over is {ruined}"))?;
     let later = [back_up(host)?, back_up(host)?];
     has(&holds(host)?, &format!("{ruined} passed-over"))?;
@@ -89,7 +90,7 @@ fn a_lone_host_restores_what_the_volume_last_had_and_keeps_the_rest() -> Result<
     said(host, back.context("no command to go back")?, true)?;
     takes(&later[1])?;
 
-    ensure!(host.cli_words(RELEASE, &[])?.lines().count() == 3);
+    ensure!(host.cli_words(LIFT, &[])?.lines().count() == 3);
     back_up(host)?;
     ensure!(holds(host)?.lines().count() == 2);
     cluster.take_down()

@@ -118,7 +118,7 @@ fn replicas_share_a_labelled_volume_once_an_operator_has_chosen_among_split_data
                 }
                 manager.cli_words("volume rm cms_uploads", &[])
             })?;
-            lists(manager, &ids[1..], "freeze if m1 is lost")
+            lists(manager, &ids[1..], "are paused if m1 is lost")
         },
     )?;
     story.step("both replicas move with the volume", || {

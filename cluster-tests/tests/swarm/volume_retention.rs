@@ -34,12 +34,12 @@ fn largest_pack(repository: &Path) -> Result<PathBuf> {
     Ok(packs.into_iter().max().context("no pack")?.1)
 }
 
-pub(super) fn set_target(manager: &Host, target: &Path) -> Result<String> {
-    let passphrase = target.with_file_name("passphrase");
+pub(super) fn set_destination(manager: &Host, destination: &Path) -> Result<String> {
+    let passphrase = destination.with_file_name("passphrase");
     fs::write(&passphrase, "correct horse battery staple")?;
-    fs::create_dir(target)?;
-    let [target, passphrase] = [target, &passphrase].map(|it| it.display().to_string());
-    let arguments = [&*target, "--passphrase-file", &*passphrase];
+    fs::create_dir(destination)?;
+    let [destination, passphrase] = [destination, &passphrase].map(|it| it.display().to_string());
+    let arguments = [&*destination, "--passphrase-file", &*passphrase];
     manager.cli_words("volume backup target set", &arguments)
 }
 
@@ -53,11 +53,14 @@ fn remove_service(manager: &Host, worker: &Host) -> Result<()> {
 }
 
 #[test]
-fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
+fn a_good_backup_outlasts_damage_and_giving_up_its_volume() -> Result<()> {
     let story = Story::begin("retention of volume backups");
     let cluster = Cluster::builder().workers(1).start()?;
     let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
-    let (target, rows) = (cluster.dir().join("target"), volume(w1).join("_data/rows"));
+    let (destination, rows) = (
+        cluster.dir().join("destination"),
+        volume(w1).join("_data/rows"),
+    );
     let content = Vec::from_iter((0..50_000_u32).map(|it| (it.pow(2) % 65_521) as u8));
     let back_up = || {
         eventually("a backup is made", DEADLINE, || {
@@ -68,23 +71,23 @@ fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
         m1.docker_words("node update --availability pause m1", &[])?;
         create(m1, "db", DB)?;
         fs::write(&rows, &content)?;
-        set_target(m1, &target)?;
+        set_destination(m1, &destination)?;
         back_up()
     })?;
     story.step("a failed check is a problem, and nothing is pruned", || {
-        let pack = largest_pack(&target.join("data"))?;
+        let pack = largest_pack(&destination.join("data"))?;
         let mut bytes = fs::read(&pack)?;
         bytes[1000] ^= 1;
         fs::write(pack, bytes)?;
-        m1.cli_refuses("volume backup check --read-data data", &[])?;
+        m1.cli_refuses("volume backup verify --read-data data", &[])?;
         has(&problems(m1)?, "volume-backup-damaged")?;
         let refusal = m1.cli_refuses("volume backup create data", &[])?;
-        has(&refusal, "volume backup repair data")?;
+        has(&refusal, "volume backup verify --repair data")?;
         ensure!(backups(m1)?.len() == 2);
         Ok(())
     })?;
     let lost = story.step("a repair ends that", || {
-        m1.cli_words("volume backup repair data", &[])?;
+        m1.cli_words("volume backup verify --repair data", &[])?;
         back_up()?;
         let left = problems(m1)?;
         ensure!(!left.contains("volume-backup"), "{left}");
@@ -93,9 +96,9 @@ fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
             .context("not pruned")?;
         Ok(only)
     })?;
-    story.step("the volume is released, and begins empty", || {
+    story.step("the volume is given up, and begins empty", || {
         remove_service(m1, w1)?;
-        eventually("the claim is released", DEADLINE, || {
+        eventually("the claim is given up", DEADLINE, || {
             m1.cli_words("volume release data", &[])
         })?;
         fs::remove_file(&rows)?;
@@ -109,7 +112,7 @@ fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
         let refusal = m1.cli_refuses("volume backup restore --force data", &[])?;
         has(&refusal, &lost)?;
         let output = m1.try_cli(&["volume", "backup", "restore", "-f", "data", "--id", &lost])?;
-        let from = format!("made on w1, from {}/data", target.display());
+        let from = format!("made on w1, from {}/data", destination.display());
         has(&String::from_utf8_lossy(&output.stderr), &from)?;
         ensure!(output.status.success() && fs::read(&rows)? == content);
         Ok(())
@@ -118,10 +121,10 @@ fn a_good_backup_outlasts_damage_and_the_release_of_its_volume() -> Result<()> {
 }
 
 #[test]
-fn damaged_images_and_a_target_on_the_volumes_own_disk_are_problems() -> Result<()> {
-    let story = Story::begin("problems of the target for backups");
+fn damaged_images_and_a_destination_on_the_volumes_own_disk_are_problems() -> Result<()> {
+    let story = Story::begin("problems of the destination for backups");
     let cluster = Cluster::builder().workers(1).without_image().start()?;
-    let (m1, target) = (cluster.host("m1"), cluster.dir().join("target"));
+    let (m1, destination) = (cluster.host("m1"), cluster.dir().join("destination"));
     let lists = |text: &str, is_listed: bool| {
         eventually(text, 2 * DEADLINE, || {
             let all = problems(m1)?;
@@ -129,7 +132,7 @@ fn damaged_images_and_a_target_on_the_volumes_own_disk_are_problems() -> Result<
             Ok(())
         })
     };
-    let images = target.join(".images");
+    let images = destination.join(".images");
     let has_stored = |count: usize| {
         eventually("the images are stored", 2 * DEADLINE, || {
             ensure!(images.join("snapshots").read_dir()?.count() == count);
@@ -145,7 +148,7 @@ fn damaged_images_and_a_target_on_the_volumes_own_disk_are_problems() -> Result<
         let line = format!("service create -d --no-resolve-image --name db {DB} {IMAGE} sh -c");
         m1.cli_words(&line, &[RUN_UNTIL_STOPPED])?;
         settled(&m1.api(), "db", 1, DEADLINE)?;
-        set_target(m1, &target)?;
+        set_destination(m1, &destination)?;
         eventually("a backup is made", DEADLINE, || {
             m1.cli_words("volume backup create data", &[])
         })?;

@@ -16,12 +16,13 @@ fn rows(host: &Host) -> PathBuf {
     volume(host).join("_data/rows")
 }
 
-fn set_target(cluster: &Cluster) -> Result<()> {
-    let [target, passphrase] = ["target", "passphrase"].map(|name| cluster.dir().join(name));
-    fs::create_dir(&target)?;
+fn set_destination(cluster: &Cluster) -> Result<()> {
+    let [destination, passphrase] =
+        ["destination", "passphrase"].map(|name| cluster.dir().join(name));
+    fs::create_dir(&destination)?;
     fs::write(&passphrase, "correct horse battery staple")?;
-    let (target, passphrase) = (target.display(), passphrase.display());
-    let set = format!("volume backup target set {target} --passphrase-file {passphrase}");
+    let (destination, passphrase) = (destination.display(), passphrase.display());
+    let set = format!("volume backup target set {destination} --passphrase-file {passphrase}");
     cluster.host("m1").cli_words(&set, &[]).map(drop)
 }
 
@@ -55,7 +56,7 @@ fn a_service_gets_an_old_copy_and_a_backup_and_can_go_back() -> Result<()> {
         create(m1, "db", "--mount source=data,target=/data")?;
         has_started(w1, 1)?;
         m1.cli_words("node activate m1", &[])?;
-        set_target(&cluster)?;
+        set_destination(&cluster)?;
         fs::write(rows(w1), "saved")?;
         m1.cli_words("volume backup create data", &[])?;
         listed(m1, "backup on w1")
@@ -128,7 +129,7 @@ fn a_service_gets_its_standby_with_the_last_write() -> Result<()> {
 }
 
 #[test]
-fn the_standby_of_a_lost_host_is_promoted() -> Result<()> {
+fn the_standby_of_a_lost_host_takes_over() -> Result<()> {
     let cluster = Cluster::builder().workers(1).start()?;
     let (m1, w1) = (cluster.host("m1"), cluster.host("w1"));
     m1.cli_words("node update --availability pause m1", &[])?;
@@ -167,7 +168,7 @@ fn the_standby_of_a_lost_host_is_promoted() -> Result<()> {
 fn a_host_without_a_swarm_switches_to_a_backup_and_back() -> Result<()> {
     let cluster = Cluster::builder().without_swarm().start()?;
     let host = cluster.host("m1");
-    set_target(&cluster)?;
+    set_destination(&cluster)?;
     let image = cluster_tests::hosts::IMAGE;
     host.cli_words(
         &format!("run -d -v data:/data --name db {image} sleep 1000000"),

@@ -227,7 +227,7 @@ impl World {
             Event::Claim(Changed { old, new, .. }) => match (old, new.as_ref().map(|c| c.state)) {
                 (None, Some(model::ClaimState::New)) => self.summary.claimed += 1,
                 (None, _) => self.summary.adopted += 1,
-                (Some(_), state) => self.summary.released += u64::from(state.is_none()),
+                (Some(_), state) => self.summary.claims_given_up += u64::from(state.is_none()),
             },
             Event::Node(Changed {
                 old: Some(old),

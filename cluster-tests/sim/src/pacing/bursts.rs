@@ -48,7 +48,7 @@ struct World {
     networks: BTreeMap<NetworkId, Changes>,
     /// By the number of their session.
     agents: Vec<Agent>,
-    /// When the facts of rounds and the held messages so far would have been sent at the promised rates.
+    /// When the facts of passes and the held messages so far would have been sent at the promised rates.
     facts_until: Duration,
     messages_until: Duration,
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const SEEDS: u64 = 60;
 const MANAGERS: [&str; 3] = ["a", "b", "c"];
-/// The attempts at the last leader in one round. Pauses that double reach the longest window with fewer.
+/// The attempts at the last leader in one pass. Pauses that double reach the longest window with fewer.
 const MAX_RETRIES: u32 = 12;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,7 +36,7 @@ struct Agent {
     pace: Pace,
     lost_at: Duration,
     wake: Option<Duration>,
-    /// The attempts at each manager. Those at the last leader count from the start of the round.
+    /// The attempts at each manager. Those at the last leader count from the start of the pass.
     attempts: [u32; MANAGERS.len()],
     has_session: bool,
 }
@@ -160,7 +160,7 @@ impl World {
                     self.agents[index].wake = Some(at);
                     self.schedule(at, index, Event::Wake);
                 }
-                Output::RoundFailed {
+                Output::PassFailed {
                     is_refused,
                     next_at,
                 } => {

@@ -2,20 +2,21 @@
 
 use super::{Hosts, VOLUME, exchange};
 use model::volume::backup::{
-    CheckOutcome, Location, News, Order, Phase, Progress, Report, Saved, Target, VolumeBackupChange,
+    CheckOutcome, Destination, Location, News, Order, Phase, Progress, Report, Saved,
+    VolumeBackupChange,
 };
 use store::Store;
 
-/// The change that gives the swarm a target.
-pub(super) fn set_target(paused: bool) -> VolumeBackupChange {
+/// The change that gives the swarm a destination.
+pub(super) fn set_destination(paused: bool) -> VolumeBackupChange {
     let location = Location {
         destination: "/backups".into(),
         s3: None,
     };
-    VolumeBackupChange::SetTarget(Box::new(Target {
+    VolumeBackupChange::SetDestination(Box::new(Destination {
         location,
         paused,
-        ..Target::default()
+        ..Destination::default()
     }))
 }
 
@@ -26,7 +27,7 @@ impl Hosts {
             && self.rng.chance(10)
         {
             let news = News::Checked(match self.goes_wrong(20) {
-                true => CheckOutcome::NotPassed("the target is away".into()),
+                true => CheckOutcome::NotPassed("the destination is away".into()),
                 false => CheckOutcome::Passed { is_restored: false },
             });
             let (id, volume) = (id.clone(), volumes[0].name.clone());

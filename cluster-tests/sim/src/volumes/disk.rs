@@ -111,12 +111,12 @@ impl Disk {
 
     pub(super) fn install(&mut self, volume: &str, mark: &str, follows: &[String]) {
         if !self.volumes.contains_key(volume) {
-            let promoted = (self
+            let reserved = (self
                 .standbys
                 .extract_if(.., |_, it| it.is_reserved_for(mark)))
             .next();
-            let promoted = promoted.map(|(_, it)| it.files.marked(mark));
-            let sealed = promoted.or_else(|| self.sealed.remove(&(volume.into(), mark.into())));
+            let reserved = reserved.map(|(_, it)| it.files.marked(mark));
+            let sealed = reserved.or_else(|| self.sealed.remove(&(volume.into(), mark.into())));
             self.volumes.extend(sealed.map(|it| (volume.into(), it)));
         }
         let own = self.volumes.get_mut(volume).filter(|it| it.mark == mark);

@@ -44,7 +44,7 @@ struct Hosts {
     now: Timestamp,
     /// Whether messages are on time, and work neither fails nor begins to hang by chance.
     is_calm: bool,
-    /// The moves whose target hangs in the last pass.
+    /// The moves whose receiver hangs in the last pass.
     stuck_moves: BTreeSet<MoveId>,
     /// The backups whose host hangs once it may take the snapshot.
     stuck_backups: BTreeSet<BackupRunId>,

@@ -45,7 +45,7 @@ pub(super) struct History {
 }
 
 impl Hosts {
-    /// The host's task writes to the volume, unless it is frozen. Returns whether it has.
+    /// The host's task writes to the volume, unless it is paused. Returns whether it has.
     pub(super) fn write(&mut self, host: usize, volume: &str) -> bool {
         if !self[host].can_write(volume, self.now) {
             return false;
@@ -133,7 +133,7 @@ impl Hosts {
             let ended = new.standbys.as_ref().and_then(|it| it.failover.as_ref());
             match ended.and_then(|it| it.age).zip(old.standbys.as_ref()) {
                 Some((age, state)) => {
-                    self.check_promotion(state, self.host_of(&old.node), failover, age)
+                    self.check_takeover(state, self.host_of(&old.node), failover, age)
                 }
                 None => self.note("failover failed", ended.map(|it| &it.error)),
             }
@@ -145,18 +145,19 @@ impl Hosts {
         let (volume, mark) = (&old.volume, moved.id.as_str());
         self.history.switched.insert(mark.into());
         (self.history.outdated).insert((volume.clone(), old.mark.clone()));
-        let (Some(source), Some(target)) = (self.host_of(&old.node), self.host_of(&moved.target))
+        let (Some(source), Some(receiver)) =
+            (self.host_of(&old.node), self.host_of(&moved.receiver))
         else {
             return;
         };
-        self.note("moved", (source, target, mark));
-        if old.standby_on(&moved.target).is_some() {
-            self.count(match self[target].disk.reserved_for(mark) {
+        self.note("moved", (source, receiver, mark));
+        if old.standby_on(&moved.receiver).is_some() {
+            self.count(match self[receiver].disk.reserved_for(mark) {
                 Some(_) => "moved by rounds",
                 None => "moved without rounds",
             });
         }
-        let copy = self[target].disk.arrived(volume, mark);
+        let copy = self[receiver].disk.arrived(volume, mark);
         let left = self[source].disk.volumes.get(volume);
         let is_whole = copy.is_some_and(|copy| left.is_none_or(|it| it.writes == copy.writes));
         let is_usable =
@@ -168,7 +169,7 @@ impl Hosts {
         }
     }
 
-    fn check_promotion(
+    fn check_takeover(
         &mut self,
         state: &Standbys,
         former: Option<usize>,
@@ -178,7 +179,7 @@ impl Hosts {
         let mut disks = self.all.iter().map(|host| &host.disk);
         let copy = disks.find_map(|disk| disk.reserved_for(failover.id.as_str()));
         let Some(copy) = copy.cloned() else {
-            return self.fail("a standby was promoted that is not reserved");
+            return self.fail("a standby that is not reserved has taken over");
         };
         let is_replaced = (self.all.iter())
             .filter_map(|host| host.disk.volumes.get(VOLUME))
@@ -199,16 +200,16 @@ impl Hosts {
         }
         let former = former.map(|host| &self[host]);
         if former.is_some_and(|host| host.disk.is_dead && host.is_up) {
-            self.count("promoted for a dead disk");
+            self.count("failed over for a dead disk");
         }
         let (term, bytes) = (copy.term, 0);
         if failover.is_forced && !state.is_fenced_by(&Snapshot { term, age, bytes }) {
             self.overrule();
         }
         if is_automatic {
-            self.count("promoted automatically");
+            self.count("failed over automatically");
         }
-        self.give_up_all("promoted", self.host_of(&failover.to.node).unwrap_or(0));
+        self.give_up_all("failed over", self.host_of(&failover.to.node).unwrap_or(0));
     }
 
     fn check_backup(&mut self, old: &Claim, new: &Claim) {
@@ -232,7 +233,7 @@ impl Hosts {
 
     /// Checks what a manager with the state `view` answers to `node`.
     pub(super) fn check_answer(&mut self, view: &Store, node: &NodeId, answer: &Answer) {
-        if leader::volumes::backups::active_target(view).is_none()
+        if leader::volumes::backups::active_destination(view).is_none()
             && !answer.orders.backups.is_empty()
         {
             self.fail(format!("a clone has orders: {:?}", answer.orders.backups));

@@ -1,9 +1,9 @@
-//! The hosts under the main simulation: which services keep data, and an operator who moves, backs up and releases it.
+//! The hosts under the main simulation: which services keep data, and an operator who moves, backs up and gives up volumes.
 //!
 //! The real worker runs the tasks there. Reports go to any manager that believes it leads.
 
 use super::Hosts;
-use super::backups::set_target;
+use super::backups::set_destination;
 use super::exchange::exchange;
 use super::network::{Call, LEADER, Message};
 use crate::events::{Event, Id};
@@ -79,10 +79,10 @@ fn volume_of(task: &AssignedTask) -> Option<String> {
 }
 
 impl World {
-    pub(crate) fn release_claim(&mut self) -> Option<Write> {
+    pub(crate) fn give_up_claim(&mut self) -> Option<Write> {
         let claims = self.checker.reference.claims();
         let volumes: Vec<String> = claims.map(|claim| claim.volume.clone()).collect();
-        (!volumes.is_empty()).then(|| Write::ReleaseClaim(self.rng.pick(&volumes).clone()))
+        (!volumes.is_empty()).then(|| Write::GiveUpClaim(self.rng.pick(&volumes).clone()))
     }
 
     pub(crate) fn plan_volumes(&mut self) {
@@ -226,7 +226,7 @@ impl World {
             Some(_) if rng.chance(50) => Write::CancelMove(claim.volume.clone()),
             _ => Write::MoveVolume {
                 volume: claim.volume.clone(),
-                target: rng.chance(50).then(|| rng.pick(&nodes).clone()),
+                receiver: rng.chance(50).then(|| rng.pick(&nodes).clone()),
                 avoid: Vec::new(),
             },
         };
@@ -236,16 +236,16 @@ impl World {
     fn operate_backups(&mut self) {
         let (rng, view) = (&mut self.volumes.hosts.rng, &self.checker.reference);
         let volumes = Vec::from_iter(view.claims().map(|claim| claim.volume.clone()));
-        let is_active = leader::volumes::backups::active_target(view).is_some();
+        let is_active = leader::volumes::backups::active_destination(view).is_some();
         let is_idle = !view
             .claims()
             .any(|claim| matches!(claim.paused_for(), Some(model::Operation::Backup(_))));
         let change = match rng.below(200) {
             // No schedule may stop tasks just before the end. A pause must have ended by itself before.
-            _ if self.calm && is_active && is_idle => VolumeBackupChange::RemoveTarget,
+            _ if self.calm && is_active && is_idle => VolumeBackupChange::RemoveDestination,
             _ if self.calm => return,
-            0..20 if !is_active => set_target(false),
-            0 => set_target(true),
+            0..20 if !is_active => set_destination(false),
+            0 => set_destination(true),
             1 if !volumes.is_empty() => VolumeBackupChange::Cancel(rng.pick(&volumes).clone()),
             2..10 if !volumes.is_empty() => VolumeBackupChange::Request(rng.pick(&volumes).clone()),
             _ => return,

@@ -14,9 +14,9 @@ const STEPS: [Step; 5] = [
 ];
 const VICTIMS: [Victim; 5] = [
     Victim::Source,
-    Victim::Target,
+    Victim::Receiver,
     Victim::AllOfSource,
-    Victim::AllOfTarget,
+    Victim::AllOfReceiver,
     Victim::Leader,
 ];
 /// Transactions per second of the matrix, which leave the CPU to the daemons.

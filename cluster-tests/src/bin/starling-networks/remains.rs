@@ -12,9 +12,9 @@ use serde_json::json;
 
 use crate::soak::LIMIT;
 
-const ROUNDS: usize = 1_000;
-/// Warm-up rounds, after which the daemon's one-time resources exist.
-const FIRST_ROUNDS: usize = 50;
+const RUNS: usize = 1_000;
+/// Warm-up runs, after which the daemon's one-time resources exist.
+const FIRST_RUNS: usize = 50;
 const AT_ONCE: u64 = 24;
 /// The time without a change after which a host has finished cleaning up.
 const AT_REST: Duration = Duration::from_secs(2);
@@ -71,10 +71,10 @@ pub(crate) fn nothing(story: &Story, cluster: &Cluster) -> Result<()> {
         settled(&api, "stays", 1, LIMIT).map(drop)
     })?;
     let mut before = None;
-    for rounds in [FIRST_ROUNDS, ROUNDS] {
-        let what = format!("{rounds} tasks come and go");
+    for runs in [FIRST_RUNS, RUNS] {
+        let what = format!("{runs} tasks come and go");
         story.step(&what, || {
-            let job = json!({"MaxConcurrent": AT_ONCE, "TotalCompletions": rounds});
+            let job = json!({"MaxConcurrent": AT_ONCE, "TotalCompletions": runs});
             let brief = on_it("brief").runs("exit 0").restarts("none");
             brief
                 .with("/Mode", json!({"ReplicatedJob": job}))
@@ -84,7 +84,7 @@ pub(crate) fn nothing(story: &Story, cluster: &Cluster) -> Result<()> {
                 std::thread::sleep(Duration::from_millis(500));
                 let mut ended = tasks(&api, "brief")?;
                 ended.retain(|task| task["Status"]["State"] == "complete");
-                ensure!(ended.len() == rounds, "{} have", ended.len());
+                ensure!(ended.len() == runs, "{} have", ended.len());
                 Ok::<_, anyhow::Error>(())
             })?;
             api.delete("/services/brief")?;

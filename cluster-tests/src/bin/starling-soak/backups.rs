@@ -11,7 +11,7 @@ use cluster_tests::random::Random;
 use crate::clients;
 use crate::run::{Run, shell, starling};
 
-/// Between two backups: about one for each round of faults.
+/// Between two backups: about one for each pass of faults.
 const PAUSE: Duration = Duration::from_secs(6);
 pub(crate) const RESTORED: &str = "backups, each inspected and restored";
 

@@ -13,7 +13,7 @@ use crate::run::{Run, lock, shell};
 
 /// Where each daemon looks for the unlock key. Every host has a `/run` of its own.
 pub(crate) const KEY_FILE: &str = "/run/unlock-key";
-/// Between two rotations: each round of faults meets several.
+/// Between two rotations: each pass of faults meets several.
 const PAUSE: Duration = Duration::from_secs(2);
 /// A stopped manager must not delay the next rotation until its fault is over.
 const REQUEST_LIMIT: Duration = Duration::from_secs(3);

@@ -36,8 +36,8 @@ mod clock;
 mod disk;
 mod faults;
 mod keys;
+mod passes;
 mod resources;
-mod rounds;
 mod run;
 mod site;
 mod volume;
@@ -140,7 +140,7 @@ fn exercise(run: &Run, spare: &Host, length: Duration, mut random: Random) -> Re
             scope.spawn(move || run.stop_after(keys::rotate(run, for_keys))),
             scope.spawn(move || run.stop_after(site::update(run, for_updates))),
             scope.spawn(|| {
-                run.stop_after(rounds::inject(
+                run.stop_after(passes::inject(
                     run,
                     &browser,
                     &mut writers,
@@ -187,7 +187,7 @@ fn finish(run: &Run, browser: &Browser<'_>, writers: &mut [Writer<'_>]) -> Resul
     keys::settle(run)?;
     run.cluster.hosts().try_for_each(Host::kill_daemon)?;
     run.cluster.start_all()?;
-    rounds::recover(run)?;
+    passes::recover(run)?;
     for manager in run.cluster.managers() {
         clients::read_all(run, manager, None)?;
     }

@@ -10,7 +10,7 @@ use cluster_tests::hosts::Host;
 use cluster_tests::hosts::scrape::Scrape;
 use nix::sys::statvfs::statvfs;
 
-use crate::rounds::NEVER_KILLED;
+use crate::passes::NEVER_KILLED;
 use crate::run::Run;
 
 pub(crate) const SAMPLE_EVERY: Duration = Duration::from_secs(1);

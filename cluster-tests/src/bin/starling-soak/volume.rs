@@ -53,15 +53,15 @@ struct Row {
 impl<'a> Writer<'a> {
     /// One whose standby gets rounds, and one with a synchronous standby.
     pub(crate) fn start_both(run: &'a Run) -> Result<[Writer<'a>; 2]> {
-        let target = run.cluster.dir().join("volume-backups");
-        fs::create_dir(&target)?;
+        let destination = run.cluster.dir().join("volume-backups");
+        fs::create_dir(&destination)?;
         fs::write(
             run.cluster.dir().join("passphrase"),
             "correct horse battery staple",
         )?;
         let set = format!(
             "volume backup target set {} --passphrase-file passphrase",
-            target.display()
+            destination.display()
         );
         starling(run, run.cluster.leader()?, &set)?;
         Ok([Writer::start(run, false)?, Writer::start(run, true)?])
@@ -167,7 +167,7 @@ impl<'a> Writer<'a> {
                 );
                 continue;
             }
-            // A round of faults is too short for two failovers.
+            // A pass of faults is too short for two failovers.
             ensure!(!has_moved, "two hosts wrote at the same time: {pair:?}");
             has_moved = true;
             ensure!(

@@ -1,4 +1,4 @@
-//! The samples of all rounds, as a table and as JSON.
+//! The samples of all runs, as a table and as JSON.
 
 use serde_json::{Value, json};
 
@@ -22,7 +22,7 @@ impl Figures {
         self.failures.push((quantity, subject.to_owned()));
     }
 
-    /// The subjects that failed in every round.
+    /// The subjects that failed in every run.
     fn not_measured(&self, quantity: Quantity) -> Vec<&str> {
         let series = self.series(quantity);
         let failed = self.failures.iter().filter(|(other, _)| *other == quantity);

@@ -17,11 +17,11 @@ use cluster_tests::hosts::{Builder, Cluster, Daemon};
 
 use crate::figures::Figures;
 
-/// One round of a row, in which each build and each peer has one turn.
-type Round = fn(&Options, &mut Figures) -> Result<()>;
+/// One run of a row, in which each build and each peer has one turn.
+type Measure = fn(&Options, &mut Figures) -> Result<()>;
 
-/// Each row with its usual number of rounds, which is lower where a round is long.
-const ROWS: [(&str, usize, Round); 4] = [
+/// Each row with its usual number of runs, which is lower where a run is long.
+const ROWS: [(&str, usize, Measure); 4] = [
     ("version", 9, commands::version),
     ("run", 7, commands::run),
     ("task", 5, swarms::task),
@@ -53,10 +53,10 @@ struct Options {
     /// Only these rows
     #[arg(long, value_delimiter = ',', value_parser = ROWS.map(|(name, ..)| name))]
     only: Vec<String>,
-    /// Rounds of each row, instead of 3 to 9
+    /// Runs of each row, instead of 3 to 9
     #[arg(long)]
     rounds: Option<usize>,
-    /// The time for which idle hosts are watched in each round
+    /// The time for which idle hosts are watched in each run
     #[arg(long, default_value_t = 8)]
     idle_seconds: u64,
     /// OCI runtimes to compare `run` with, such as crun
@@ -95,12 +95,12 @@ impl Build {
 fn measure(options: &Options) -> Result<()> {
     let mut figures = Figures::default();
     let (mut failed, mut printed) = (Vec::new(), 0);
-    for (name, rounds, round) in ROWS {
+    for (name, runs, measure) in ROWS {
         if options.only.is_empty() || options.only.iter().any(|only| only == name) {
             eprintln!("measuring: {name}");
-            let mut rounds = 0..options.rounds.unwrap_or(rounds);
+            let mut runs = 0..options.rounds.unwrap_or(runs);
             // The other rows are still worth their minutes.
-            if let Err(error) = rounds.try_for_each(|_| round(options, &mut figures)) {
+            if let Err(error) = runs.try_for_each(|_| measure(options, &mut figures)) {
                 eprintln!("{name}: {error:#}");
                 failed.push(name);
             }

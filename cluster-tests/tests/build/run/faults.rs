@@ -8,22 +8,22 @@ use super::{DEADLINE, Project};
 const EARLIER: &str = "RUN cat /proc/sys/kernel/random/uuid > /earlier";
 const MOUNTS: &str = "--mount=type=cache,target=/c,sharing=locked --mount=target=/src,rw";
 
-fn endless(round: &str) -> String {
+fn endless(pass: &str) -> String {
     format!(
-        "{EARLIER}\nRUN echo {round} > /draft\nRUN {MOUNTS} touch /half; echo $((6*7))nd; sleep 1000 & sleep 1000"
+        "{EARLIER}\nRUN echo {pass} > /draft\nRUN {MOUNTS} touch /half; echo $((6*7))nd; sleep 1000 & sleep 1000"
     )
 }
 
 /// Checks that nothing is left behind or locked, and that earlier steps are still cached.
-fn ensure_builds_again(app: &Project, round: &str, earlier: &str) -> Result<()> {
+fn ensure_builds_again(app: &Project, pass: &str, earlier: &str) -> Result<()> {
     app.ensure_no_leftovers()?;
     app.build(
         "",
-        &format!("{EARLIER}\nRUN echo {round} > /draft\nRUN {MOUNTS} test ! -e /half"),
+        &format!("{EARLIER}\nRUN echo {pass} > /draft\nRUN {MOUNTS} test ! -e /half"),
     )?;
     assert_eq!(
         app.run("cat /earlier /draft")?,
-        format!("{earlier}\n{round}")
+        format!("{earlier}\n{pass}")
     );
     Ok(())
 }
@@ -59,12 +59,12 @@ fn a_step_stops_with_its_daemon_its_supervisor_or_its_host() -> Result<()> {
         ("daemon", Host::kill_daemon),
         ("host", Host::crash),
     ];
-    for (round, fault) in faults {
-        let mut build = app.spawn_build(&endless(round), "42nd")?;
+    for (pass, fault) in faults {
+        let mut build = app.spawn_build(&endless(pass), "42nd")?;
         fault(host)?;
         ensure!(!build.ended(DEADLINE)?.success(), "{}", build.output());
         host.start()?;
-        ensure_builds_again(&app, round, &earlier)?;
+        ensure_builds_again(&app, pass, &earlier)?;
     }
     Ok(())
 }

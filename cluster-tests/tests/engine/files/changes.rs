@@ -120,7 +120,7 @@ fn a_daemon_that_dies_in_a_commit_leaves_nothing() -> Result<()> {
     ensure!(!commit.ended(DEADLINE)?.success());
     host.start()?;
     assert_eq!(status()?, "running");
-    assert_eq!(exec(host, "c", "rm /large; echo thawed")?, "thawed");
+    assert_eq!(exec(host, "c", "rm /large; echo resumed")?, "resumed");
     eventually("the store is back in its earlier state", DEADLINE, || {
         let now = stored()?;
         ensure!(now == before, "{now}");

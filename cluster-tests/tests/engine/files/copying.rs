@@ -47,7 +47,7 @@ fn cp_works_in_every_container_state() -> Result<()> {
             "docker create --name c -u 7:8 -w /work -v data:/data -v $PWD/bound:/bound {IMAGE} sleep 1000"
         ),
     )?;
-    let round = |state: &str| {
+    let pass = |state: &str| {
         for directory in ["work", "data", "bound"] {
             let (there, back) = (
                 format!("c:/{directory}/{state}"),
@@ -59,7 +59,7 @@ fn cp_works_in_every_container_state() -> Result<()> {
         }
         anyhow::Ok(())
     };
-    round("created")?;
+    pass("created")?;
     host.kill_daemon()?;
     host.start()?;
     assert_eq!(
@@ -67,9 +67,9 @@ fn cp_works_in_every_container_state() -> Result<()> {
         "created"
     );
     host.docker_words("start c", &[])?;
-    round("running")?;
+    pass("running")?;
     host.docker_words("kill c", &[])?;
-    round("exited")?;
+    pass("exited")?;
     host.docker_words("start c", &[])?;
     for state in ["created", "running", "exited"] {
         let inside = exec(

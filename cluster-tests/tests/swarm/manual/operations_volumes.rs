@@ -105,7 +105,7 @@ fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
     w1.start()?;
     remove_retired(reader, "w1")?;
     reader.follows(&page, "Fail over automatically")?;
-    // Only a copy from after the primary has got its lease is promoted automatically.
+    // Only a copy from after the primary has got its lease takes over automatically.
     let leased = w2.dir().join("data/volumes/data/leased");
     until(reader, &format!("test -e {}", leased.display()))?;
     await_round(reader, "w1")?;
@@ -124,12 +124,12 @@ fn standbys(reader: &Reader<'_>, w1: &Host, w2: &Host) -> Result<()> {
 
 fn choosing_a_copy(reader: &mut Reader<'_>) -> Result<()> {
     let page = Page::read("docs/guides/choosing-a-copy.md")?;
-    let target = reader.dir().join("backups");
-    fs::create_dir(&target)?;
+    let destination = reader.dir().join("backups");
+    fs::create_dir(&destination)?;
     reader.sh(&format!(
         "echo correct horse battery staple | starling volume backup target set {} --passphrase-file -
         starling volume backup create data",
-        target.display()
+        destination.display()
     ))?;
     let backup = reader.sh("starling volume copies -q data | grep backup:")?;
     reader.stand_in(BACKUP, backup.trim());

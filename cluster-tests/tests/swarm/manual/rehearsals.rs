@@ -44,13 +44,13 @@ fn a_backup_is_restored_tested_held_and_deleted() -> Result<()> {
         Page::read("docs/guides/test-backups.md")?,
         reader(&cluster)?,
     );
-    let (m1, target) = (
+    let (m1, destination) = (
         cluster.host("m1"),
         cluster.dir().join("backups").display().to_string(),
     );
     reader.stand_in(DEPLOY.0, DEPLOY.1);
     reader.sh("starling swarm update --dispatcher-heartbeat 20s")?;
-    reader.sh(&format!("starling node drain m1; mkdir {target}; echo correct horse battery staple | starling backup set {target} --passphrase-file -"))?;
+    reader.sh(&format!("starling node drain m1; mkdir {destination}; echo correct horse battery staple | starling backup set {destination} --passphrase-file -"))?;
     reader.follows(&page, "Name a command")?;
     until(
         &reader,

@@ -307,9 +307,9 @@ fn complete_lines(text: &str) -> &str {
 }
 
 /// Updates a label of the service `WRITES` times.
-fn write(host: &Host, round: usize) -> Result<()> {
+fn write(host: &Host, pass: usize) -> Result<()> {
     for number in 0..WRITES {
-        let label = format!("{round}-{number}");
+        let label = format!("{pass}-{number}");
         cluster_tests::hosts::service::update(&host.api(), "idx", |spec| {
             spec["Labels"]["n"] = label.into();
         })?;

@@ -1,8 +1,8 @@
 //! The cases of `scripts/slow standby-faults`.
 
 mod daemons;
+mod failovers;
 mod leases;
-mod promotions;
 mod sums;
 
 const AUTOMATIC: &str = "--label starling.standby=copies=1,every=2s,failover=auto,max-loss=5m";

@@ -18,7 +18,7 @@ pub(super) const PROMISE: &str = "A skipped block is never a changed block.";
 const WRITE: &str = "/usr/bin/python3 /shared/random-writes.py write";
 const BACK_UP: &str = "starling volume backup create data";
 
-/// Sets the target, and makes the directory of the writer.
+/// Sets the destination, and makes the directory of the writer.
 fn prepare(host: &Host, shared: &Path) -> Result<()> {
     let shared = shared.display();
     sh(host, &format!("mkdir -p {shared} ../backups; cp {REPOSITORY}/scripts/lib/random-writes.py {shared}; : >{shared}/progress
@@ -122,7 +122,7 @@ fn a_skipped_block_is_never_a_changed_block() -> Result<()> {
         says(host, "starling info 2>&1", "has changed without a write")?;
         backs_up(host, shared, 1)
     })?;
-    story.step("what the target has lost is stored again", || {
+    story.step("what the destination has lost is stored again", || {
         let change = "pack=$(ls -S ../backups/data/data/*/* | head -n 1); chmod u+w $pack
             dd if=/dev/urandom of=$pack bs=4k seek=1 count=1000 conv=notrunc; touch -d '31 days ago' data/volumes/data/catalog";
         sh(host, change)?;
@@ -261,11 +261,11 @@ fn after_schedule(state: &dyn Fn() -> Result<Value>) -> Result<Value> {
     })
 }
 
-/// Requests a backup, and checks that the next scheduled one leaves the target alone. Returns the backup's ID.
+/// Requests a backup, and checks that the next scheduled one leaves the destination alone. Returns the backup's ID.
 fn uploads_nothing(host: &Host, state: &dyn Fn() -> Result<Value>) -> Result<Value> {
     let last = || anyhow::Ok(state()?["LastGood"].clone());
     // A lock would change its directory's time.
-    let target = || {
+    let destination = || {
         sh(
             host,
             "date -u +%H; find ../backups/data -printf '%p %T@\\n' | sort",
@@ -274,12 +274,12 @@ fn uploads_nothing(host: &Host, state: &dyn Fn() -> Result<Value>) -> Result<Val
     loop {
         let before = last()?;
         sh(host, BACK_UP)?;
-        let (requested, files) = (last()?, target()?);
+        let (requested, files) = (last()?, destination()?);
         ensure!(
             requested["ID"] != before["ID"],
             "a request has made no backup"
         );
-        let (scheduled, after) = (after_schedule(state)?, target()?);
+        let (scheduled, after) = (after_schedule(state)?, destination()?);
         // The first backup of each hour is always made.
         if requested["Time"].as_str().map(|it| &it[11..13]) == after.get(..2) {
             ensure!(

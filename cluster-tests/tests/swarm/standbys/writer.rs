@@ -9,7 +9,7 @@ use test_support::DEADLINE;
 
 use super::hosts::{Swarm, files};
 
-/// It continues after the last row of its first volume. It ignores SIGTERM, so it writes if it is thawed to be stopped.
+/// It continues after the last row of its first volume. It ignores SIGTERM, so it writes if it is resumed to be stopped.
 const SCRIPT: &str = r#"
     set -- /volumes/*
     number=$(cat $1/rows | wc -l)

@@ -72,7 +72,7 @@ fn state(state: &State) -> json::State {
     json::State {
         status: state.name().into(),
         running: state.is_up(),
-        paused: state.is_frozen(),
+        paused: state.is_shown_as_paused(),
         restarting: state.restarting,
         oom_killed: state.oom_killed,
         dead: false,

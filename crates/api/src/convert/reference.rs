@@ -16,7 +16,7 @@ const DESCRIBED: &[(&str, &str, &str)] = &[
         "Keeps a replaced task [running for that long](../concepts/services.md#stop-delay)."),
     (BACKUP_LABEL, "every=1h,keep-last=24", "[Backs up](volume-backups.md#labels) the volumes that it writes to."),
     (VERIFY_LABEL, "test -s /data/dump.sql", "Must succeed on a [restored copy](backup-checks.md#restore-tests) of its volumes."),
-    (SNAPSHOT_LABEL, "mode=freeze,max-pause=5s", "Says how writers are held during a [snapshot](volume-backups.md#snapshots)."),
+    (SNAPSHOT_LABEL, "mode=freeze,max-pause=5s", "Says whether writers are paused or stopped during a [snapshot](volume-backups.md#snapshots)."),
     (BEFORE_LABEL, "pg_dump -f /data/dump.sql", "Runs this command in a task before the snapshot of each backup."),
     (model::volume::standby::STANDBY_LABEL, "every=1m,failover=auto", "Keeps [copies of its volumes](standbys.md) on other nodes."),
     (model::volume::claim::CLAIM_LABEL, "false", "The volume gets no [claim](../concepts/volumes.md#claims), so each host has its own."),

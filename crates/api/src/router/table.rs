@@ -147,15 +147,15 @@ pub(super) static ROUTES: &[Route] = routes! {
     DELETE "/swarm/claims/{name}/move" "volume.cancel_move" Write Volume Client |call, name| moves::cancel(call, name).await;
     POST   "/swarm/claims/{name}/failover" "volume.failover" Write Volume Client |call, name| failover::begin(call, name).await;
     POST   "/swarm/claims/{name}" "volume.claim"         Write Volume Client |call, name| copies::claim(call, name).await;
-    DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::release(call, name).await;
+    DELETE "/swarm/claims/{name}" "volume.release_claim" Write Volume Client |call, name| claims::give_up(call, name).await;
 
     GET    "/volume-backups"                "volume.backups"              Read  Volume Client |call| volume_backups::overview(call).await;
     POST   "/volume-backups/labels"         "volume.check_backup_labels"  Read  Volume Client
         |call| volume_backups::check_labels(call).await;
     POST   "/volume-backups/target"         "volume.set_backup_target"    Write Volume Client
-        |call| volume_backups::set_target(call).await;
+        |call| volume_backups::set_destination(call).await;
     DELETE "/volume-backups/target"         "volume.remove_backup_target" Write Volume Client
-        |call| volume_backups::remove_target(call).await;
+        |call| volume_backups::remove_destination(call).await;
     POST   "/volume-backups/{name}/run"     "volume.backup"               Write Volume Client
         |call, name| volume_backups::change(call, Request(name.into())).await;
     DELETE "/volume-backups/{name}/run"     "volume.cancel_backup"        Write Volume Client

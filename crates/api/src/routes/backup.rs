@@ -18,8 +18,8 @@ use std::time::Duration;
 
 /// The largest archive that is accepted: several times the limit of a cluster's state.
 const MAX_ARCHIVE_BYTES: usize = 2 << 30;
-/// The longest description of a target. Most of it are the authorities of an S3 server.
-const MAX_TARGET_BYTES: usize = 1 << 20;
+/// The longest description of a destination. Most of it are the authorities of an S3 server.
+const MAX_DESTINATION_BYTES: usize = 1 << 20;
 /// Names have the time in seconds, and a run takes up to a few.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 /// A file's header has a part for each, and so has the cluster object.
@@ -113,12 +113,12 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
     let backups = &cluster.backups;
     let time = |at: Timestamp| api_types::Timestamp::from_unix_nanos(at.0);
     let is_active = backups.schedule.as_ref().is_some_and(|it| !it.paused);
-    let target = cluster
+    let destination = cluster
         .volume_backups
-        .target
+        .destination
         .as_ref()
-        .filter(|_| backups.use_target());
-    let shared = target.map(|target| &target.location);
+        .filter(|_| backups.use_destination());
+    let shared = destination.map(|destination| &destination.location);
     Ok(json(&types::ScheduleStatus {
         schedule: backups.schedule.as_ref().map(|schedule| types::Schedule {
             every: i64::try_from(schedule.every.as_nanos()).unwrap_or(i64::MAX),
@@ -143,7 +143,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
         }),
         last_good: backups.last_good.map(time),
         predates_root: backups.predates_root,
-        uses_target: backups.use_target(),
+        uses_target: backups.use_destination(),
     }))
 }
 
@@ -156,7 +156,7 @@ pub(crate) async fn schedule(call: Call) -> Result<Response<Body>, ApiError> {
 /// - Query `nodeWait` (`u64`): Seconds that a recovery waits for its nodes; 120 by default.
 /// - Query `hostsLost` (`bool`): Waits for no node, loads the pinned images from their backups, and holds each claimed volume's tasks until it is restored. If this host has restored the swarm already, returns what is left.
 /// - Query `at` (`String`): Chooses each volume's newest backup at or before this time, instead of the newest of all.
-/// - Query `withTarget` (`bool`): The body begins with a line of JSON as for `POST /volume-backups/target`, without the passphrase. It says where the backup was found, and replaces the swarm's target if it is a copy of that, or if the saved credentials fail.
+/// - Query `withTarget` (`bool`): The body begins with a line of JSON as for `POST /volume-backups/target`, without the passphrase. It says where the backup was found, and replaces the swarm's destination if it is a copy of that, or if the saved credentials fail.
 /// - Query `dryRun` (`bool`): Changes nothing.
 /// - Body (`application/octet-stream`)
 /// - Response 200 (`backup::Restored`)
@@ -164,7 +164,7 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
     let query = &call.query;
     let node_wait = query.number("nodeWait")?;
     let at = Some(query.get("at")).filter(|at| !at.is_empty());
-    let with_target = query.boolean("withTarget")?;
+    let with_destination = query.boolean("withTarget")?;
     let mut request = Restore {
         archive: Vec::new(),
         clone: query.boolean("clone")?,
@@ -191,7 +191,7 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
             return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
     }
-    if with_target {
+    if with_destination {
         request.found_at = Some(take_location(&mut request.archive)?);
     }
     let action = match request.clone {
@@ -213,10 +213,11 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
 fn take_location(body: &mut Vec<u8>) -> Result<Location, ApiError> {
     let end = body
         .iter()
-        .take(MAX_TARGET_BYTES)
+        .take(MAX_DESTINATION_BYTES)
         .position(|byte| *byte == b'\n');
     let line = Vec::from_iter(body.drain(..end.map_or(0, |end| end + 1)));
-    let wrong = |_| ApiError::bad_request("the body does not begin with a target's line of JSON");
+    let wrong =
+        |_| ApiError::bad_request("the body does not begin with a destination's line of JSON");
     api_types::from_json(&line).map(location).map_err(wrong)
 }
 

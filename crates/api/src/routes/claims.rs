@@ -1,4 +1,4 @@
-//! Volume claims: listing and releasing them, and related warnings for operators.
+//! Volume claims: listing them and giving them up, and related warnings for operators.
 
 use super::system::CLUSTER_WAIT;
 use crate::body::{self, Body};
@@ -17,10 +17,10 @@ const REMOVED: &str = "removed";
 /// The slots of one service whose volumes' names are expanded. A job may have a million.
 const MAX_SLOTS: u64 = 1_000;
 
-/// Route `volume.release_claim`: Releases a volume's claim. To remove a copy, use `DELETE /nodes/NODE/engine/volumes/NAME`.
+/// Route `volume.release_claim`: Gives up a volume's claim. To remove a copy, use `DELETE /nodes/NODE/engine/volumes/NAME`.
 /// - Response 204
-pub(crate) async fn release(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let write = Write::ReleaseClaim(volume.into());
+pub(crate) async fn give_up(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
+    let write = Write::GiveUpClaim(volume.into());
     call.api.write(write).await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }

@@ -13,7 +13,7 @@ use model::{Claim, NodeId};
 use notation::units::human_duration;
 use std::time::Duration;
 
-/// Route `volume.failover`: Starts to promote a standby, which loses the writes since its copy. Follow it in the claim's
+/// Route `volume.failover`: Starts a failover to a standby, which loses the writes since its copy. Follow it in the claim's
 /// `Standbys.Failover` in `GET /volumes?claims=1`.
 /// - Query `node` (`String`): The standby. Without it, the reachable one with the youngest copy.
 /// - Query `force` (`bool`): Says that the claim's node has stopped, or cannot serve the volume.
@@ -35,7 +35,7 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let force = call.query.flag("force");
     let write = Write::FailOver {
         volume: volume.into(),
-        target: standby.node.clone(),
+        to: standby.node.clone(),
         force,
         is_impaired: is_impaired(&found, standby),
     };
@@ -62,7 +62,7 @@ fn is_impaired(found: &Found, standby: &Member) -> bool {
     })
 }
 
-/// The standby to promote, and the age of its copy unless it is being promoted already.
+/// The standby that is to take over, and the age of its copy unless that failover has begun already.
 fn choose<'a>(
     found: &'a Found,
     claim: &'a Claim,

@@ -13,11 +13,11 @@ use model::volume::moves::Move;
 const NOT_ASKED: &str = "WARNING: it is unknown whether its services can start there: the leader runs an older version of starling";
 
 /// Route `volume.move`: Starts to move a claimed volume. Follow it in the claim's `Move` in `GET /volumes?claims=1`.
-/// - Query `node` (`String`): The target. Without it, the scheduler chooses one.
+/// - Query `node` (`String`): The new host. Without it, the scheduler chooses one.
 /// - Query `avoid` (`Vec<String>`): Nodes that the scheduler must not choose.
 /// - Response 202 (`starling::MoveBegun`)
 pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let target = match call.query.get("node") {
+    let receiver = match call.query.get("node") {
         "" => None,
         node => Some(nodes::find(&call.api, node).await?.node.id.clone()),
     };
@@ -27,7 +27,7 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     }
     let write = Write::MoveVolume {
         volume: volume.into(),
-        target,
+        receiver,
         avoid,
     };
     let plan = Query::Plan(call.api.actor.clone(), Box::new(write.clone()));
@@ -42,7 +42,7 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let claim = claims.iter().find(|claim| claim.volume == volume);
     let Some(it) = claim.and_then(|claim| claim.moved.as_ref()) else {
         return Err(ApiError::not_found(format!(
-            "volume {volume} has been released"
+            "volume {volume} has been given up"
         )));
     };
     let id = it.id.to_string();
@@ -67,7 +67,7 @@ pub(super) fn shown(it: &Move) -> VolumeMove {
         to: it.to.clone(),
         avoid: match &it.undoes {
             Some(undone) => undone.node.to_string(),
-            None if it.may_succeed_elsewhere() => it.target.to_string(),
+            None if it.may_succeed_elsewhere() => it.receiver.to_string(),
             None => String::new(),
         },
         undoes: it

@@ -48,7 +48,7 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
     let outdated = nodes.iter().find(|node| !node.has(Feature::ProjectFiles));
     Ok(json(&StackProtection {
         has_claims: cluster.spec.volume_claims,
-        has_backups: cluster.volume_backups.target.is_some(),
+        has_backups: cluster.volume_backups.destination.is_some(),
         outdated: outdated.map(|it| it.hostname().into()).unwrap_or_default(),
         hosts: active.len() as u64,
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),

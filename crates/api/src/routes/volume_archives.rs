@@ -124,7 +124,7 @@ pub(super) fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
 /// - Query `node` (`String`): The node that has the volume. The default is the node of its claim, or else this host.
 /// - Query `noClaim` (`bool`): Ignores the volume's claim.
 /// - Query `live` (`bool`): Reads the files while they are being written, instead of a snapshot.
-/// - Query `maxPause` (`String`): The longest time for which a snapshot freezes the writers, such as `5s`.
+/// - Query `maxPause` (`String`): The longest time for which a snapshot pauses the writers, such as `5s`.
 /// - Response 200 (`application/x-tar`)
 pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let max_pause = max_pause(call.query.get("maxPause"))?;
@@ -301,7 +301,7 @@ impl Import {
         self.api.write(claim).await.map_err(|error| {
             // While a manager or that node runs 0.3.0, the swarm knows no copy that could be claimed.
             let remedy = match to.node.copies.is_reported {
-                true => format!("then run 'starling volume claim {name} {host}'"),
+                true => format!("then run 'starling volume use {name} {host}'"),
                 false => format!(
                     "stop its services, run 'starling volume release {name}' if it has a claim, and import it again with --force"
                 ),

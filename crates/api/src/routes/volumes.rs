@@ -35,7 +35,7 @@ fn has_labels(filters: &Filters, volume: &Volume) -> bool {
 }
 
 /// Route `volume.list`: Lists volumes.
-/// - Query `claims` (`bool`): On a manager, adds `Starling.Claims` and `Starling.Copies`. With a target for backups, also adds
+/// - Query `claims` (`bool`): On a manager, adds `Starling.Claims` and `Starling.Copies`. With a destination for backups, also adds
 ///   `StarlingBackups`, there and on a host without a swarm.
 /// - Query `services` (`bool`): With `claims`, adds the services that mount each claimed volume.
 /// - Query `copiesOf` (`String`): On a host without a swarm, measures this volume and its retired copies, as `Starling.Copies`.

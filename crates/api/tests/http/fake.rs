@@ -386,9 +386,7 @@ impl FakeState {
                 cluster.tokens.retain(|t| t.name != name);
                 Ok(Written::Done)
             }
-            Write::FailOver { target, force, .. } => {
-                crate::standbys::fail_over(self, &target, force)
-            }
+            Write::FailOver { to, force, .. } => crate::standbys::fail_over(self, &to, force),
             _ => Ok(Written::Done),
         }
     }

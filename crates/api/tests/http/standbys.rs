@@ -14,7 +14,7 @@ const ROUTE: &str = "/swarm/claims/data/failover";
 /// The leader's part, for a first claim whose failover is manual.
 pub(crate) fn fail_over(
     state: &mut FakeState,
-    target: &NodeId,
+    to: &NodeId,
     force: bool,
 ) -> Result<Written, ControlError> {
     if !force {
@@ -24,7 +24,7 @@ pub(crate) fn fail_over(
     let failover = Failover {
         id: "f1".into(),
         from: claim.host.clone(),
-        to: claim.standby_on(target).expect("a standby").clone(),
+        to: claim.standby_on(to).expect("a standby").clone(),
         is_forced: force,
         since: Timestamp(NOW),
         age: None,
@@ -79,9 +79,7 @@ async fn a_failover_takes_the_youngest_reachable_copy_and_keeps_it_when_repeated
     for _ in 0..2 {
         let begun = server.post(&format!("{ROUTE}?force=1"), Value::Null).await;
         assert_eq!(begun.expect(202).json(), json!({"ID": "f1"}));
-        assert!(
-            matches!(fake.last_write(), Write::FailOver { target, .. } if target.as_str() == "young")
-        );
+        assert!(matches!(fake.last_write(), Write::FailOver { to, .. } if to.as_str() == "young"));
         fake.state().standbys[0].copies[0].age = Some(Duration::ZERO);
     }
     let listed = server.get("/volumes?claims=1").await.expect(200).json();

@@ -10,8 +10,8 @@ use model::actor::UserRole;
 use model::control::Write;
 use model::feature::Release;
 use model::volume::backup::{
-    Access, ClaimBackups, Departure, Failure, KeyBytes, Location, Progress, StoredBackup, Target,
-    VolumeBackupChange,
+    Access, ClaimBackups, Departure, Destination, Failure, KeyBytes, Location, Progress,
+    StoredBackup, VolumeBackupChange,
 };
 use model::{Claim, ClaimState, Feature, NodeState, Timestamp};
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ use tokio::io::AsyncRead;
 /// The state of the backend for backups. Only the volume `data` has a repository.
 #[derive(Default)]
 pub(crate) struct FakeBackups {
-    target: Option<Target>,
+    destination: Option<Destination>,
     states: BTreeMap<String, ClaimBackups>,
     /// The repositories that this host has listed.
     opened: Vec<Access>,
@@ -38,23 +38,23 @@ pub(crate) struct FakeBackups {
 
 #[async_trait]
 impl VolumeBackups for Fake {
-    async fn open_target(&self, location: Location, _: &str) -> Result<Target, Error> {
+    async fn open_destination(&self, location: Location, _: &str) -> Result<Destination, Error> {
         let key = KeyBytes(b"hunter2".into());
-        Ok(Target {
+        Ok(Destination {
             location,
             key,
-            ..Target::default()
+            ..Destination::default()
         })
     }
-    async fn state_key(&self, _: &Target, _: &str) -> Result<KeyBytes, Error> {
+    async fn state_key(&self, _: &Destination, _: &str) -> Result<KeyBytes, Error> {
         Ok(KeyBytes(b"hunter2 of the state".into()))
     }
     async fn states(&self, _: Location) -> Result<Vec<api_types::backup::SavedState>, Error> {
         Ok(self.state().backups.saved_states.clone())
     }
-    fn access(&self, target: &Target, name: &str) -> Access {
+    fn access(&self, destination: &Destination, name: &str) -> Access {
         Access {
-            location: target.location.clone(),
+            location: destination.location.clone(),
             name: name.into(),
             master_key: KeyBytes(name.into()),
             key_file: Vec::new(),
@@ -151,26 +151,28 @@ impl VolumeBackups for Fake {
     }
     async fn add_passphrase(
         &self,
-        _: Target,
+        _: Destination,
         _: KeyBytes,
         _: &str,
     ) -> Result<api::backend::NewKeys, Error> {
         unreachable!("only refusals are tested")
     }
-    fn local_target(&self) -> Result<Option<Target>, Error> {
-        Ok(self.state().backups.target.clone())
+    fn local_destination(&self) -> Result<Option<Destination>, Error> {
+        Ok(self.state().backups.destination.clone())
     }
     async fn change_local(&self, change: VolumeBackupChange) -> Result<(), Error> {
         let backups = &mut self.state().backups;
         match change {
-            VolumeBackupChange::SetTarget(target) => backups.target = Some(*target),
+            VolumeBackupChange::SetDestination(destination) => {
+                backups.destination = Some(*destination)
+            }
             VolumeBackupChange::Request(volume) => {
                 backups.states.entry(volume).or_default().requested = Some(Timestamp(NOW));
             }
             VolumeBackupChange::Checked { volume, damage } => {
                 backups.states.entry(volume).or_default().damage = damage;
             }
-            _ => backups.target = None,
+            _ => backups.destination = None,
         }
         Ok(())
     }
@@ -179,24 +181,25 @@ impl VolumeBackups for Fake {
     }
 }
 
-async fn set_target(server: &Server) -> TestResponse {
+async fn set_destination(server: &Server) -> TestResponse {
     let s3 = json!({"Endpoint": "https://s3.test", "AccessKey": "hunter2", "SecretKey": "hunter2"});
-    let target =
+    let destination =
         json!({"Destination": "s3://b/v", "S3": s3, "Passphrase": "hunter2", "Paused": true});
-    server.post("/volume-backups/target", target).await
+    server.post("/volume-backups/target", destination).await
 }
 
-/// A swarm with a target, in which `data` is claimed on the worker `beta`.
+/// A swarm with a destination, in which `data` is claimed on the worker `beta`.
 async fn swarm() -> (Server, Fake) {
     let (server, fake) = crate::start();
-    set_target(&server).await.expect(204);
-    let Write::VolumeBackups(VolumeBackupChange::SetTarget(target)) = fake.last_write() else {
-        panic!("the target was not written");
+    set_destination(&server).await.expect(204);
+    let Write::VolumeBackups(VolumeBackupChange::SetDestination(destination)) = fake.last_write()
+    else {
+        panic!("the destination was not written");
     };
-    assert!(!target.paused);
+    assert!(!destination.paused);
     let mut state = fake.state();
     let cluster = Arc::make_mut(state.cluster.as_mut().expect("a cluster"));
-    cluster.volume_backups.target = Some(*target);
+    cluster.volume_backups.destination = Some(*destination);
     let beta = Arc::make_mut(&mut state.nodes[1].node);
     let description = beta.description.as_mut().expect("a description");
     description.features = [Feature::VolumeBackups].into_iter().collect();
@@ -255,7 +258,7 @@ async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
         state: LocalState::Active,
         ..Local::default()
     });
-    set_target(&server).await.expect(503);
+    set_destination(&server).await.expect(503);
     server.get("/volume-backups/data/list").await.expect(503);
 
     fake.state().local = Some(Local::default());
@@ -266,7 +269,7 @@ async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
         .expect(201);
     let states = async || server.get("/volumes?claims=1").await.json()["StarlingBackups"].take();
     assert_eq!(states().await, Value::Null);
-    set_target(&server).await.expect(204);
+    set_destination(&server).await.expect(204);
     server
         .post("/volume-backups/data/run", json!({}))
         .await
@@ -302,7 +305,7 @@ async fn a_host_without_a_swarm_has_the_same_routes_and_a_worker_has_none() {
     fake.state().local = None;
     let removed = server.delete("/volume-backups/target?local=1").await;
     removed.expect(204);
-    assert!(fake.state().backups.target.is_none());
+    assert!(fake.state().backups.destination.is_none());
     let is_record = |it: &Write| matches!(it, Write::Record { .. });
     assert!(fake.state().writes.iter().all(is_record));
 }
@@ -338,12 +341,12 @@ async fn only_a_manager_sends_the_key_of_a_repository_to_a_node() {
     });
     tunnel.post(&uri, access).await.expect(200);
     tunnel.get("/volume-backups").await.expect(403);
-    let target = fake
+    let destination = fake
         .state()
         .cluster
         .as_ref()
-        .and_then(|it| it.volume_backups.target.clone());
-    let expected = fake.access(&target.expect("a target"), "data");
+        .and_then(|it| it.volume_backups.destination.clone());
+    let expected = fake.access(&destination.expect("a destination"), "data");
     assert_eq!(node.state().backups.opened, [expected]);
 }
 
@@ -368,10 +371,10 @@ async fn only_damage_that_a_node_reports_is_recorded() {
 }
 
 #[tokio::test]
-async fn the_target_of_another_swarm_needs_force_and_a_clone_repairs_nothing() {
+async fn the_destination_of_another_swarm_needs_force_and_a_clone_repairs_nothing() {
     let (server, fake) = swarm().await;
     fake.state().backups.maker = "other".into();
-    set_target(&server).await.expect(204);
+    set_destination(&server).await.expect(204);
     let elsewhere = json!({"Destination": "/backups", "Passphrase": "hunter2"});
     let refusal = server
         .post("/volume-backups/target", elsewhere.clone())
@@ -383,11 +386,14 @@ async fn the_target_of_another_swarm_needs_force_and_a_clone_repairs_nothing() {
     forced.expect(204);
 
     let mut cluster = fake.state().cluster.clone().expect("a cluster");
-    let target = Arc::make_mut(&mut cluster).volume_backups.target.as_mut();
-    target.expect("a target").paused = true;
+    let destination = Arc::make_mut(&mut cluster)
+        .volume_backups
+        .destination
+        .as_mut();
+    destination.expect("a destination").paused = true;
     fake.state().cluster = Some(cluster);
     assert!(
-        set_target(&server)
+        set_destination(&server)
             .await
             .expect(409)
             .message()
@@ -471,9 +477,10 @@ async fn a_restore_takes_the_claim_of_a_lost_node_only_with_force_and_after_the_
 #[tokio::test]
 async fn the_key_of_the_state_reaches_only_the_log() {
     let (server, fake) = swarm().await;
-    let target = |passphrase: &str| json!({"Destination": "/backups", "Passphrase": passphrase});
+    let destination =
+        |passphrase: &str| json!({"Destination": "/backups", "Passphrase": passphrase});
     let set_up = async |passphrase: &str| {
-        let setup = json!({"Target": target(passphrase), "Every": 60_000_000_000_i64});
+        let setup = json!({"Target": destination(passphrase), "Every": 60_000_000_000_i64});
         server.post("/swarm/backup/setup", setup).await
     };
     let long = "a long passphrase";
@@ -511,11 +518,11 @@ async fn the_key_of_the_state_reaches_only_the_log() {
 
     // The older command changes both kinds now, and so has the same rule.
     server
-        .post("/volume-backups/target", target("short"))
+        .post("/volume-backups/target", destination("short"))
         .await
         .expect(400);
     server
-        .post("/volume-backups/target", target(long))
+        .post("/volume-backups/target", destination(long))
         .await
         .expect(204);
     assert_eq!(fake.last_write(), written);
@@ -563,9 +570,9 @@ async fn older_nodes_and_clones_rule_out_holds_removals_and_a_new_passphrase() {
         let cluster = Arc::make_mut(state.cluster.as_mut().expect("a cluster"));
         cluster
             .volume_backups
-            .target
+            .destination
             .as_mut()
-            .expect("a target")
+            .expect("a destination")
             .paused = true;
     }
     for path in ["data/removal", "data/removal?ids=ab12", "passphrase"] {
@@ -604,8 +611,11 @@ async fn a_manager_keeps_the_history_for_an_older_node_and_a_clone_writes_none()
     ] {
         let (server, fake) = with_history(release).await;
         let mut cluster = fake.state().cluster.clone().expect("a cluster");
-        let target = Arc::make_mut(&mut cluster).volume_backups.target.as_mut();
-        target.expect("a target").paused = is_clone;
+        let destination = Arc::make_mut(&mut cluster)
+            .volume_backups
+            .destination
+            .as_mut();
+        destination.expect("a destination").paused = is_clone;
         fake.state().cluster = Some(cluster);
         let path = "/volume-backups/data/restore?force=1&id=old";
         let last = last_line(server.post(path, json!({})).await);

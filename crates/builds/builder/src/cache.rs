@@ -370,13 +370,13 @@ impl Cache {
                 .is_err();
             tokio::time::sleep(SETTLE).await;
             let cache = self.clone();
-            let round = cancelable(move |_| {
+            let pass = cancelable(move |_| {
                 let due = std::mem::take(&mut lock(&cache.index).collect) || idle;
                 let collected = if due { cache.collect() } else { Ok(()) };
                 cache.save();
                 collected
             });
-            if let Err(error) = round.await {
+            if let Err(error) = pass.await {
                 tracing::warn!(%error, "the build cache could not be collected");
             }
         }

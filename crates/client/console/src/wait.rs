@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 pub const POLL: Duration = Duration::from_millis(200);
 /// How long the daemon may keep failing before the wait gives up. A leader change takes a few seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// The timeout of one poll, since a frozen daemon keeps its connections open and never responds. Dry runs in large
+/// The timeout of one poll, since a daemon that hangs keeps its connections open and never responds. Dry runs in large
 /// swarms take a few seconds.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Failures that last longer are reported. Restarts and most leader changes are over by then.

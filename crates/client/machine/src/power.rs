@@ -175,7 +175,7 @@ fn left_without_quorum<'a>(
     nodes.iter().find(runs).filter(|_| is_lost)
 }
 
-/// Takes no lock, since it is the way out of a command that waits for a frozen machine.
+/// Takes no lock, since it is the way out of a command that waits for a machine that hangs.
 pub(crate) async fn kill(session: &mut Session, store: &Store, names: &[String]) -> Result<()> {
     for (machine, _) in read_virtual(store, names, "kill")? {
         let name = &machine.name;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(250);
 /// A wait that lasts longer explains itself. Restarts and elections are usually over by then.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(5);
-/// The limit of one check, since a frozen daemon keeps its connections open and never responds.
+/// The limit of one check, since a daemon that hangs keeps its connections open and never responds.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The flag that limits waits.

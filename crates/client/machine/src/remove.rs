@@ -205,7 +205,7 @@ fn check_quorum(nodes: &[Node], id: &str) -> Result<()> {
 
 fn only_manager(other: &Node) -> Error {
     failed(format!(
-        "no other machine is a manager of its swarm, which still has the node {}: promote another machine, or remove the other nodes first",
+        "no other machine is a manager of its swarm, which still has the node {}: make another machine a manager with 'node promote', or remove the other nodes first",
         other.description.hostname
     ))
 }
@@ -300,7 +300,7 @@ async fn survey(
     {
         let (volume, service) = (&claim.volume, &claim.service);
         progress.warn(&format!(
-            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you import or release the volume; to keep using it, run 'volume move' first"
+            "volume {volume} of service {service} is on it: the data {fate}, and the tasks wait until you import the volume or give it up; to keep using it, run 'volume move' first"
         ));
     }
     let copies = ours.copies.iter().filter(|it| it.node_id == machine.node);
@@ -309,7 +309,7 @@ async fn survey(
         // The managers would refuse to remove its node only after it has left.
         if state == "unclaimed" && !force {
             return Err(failed(format!(
-                "its copy of volume {name} may be the current one: choose a copy with 'starling volume claim {name} NODE', or remove this one with 'starling volume rm --node NODE {name}'"
+                "its copy of volume {name} may be the current one: choose a copy with 'starling volume use {name} HOST', or remove this one with 'starling volume rm --node NODE {name}'"
             )));
         }
         progress.warn(&format!(

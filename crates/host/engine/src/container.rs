@@ -40,9 +40,9 @@ pub(crate) struct Container {
     pub(crate) oom_watched: AtomicU64,
     /// The state at the last exit. A slow watcher of `state` may miss it because of the next run.
     pub(crate) ends: watch::Sender<State>,
-    /// The number of snapshots that have frozen it.
+    /// The number of snapshots that have paused it.
     pub(crate) holds: watch::Sender<usize>,
-    /// The last run that was frozen for lack of a lease, and when.
+    /// The last run that was paused for lack of a lease, and when.
     pub(crate) fencing: watch::Sender<(u64, sandbox::Fencing)>,
     /// Whether a [`Holder`](crate::streams::Holder) exists.
     pub(crate) is_held: watch::Sender<bool>,

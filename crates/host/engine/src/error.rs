@@ -279,7 +279,7 @@ pub enum PauseError {
     /// The container is not paused.
     #[error("Container {0} is not paused")]
     NotPaused(String),
-    /// The container is frozen for lack of a lease.
+    /// The container is paused for lack of a lease.
     #[error("Container {0} stays paused, because {why}", why = crate::record::NO_LEASE)]
     NoLease(String),
     /// The request to the supervisor failed.

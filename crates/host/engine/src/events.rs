@@ -49,9 +49,9 @@ pub enum ContainerAction {
     Destroy,
     /// It was stopped and started on request.
     Restart,
-    /// Its processes were frozen.
+    /// Its processes were paused.
     Pause,
-    /// Its processes were thawed.
+    /// Its processes were resumed.
     Unpause,
     /// It was renamed.
     Rename {

@@ -100,10 +100,10 @@ pub struct State {
     /// Its health as last seen; none without a health check, or before it runs.
     #[serde(default)]
     pub health: Option<Health>,
-    /// Its processes are frozen. Only while it runs.
+    /// A user has paused its processes. Only while it runs.
     #[serde(default)]
     pub paused: bool,
-    /// Whether the supervisor has frozen it, because a volume's lease has expired. It is set only in a view.
+    /// Whether the supervisor has paused it, because a volume's lease has expired. It is set only in a view.
     #[serde(skip)]
     pub lacks_lease: bool,
     /// Whether it has exited and its restart policy is about to start it again.
@@ -123,7 +123,7 @@ pub struct State {
     pub dead: bool,
 }
 
-/// Why a writer is frozen, and what ends that.
+/// Why a writer is paused, and what ends that.
 pub(crate) const NO_LEASE: &str = "the lease of a volume that it writes to has expired, so a standby may take over: it resumes when this host reaches the leader or all standbys again";
 
 impl State {
@@ -166,11 +166,11 @@ impl State {
     }
 
     /// Whether Docker's API shows it as paused.
-    pub fn is_frozen(&self) -> bool {
+    pub fn is_shown_as_paused(&self) -> bool {
         self.paused || self.lacks_lease
     }
 
-    /// Why it is frozen without a user's request, did not start, or exited through no fault of its own.
+    /// Why it is paused without a user's request, did not start, or exited through no fault of its own.
     pub fn reason(&self) -> &str {
         if self.lacks_lease {
             NO_LEASE
@@ -183,7 +183,7 @@ impl State {
     pub fn name(&self) -> &'static str {
         match self.phase {
             _ if self.dead => "dead",
-            Phase::Running if self.is_frozen() => "paused",
+            Phase::Running if self.is_shown_as_paused() => "paused",
             Phase::Exited if self.restarting => "restarting",
             phase => phase.name(),
         }

@@ -167,11 +167,11 @@ impl Engine {
         let is_fenced = container.fencing_of(before.run).since.is_some();
         let number = if is_fenced { signal::KILL } else { number };
         self.send(container, number).await?;
-        // Frozen processes do not handle signals.
+        // Paused processes do not handle signals.
         if before.paused
-            && let Err(error) = self.freeze(container, false).await
+            && let Err(error) = self.pause_or_resume(container, false).await
         {
-            tracing::debug!(container = container.id, %error, "cannot thaw the container: it may have exited");
+            tracing::debug!(container = container.id, %error, "cannot resume the container: it may have exited");
         }
         Ok(())
     }
@@ -191,7 +191,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Freezes all processes of a container.
+    /// Pauses all processes of a container.
     ///
     /// # Errors
     /// When it does not run, or is paused already.
@@ -199,10 +199,10 @@ impl Engine {
         Box::pin(async move { self.set_paused(reference, true).await })
     }
 
-    /// Thaws all processes of a container.
+    /// Resumes all processes of a container.
     ///
     /// # Errors
-    /// When it is not paused, or stays frozen for lack of a lease.
+    /// When no user has paused it, or it stays paused for lack of a lease.
     pub fn unpause<'a>(&'a self, reference: &'a str) -> BoxFuture<'a, Result<(), PauseError>> {
         Box::pin(async move { self.set_paused(reference, false).await })
     }
@@ -221,7 +221,7 @@ impl Engine {
                 _ if !state.is_up() => return Err(PauseError::NotRunning(id)),
                 _ => ContainerAction::Pause,
             };
-            match engine.freeze(&container, paused).await {
+            match engine.pause_or_resume(&container, paused).await {
                 Err(ClientError::NoSuchContainer(_) | ClientError::NotRunning(_)) => {
                     return Err(PauseError::NotRunning(id));
                 }
@@ -236,13 +236,17 @@ impl Engine {
         .await
     }
 
-    async fn freeze(&self, container: &Arc<Container>, frozen: bool) -> Result<(), ClientError> {
+    async fn pause_or_resume(
+        &self,
+        container: &Arc<Container>,
+        paused: bool,
+    ) -> Result<(), ClientError> {
         let supervisor = self.0.supervisor();
-        match frozen {
+        match paused {
             true => supervisor.freeze(&container.id).await?,
             false => supervisor.thaw(&container.id).await?,
         }
-        container.state.send_modify(|state| state.paused = frozen);
+        container.state.send_modify(|state| state.paused = paused);
         Ok(())
     }
 }

@@ -26,7 +26,7 @@ type Facts = BTreeMap<FactKey, Fact>;
 const SERVICES: [u32; 3] = [1, 1_000, 10_000];
 /// The number of containers on the host at the same time.
 const CONTAINERS: u32 = 100;
-const ROUNDS: usize = 5;
+const RUNS: usize = 5;
 const CONNECTIONS: usize = 500;
 const NETWORK: &str = "net1";
 const HOSTS: [Ipv4Addr; 2] = [Ipv4Addr::new(10, 99, 0, 1), Ipv4Addr::new(10, 99, 0, 2)];
@@ -151,7 +151,7 @@ async fn join(plane: &DataPlane, at_once: bool) -> Result<(), Failure> {
 /// Repeatedly adds and removes one backend.
 async fn come_and_go(plane: &DataPlane, one: Fact, among: &str) -> Result<(), Failure> {
     let (mut added, mut removed) = (Vec::new(), Vec::new());
-    for _ in 0..ROUNDS {
+    for _ in 0..RUNS {
         let add = news(vec![one.clone()], Vec::new());
         let remove = news(Vec::new(), vec![one.key()]);
         for (news, times) in [(add, &mut added), (remove, &mut removed)] {

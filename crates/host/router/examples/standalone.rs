@@ -96,7 +96,7 @@ fn update(bundle: Vec<u8>, routes: &str) -> Result<RouterUpdate, Box<dyn Error>>
             name,
             routes: vec![route],
             canaries: Vec::new(),
-            targets: Vec::new(),
+            upstreams: Vec::new(),
         };
         update
             .routing

@@ -275,10 +275,11 @@ pub(crate) fn admitted(
     identity: &Identity,
 ) -> Result<Step, Failure> {
     let route = served.route();
-    if let Some(target) = route.exact_redirects.get(request.uri().path()) {
-        let query = request.uri().query().filter(|_| !target.contains('?'));
-        let mut response =
-            page::redirect(query.map_or_else(|| target.clone(), |it| format!("{target}?{it}")))?;
+    if let Some(location) = route.exact_redirects.get(request.uri().path()) {
+        let query = request.uri().query().filter(|_| !location.contains('?'));
+        let mut response = page::redirect(
+            query.map_or_else(|| location.clone(), |it| format!("{location}?{it}")),
+        )?;
         // Browsers would remember a permanent one, even for a start page.
         *response.status_mut() = http::StatusCode::TEMPORARY_REDIRECT;
         return Ok(Step::Answer(Box::new(response)));

@@ -156,7 +156,9 @@ impl Outbound {
             .as_ref()
             .and_then(|name| values(&headers, &COOKIE).find_map(|it| fields::cookie(it, name)));
         let first = served.choose_protocol(sticky);
-        let h2c = first.as_ref().map_or(route.h2c, |it| served.target(it).h2c);
+        let h2c = first
+            .as_ref()
+            .map_or(route.h2c, |it| served.upstream(it).h2c);
         let sticky = sticky.map(Box::from);
         let is_grpc = h2c
             && values(&headers, &CONTENT_TYPE)
@@ -216,7 +218,7 @@ impl Outbound {
         let first = served.choose_protocol(None);
         let h2c = first
             .as_ref()
-            .map_or(served.route().h2c, |it| served.target(it).h2c);
+            .map_or(served.route().h2c, |it| served.upstream(it).h2c);
         let message = match h2c {
             true => Message::Http2(Box::new(Http2Request::new(&head, None)?)),
             false => Message::Http1(Http1Request::new(&head, None)),

@@ -4,7 +4,7 @@ use crate::upstream::Task;
 use http::header::STRICT_TRANSPORT_SECURITY;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use model::TaskId;
-use model::route::{Route, Target};
+use model::route::{Route, Upstream};
 use model::routing::{LATENCY_BOUNDS_MS, RouteCounters, RoutedService};
 use routes::balance::{Load, Rotation};
 use std::cell::{Cell, RefCell};
@@ -63,8 +63,8 @@ pub(crate) struct Served {
     pub(crate) service: Arc<RoutedService>,
     index: usize,
     tasks: Rc<RefCell<Tasks>>,
-    /// The tasks whose own spec has another target.
-    targets: BTreeMap<TaskId, Target>,
+    /// The tasks whose own spec has another upstream.
+    upstreams: BTreeMap<TaskId, Upstream>,
     has_two_protocols: bool,
     rotation: Cell<Rotation>,
     /// The response headers to set, or to remove.
@@ -96,17 +96,20 @@ impl Served {
             let value = HeaderValue::try_from(value).ok()?;
             Some((name.parse().ok()?, Some(value).filter(|it| !it.is_empty())))
         });
-        let targets = service.targets.iter().flat_map(|it| {
-            let target = it.targets.get(index).copied().unwrap_or_default();
-            let tasks = it.tasks.iter().filter(move |_| target != route.target());
-            tasks.map(move |task| (task.clone(), target))
+        let upstreams = service.upstreams.iter().flat_map(|it| {
+            let upstream = it.upstreams.get(index).copied().unwrap_or_default();
+            let tasks = it
+                .tasks
+                .iter()
+                .filter(move |_| upstream != route.upstream());
+            tasks.map(move |task| (task.clone(), upstream))
         });
-        let targets = BTreeMap::from_iter(targets);
+        let upstreams = BTreeMap::from_iter(upstreams);
         Served {
-            has_two_protocols: targets
+            has_two_protocols: upstreams
                 .values()
                 .any(|it| it.port != 0 && it.h2c != route.h2c),
-            targets,
+            upstreams,
             service: service.clone(),
             index,
             tasks: tasks.clone(),
@@ -127,9 +130,9 @@ impl Served {
     }
 
     /// Where the task takes this route's requests.
-    pub(crate) fn target(&self, task: &Task) -> Target {
-        let own = self.targets.get(&task.id).copied();
-        own.unwrap_or_else(|| self.route().target())
+    pub(crate) fn upstream(&self, task: &Task) -> Upstream {
+        let own = self.upstreams.get(&task.id).copied();
+        own.unwrap_or_else(|| self.route().upstream())
     }
 
     /// The first task for a request, if that decides its protocol.
@@ -147,9 +150,9 @@ impl Served {
         now: Instant,
     ) -> Option<Rc<Task>> {
         let Tasks { ready, canaries } = &*self.tasks.borrow();
-        let takes = |it: Target| it.port != 0 && h2c.is_none_or(|h2c| h2c == it.h2c);
+        let takes = |it: Upstream| it.port != 0 && h2c.is_none_or(|h2c| h2c == it.h2c);
         let load = |index: usize| match &ready[index] {
-            task if !takes(self.target(task)) => Load::Tried,
+            task if !takes(self.upstream(task)) => Load::Tried,
             task if tried.iter().any(|it| Rc::ptr_eq(it, task)) => Load::Tried,
             task => task.load(now),
         };

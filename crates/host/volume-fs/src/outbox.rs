@@ -1,6 +1,6 @@
 //! What each standby has yet to confirm, and so when a writer gets its answer. Pure: the simulator runs it too.
 //!
-//! The leader keeps a [`List`] of the standbys that are *in step*, and promotes no other. A commit is answered once every
+//! The leader keeps a [`List`] of the standbys that are *in step*, and lets no other take over. A commit is answered once every
 //! standby that is listed, **or could be**, has it:
 //!
 //! 1. The server waits for a standby before it asks for its listing, and asks once that has all earlier records.

@@ -39,7 +39,7 @@ go_json! {
         last_good: Option<Timestamp> = "LastGood" omitempty,
         /// Whether the CA was rotated after that backup, which therefore cannot recover the swarm.
         predates_root: bool = "PredatesRoot" omitempty,
-        /// Whether the states go to the target of volumes' backups, and are also saved after each deploy. `Keep` and
+        /// Whether the states go to the destination of volumes' backups, and are also saved after each deploy. `Keep` and
         /// `Recipients` are then empty.
         uses_target: bool = "UsesTarget" omitempty,
     }
@@ -51,7 +51,7 @@ go_json! {
         every: i64 = "Every",
     }
 
-    /// A state in the target of volumes' backups.
+    /// A state in the destination of volumes' backups.
     pub struct SavedState {
         /// Its path below the destination.
         file: String = "File",
@@ -86,7 +86,7 @@ go_json! {
         hosts_lost: bool = "HostsLost" omitempty,
         /// Whether an earlier request had restored the swarm, so that this one only returns what is left.
         continued: bool = "Continued" omitempty,
-        /// Whether the swarm has a target for backups of volumes and images.
+        /// Whether the swarm has a destination for backups of volumes and images.
         has_target: bool = "HasTarget" omitempty,
         /// The claimed volumes that are on former hosts.
         volumes: Vec<SavedVolume> = "Volumes" omitempty,

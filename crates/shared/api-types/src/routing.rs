@@ -48,7 +48,7 @@ go_json! {
         redirect: String = "Redirect" omitempty,
         strip: bool = "Strip" omitempty,
         rewrite: String = "Rewrite" omitempty,
-        /// The targets of `redirect-exact`, by path.
+        /// Where `redirect-exact` leads, by path.
         exact_redirects: StringMap = "ExactRedirects" omitempty,
         /// In bytes.
         max_body: u64 = "MaxBody" omitempty,

@@ -20,7 +20,7 @@ go_json! {
         sync: String = "Sync" omitempty,
         /// Whether writers wait while no standby is in step.
         needs_standby: bool = "NeedsStandby" omitempty,
-        /// The volumes that are copied and promoted together.
+        /// The volumes that are copied and fail over together.
         volumes: Vec<String> = "Volumes",
         /// Why there are fewer members than `Copies`.
         shortage: String = "Shortage" omitempty,
@@ -49,7 +49,7 @@ go_json! {
         error: String = "Error" omitempty,
     }
 
-    /// The promotion of a standby.
+    /// A failover to a standby.
     pub struct VolumeFailover {
         id: String = "ID",
         from: String = "From",
@@ -58,7 +58,7 @@ go_json! {
         phase: String = "Phase",
         /// When it entered that phase.
         at: Timestamp = "At",
-        /// The age of the copy in nanoseconds, when it was promoted; 0 if it had all writes.
+        /// The age of the copy in nanoseconds, when it took over; 0 if it had all writes.
         age: Option<i64> = "Age" omitempty,
         error: String = "Error" omitempty,
     }

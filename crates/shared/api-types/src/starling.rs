@@ -311,7 +311,7 @@ go_json! {
         id: String = "ID",
         from: String = "From",
         to: String = "To",
-        /// The target's ID, if the move has failed in a way that another target may avoid. After an undone move, that one's.
+        /// The new host's ID, if the move has failed in a way that another host may avoid. After an undone move, that one's.
         avoid: String = "Avoid" omitempty,
         /// `waiting`, `copying`, `stopping`, `finishing`, `starting`, `done` or `failed`. The last two are final.
         phase: String = "Phase",
@@ -320,7 +320,7 @@ go_json! {
         total: u64 = "Total",
         /// Why it failed, or what is wrong although it is done.
         error: String = "Error" omitempty,
-        /// The nanoseconds from the stop of the tasks until they ran on the target.
+        /// The nanoseconds from the stop of the tasks until they ran on the new host.
         pause: i64 = "Pause" omitempty,
         /// The ID of the move that this one undoes, because tasks did not start after it.
         undoes: String = "Undoes" omitempty,
@@ -331,7 +331,7 @@ go_json! {
     /// The response of `POST /swarm/claims/{name}/move`.
     pub struct MoveBegun {
         id: String = "ID",
-        /// The files that stay behind, and what the target could not be asked.
+        /// The files that stay behind, and what the new host could not be asked.
         warnings: Vec<String> = "Warnings" omitempty,
     }
 

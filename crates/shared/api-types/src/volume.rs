@@ -34,7 +34,7 @@ go_json! {
         volumes: Option<Vec<Volume>> = "Volumes",
         warnings: Option<Vec<String>> = "Warnings",
         starling: Option<StarlingVolumeList> = "Starling" omitempty,
-        /// The backups of this host's volumes, by name. Present with `claims=1` if a target is set. A Starling extension.
+        /// The backups of this host's volumes, by name. Present with `claims=1` if a destination is set. A Starling extension.
         backups: Option<BTreeMap<String, State>> = "StarlingBackups" omitempty,
     }
 

@@ -26,12 +26,12 @@ go_json! {
         paused: bool = "Paused" omitempty,
     }
 
-    /// The target, and the state of each volume's backups.
+    /// The destination, and the state of each volume's backups.
     pub struct Overview {
         target: Option<Target> = "Target",
         /// The claimed volumes of a swarm, or the volumes of a host without one.
         volumes: Vec<VolumeStatus> = "Volumes",
-        /// The names of the volumes that have a repository in the target; only with `repositories=1`.
+        /// The names of the volumes that have a repository in the destination; only with `repositories=1`.
         repositories: Vec<String> = "Repositories" omitempty,
         /// Why the last attempt to save images failed, if it did.
         images_error: String = "ImagesError" omitempty,
@@ -112,7 +112,7 @@ go_json! {
         modified: Timestamp = "Modified",
     }
 
-    /// The passphrase that replaces a target's.
+    /// The passphrase that replaces a destination's.
     pub struct NewPassphrase {
         passphrase: Hidden = "Passphrase",
     }

@@ -1,6 +1,6 @@
 //! The schedule of backups, and the state of a cluster that was restored from one.
 
-use crate::volume::backup::{KeyBytes, Target};
+use crate::volume::backup::{Destination, KeyBytes};
 use crate::{NodeId, ServiceId, Task, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -24,9 +24,9 @@ pub struct Backups {
     /// Whether a rotation has replaced the CA's root since the last good backup. Workers refuse a manager that is
     /// restored from such a backup. Written by the store.
     pub predates_root: bool,
-    /// Whether the target for backups of volumes has changed since the last good backup, which names the former one.
+    /// Whether the destination for backups of volumes has changed since the last good backup, which names the former one.
     /// Written by the store.
-    pub predates_target: bool,
+    pub predates_destination: bool,
     /// [`Run::specs`] of the last run that stored a file. Written by the store, and by `swarm restore`.
     pub saved_specs: u64,
     /// Set by `swarm restore`.
@@ -48,7 +48,7 @@ pub struct Schedule {
     pub s3: Option<S3Access>,
     /// No backup runs. Set in a clone, which must not write to the original's destination unasked.
     pub paused: bool,
-    /// Present after `backup set`: the key of the states in the target of volumes' backups. The target and a fixed
+    /// Present after `backup set`: the key of the states in the destination of volumes' backups. The destination and a fixed
     /// retention then take the place of `keep`, `recipients`, `destination` and `s3`. Only managers have it.
     pub state_key: KeyBytes,
 }
@@ -56,8 +56,8 @@ pub struct Schedule {
 /// One destination and one passphrase for the backups of volumes and of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Setup {
-    /// The target for both.
-    pub target: Target,
+    /// The destination for both.
+    pub destination: Destination,
     /// See [`Schedule::state_key`].
     pub state_key: KeyBytes,
     /// The longest time between two backups of the state.
@@ -105,7 +105,7 @@ pub struct Run {
     pub file: String,
     /// Why storing, verifying or pruning failed; empty otherwise.
     pub error: String,
-    /// A digest of what was deployed in the saved state; 0 unless the schedule [uses the target](Schedule::uses_target).
+    /// A digest of what was deployed in the saved state; 0 unless the schedule [uses the destination](Schedule::uses_destination).
     pub specs: u64,
 }
 
@@ -122,7 +122,7 @@ pub enum BackupChange {
     Ran(Run),
     /// Records that a client has stored a backup.
     Saved,
-    /// Replaces the target of volumes' backups and the schedule. The first backup is due at once.
+    /// Replaces the destination of volumes' backups and the schedule. The first backup is due at once.
     SetUp(Box<Setup>),
     /// Makes the next backup due at once, because the last one lacks a deploy. One that is due already stays so.
     Deployed,
@@ -136,15 +136,17 @@ impl Backups {
         self.schedule.as_ref().filter(|it| !it.paused && !waits)
     }
 
-    /// Whether there is a schedule that [uses the target](Schedule::uses_target).
-    pub fn use_target(&self) -> bool {
-        self.schedule.as_ref().is_some_and(Schedule::uses_target)
+    /// Whether there is a schedule that [uses the destination](Schedule::uses_destination).
+    pub fn use_destination(&self) -> bool {
+        self.schedule
+            .as_ref()
+            .is_some_and(Schedule::uses_destination)
     }
 
     /// Records that a backup has succeeded.
     pub fn note_good(&mut self, at: Timestamp) {
         self.last_good = Some(at);
-        (self.predates_root, self.predates_target) = (false, false);
+        (self.predates_root, self.predates_destination) = (false, false);
     }
 
     /// Since when a scheduled backup is in progress at `now`. The leader begins one as soon as it is due.
@@ -170,8 +172,8 @@ impl Backups {
 }
 
 impl Schedule {
-    /// Whether the states go to the target of volumes' backups, and are also saved after each deploy.
-    pub fn uses_target(&self) -> bool {
+    /// Whether the states go to the destination of volumes' backups, and are also saved after each deploy.
+    pub fn uses_destination(&self) -> bool {
         !self.state_key.0.is_empty()
     }
 

@@ -324,7 +324,7 @@ pub enum Change {
     },
     /// A step of a move of claimed volumes.
     Move(crate::volume::moves::MoveChange),
-    /// Changes the target, a policy or a run of the backups of volumes.
+    /// Changes the destination, a policy or a run of the backups of volumes.
     VolumeBackups(crate::volume::backup::VolumeBackupChange),
     /// Changes the receivers of notifications.
     Receivers(Box<crate::notify::ReceiverChange>),
@@ -350,7 +350,7 @@ pub enum Change {
     },
     /// Changes floating addresses or certificates.
     Routing(Box<crate::routing::RoutingChange>),
-    /// Releases a claim. The volume stays, as a settled copy.
+    /// Gives up a claim. The volume stays, as a settled copy.
     RemoveClaim {
         /// The volume.
         volume: String,

@@ -27,7 +27,7 @@ pub struct Cluster {
     pub trust: Trust,
     /// The schedule of backups, and the state of a recovery.
     pub backups: crate::backup::Backups,
-    /// The target of the backups of volumes, and the images that it has.
+    /// The destination of the backups of volumes, and the images that it has.
     pub volume_backups: crate::volume::backup::VolumeBackups,
     /// Where notifications go, and what has been sent.
     pub receivers: Vec<std::sync::Arc<crate::notify::Receiver>>,
@@ -93,7 +93,7 @@ pub struct ClusterSpec {
     /// Address pools and the tunnel port for networks. Written at `swarm init`, and never changed.
     pub networks: NetworkDefaults,
     /// Whether tasks stay with their local volumes; see [`crate::volume::claim`]. `swarm init` enables it, and disabling it
-    /// releases all claims.
+    /// gives up all claims.
     pub volume_claims: bool,
     /// Whether all overlay networks are to be encrypted.
     pub encrypt: bool,

@@ -178,10 +178,10 @@ pub enum Write {
         /// Its name.
         name: String,
     },
-    /// Releases the claim of the volume with this name, and settles its copies. Answers [`Written::Done`].
-    ReleaseClaim(String),
-    /// Releases a claim that no service needs, so that its node can remove the volume. Answers [`Written::Done`].
-    ReleaseUnused {
+    /// Gives up the claim of the volume with this name, and settles its copies. Answers [`Written::Done`].
+    GiveUpClaim(String),
+    /// Gives up a claim that no service needs, so that its node can remove the volume. Answers [`Written::Done`].
+    GiveUpUnused {
         /// The volume's name.
         volume: String,
         /// The node that is to remove it.
@@ -205,7 +205,7 @@ pub enum Write {
         /// Its name.
         volume: String,
         /// The node that gets it; the scheduler chooses one when absent.
-        target: Option<NodeId>,
+        receiver: Option<NodeId>,
         /// The nodes that the scheduler must not choose.
         avoid: Vec<NodeId>,
     },
@@ -215,18 +215,18 @@ pub enum Write {
     Receivers(Box<crate::notify::ReceiverChange>),
     /// Begins or ends reboots of hosts, or sets their window. Answers [`Written::Done`].
     Reboots(crate::reboot::RebootWrite),
-    /// Begins to promote a standby of a claimed volume, with the rest of its group. Answers [`Written::Done`].
+    /// Begins a failover to a standby of a claimed volume, with the rest of its group. Answers [`Written::Done`].
     FailOver {
         /// Its name.
         volume: String,
         /// The standby's node.
-        target: NodeId,
+        to: NodeId,
         /// Whether the operator says that the primary has stopped.
         force: bool,
         /// Whether the leader's status says that the primary cannot serve the volume, or sends no rounds.
         is_impaired: bool,
     },
-    /// Changes the target of the backups of volumes, or requests or cancels one. Answers [`Written::Done`].
+    /// Changes the destination of the backups of volumes, or requests or cancels one. Answers [`Written::Done`].
     VolumeBackups(crate::volume::backup::VolumeBackupChange),
     /// Changes floating addresses or certificates. Answers [`Written::Done`].
     Routing(Box<crate::routing::RoutingWrite>),

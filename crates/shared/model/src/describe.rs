@@ -19,14 +19,14 @@ pub struct WriteDescription<'a> {
     /// The action in the audit log, named as its route is; `None` if it is not recorded.
     pub action: Option<String>,
     /// What it acts on.
-    pub target: Target<'a>,
+    pub object: Object<'a>,
     /// What the managers need for this kind of write, apart from what its spec uses.
     pub feature: Option<Feature>,
 }
 
 /// The objects of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Target<'a> {
+pub enum Object<'a> {
     /// An object that the write calls by its name; empty for the swarm itself.
     Name(&'a str),
     /// Services.
@@ -48,8 +48,8 @@ impl Write {
     #[rustfmt::skip]
     pub fn describe(&self) -> WriteDescription<'_> {
         use Feature::{Addresses, Audit, Backups, CaRotation, Canaries, Claims, Copies, Moves, Networks, Routes, Users, VolumeBackups};
-        use Target::{Address, Name, Network, Node, SecretOrConfig, Services, Tasks};
-        let (kind, verb, target, feature) = match self {
+        use Object::{Address, Name, Network, Node, SecretOrConfig, Services, Tasks};
+        let (kind, verb, object, feature) = match self {
             Write::CreateService(spec) => ("service", "create", Name(&spec.name), None),
             Write::UpdateService { id, .. } => ("service", "update", Services(from_ref(id)), None),
             Write::RollbackService { id, .. } => ("service", "rollback", Services(from_ref(id)), None),
@@ -68,8 +68,8 @@ impl Write {
             Write::RemoveNode { id, .. } => ("node", "remove", Node(id), None),
             Write::ClaimVolume { volume, replace: false, .. } => ("volume", "claim", Name(volume), Some(Claims)),
             Write::ClaimVolume { volume, replace: true, .. } => ("volume", "claim", Name(volume), Some(Copies)),
-            Write::ReleaseClaim(volume) => ("volume", "release_claim", Name(volume), Some(Claims)),
-            Write::ReleaseUnused { volume, .. } => ("volume", "release_claim", Name(volume), Some(Copies)),
+            Write::GiveUpClaim(volume) => ("volume", "release_claim", Name(volume), Some(Claims)),
+            Write::GiveUpUnused { volume, .. } => ("volume", "release_claim", Name(volume), Some(Copies)),
             Write::MoveVolume { volume, .. } => ("volume", "move", Name(volume), Some(Moves)),
             Write::FailOver { volume, .. } => ("volume", "failover", Name(volume), Some(Feature::Standbys)),
             Write::CancelMove(volume) => ("volume", "cancel_move", Name(volume), Some(Moves)),
@@ -107,33 +107,33 @@ impl Write {
                     BackupChange::RunNow => "run_backup",
                     BackupChange::Saved => "backup_saved",
                     BackupChange::SetUp(_) => {
-                        return WriteDescription { action: Some("swarm.set_up_backups".into()), target: Name(""), feature: Some(Feature::StateInTarget) };
+                        return WriteDescription { action: Some("swarm.set_up_backups".into()), object: Name(""), feature: Some(Feature::StateInDestination) };
                     }
                     // The leader reports these itself, and a frequent schedule would displace root's records.
                     BackupChange::Ran(_) | BackupChange::Deployed => {
-                        return WriteDescription { action: None, target: Name(""), feature: Some(Backups) };
+                        return WriteDescription { action: None, object: Name(""), feature: Some(Backups) };
                     }
                 };
                 ("swarm", verb, Name(""), Some(Backups))
             }
             Write::VolumeBackups(change) => {
                 let (verb, volume) = match change {
-                    VolumeBackupChange::SetTarget(target) if !target.wrapping_key.0.is_empty() => {
-                        let plain = Write::VolumeBackups(VolumeBackupChange::SetTarget(Box::default()));
-                        return WriteDescription { action: plain.describe().action, target: Name(""), feature: Some(Feature::NewPassphrase) };
+                    VolumeBackupChange::SetDestination(destination) if !destination.wrapping_key.0.is_empty() => {
+                        let plain = Write::VolumeBackups(VolumeBackupChange::SetDestination(Box::default()));
+                        return WriteDescription { action: plain.describe().action, object: Name(""), feature: Some(Feature::NewPassphrase) };
                     }
-                    VolumeBackupChange::SetTarget(_) => ("set_backup_target", ""),
-                    VolumeBackupChange::RemoveTarget => ("remove_backup_target", ""),
+                    VolumeBackupChange::SetDestination(_) => ("set_backup_target", ""),
+                    VolumeBackupChange::RemoveDestination => ("remove_backup_target", ""),
                     VolumeBackupChange::Request(volume) => ("backup", volume.as_str()),
                     VolumeBackupChange::Cancel(volume) => ("cancel_backup", volume.as_str()),
                     VolumeBackupChange::Checked { volume, .. } => {
-                        return WriteDescription { action: None, target: Name(volume), feature: Some(Feature::BackupChecks) };
+                        return WriteDescription { action: None, object: Name(volume), feature: Some(Feature::BackupChecks) };
                     }
                     VolumeBackupChange::RequestCheck(volume) | VolumeBackupChange::Reviewed { volume, .. } => {
-                        return WriteDescription { action: None, target: Name(volume), feature: Some(Feature::BackupGuards) };
+                        return WriteDescription { action: None, object: Name(volume), feature: Some(Feature::BackupGuards) };
                     }
                     // No client may send the others.
-                    _ => return WriteDescription { action: None, target: Name(""), feature: Some(VolumeBackups) },
+                    _ => return WriteDescription { action: None, object: Name(""), feature: Some(VolumeBackups) },
                 };
                 ("volume", verb, Name(volume), Some(VolumeBackups))
             }
@@ -143,20 +143,20 @@ impl Write {
                     ReceiverChange::Add(new) => ("create", new.name.as_str()),
                     ReceiverChange::Remove(name) => ("remove", name.as_str()),
                     ReceiverChange::Record { .. } => {
-                        return WriteDescription { action: None, target: Name(""), feature: Some(Feature::Notifications) };
+                        return WriteDescription { action: None, object: Name(""), feature: Some(Feature::Notifications) };
                     }
                 };
                 ("receiver", verb, Name(name), Some(Feature::Notifications))
             }
             Write::Reboots(write) => {
-                let (verb, target) = match write {
+                let (verb, object) = match write {
                     RebootWrite::Begin { nodes, .. } if nodes.len() == 1 => ("reboot", Node(&nodes[0])),
                     RebootWrite::Begin { .. } => ("reboot", Name("")),
                     RebootWrite::Cancel => ("cancel_reboots", Name("")),
                     RebootWrite::SetWindow(_) => ("set_reboot_window", Name("")),
                     RebootWrite::RemoveWindow => ("remove_reboot_window", Name("")),
                 };
-                ("swarm", verb, target, Some(Feature::Reboots))
+                ("swarm", verb, object, Some(Feature::Reboots))
             }
             Write::Routing(write) => match &**write {
                 RoutingWrite::AddAddress(spec) => ("address", "add", Address(spec.address.addr()), Some(Addresses)),
@@ -168,13 +168,13 @@ impl Write {
                 RoutingWrite::Provider(ProviderChange::Set(spec)) => ("provider", "set", Name(&spec.name), Some(Feature::Providers)),
                 RoutingWrite::Provider(ProviderChange::Remove(name)) => ("provider", "remove", Name(name), Some(Feature::Providers)),
                 RoutingWrite::Certificate(_) | RoutingWrite::Provider(ProviderChange::Record { .. } | ProviderChange::Servers { .. }) => {
-                    return WriteDescription { action: None, target: Name(""), feature: Some(Routes) };
+                    return WriteDescription { action: None, object: Name(""), feature: Some(Routes) };
                 }
             },
             Write::Record { action, object } => {
-                return WriteDescription { action: Some(action.clone()), target: Name(object), feature: Some(Audit) };
+                return WriteDescription { action: Some(action.clone()), object: Name(object), feature: Some(Audit) };
             }
         };
-        WriteDescription { action: Some(format!("{kind}.{verb}")), target, feature }
+        WriteDescription { action: Some(format!("{kind}.{verb}")), object, feature }
     }
 }

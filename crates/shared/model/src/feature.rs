@@ -132,7 +132,7 @@ features! {
     Notifications:    "notifications",                        V0_4, Managers;
     NamedVolumes:     "reports of all named volumes",         V0_5, Managers;
     ClampedTimes:     "the correction of stored times",       V0_5, Managers;
-    FormerTargets:    "backups that name a former target",    V0_5, Managers;
+    FormerDestinations: "backups that name a former destination", V0_5, Managers;
     BucketHosts:      "{bucket} in an S3 endpoint",           V0_5, AllNodes;
     BackupChecks:     "the results of checks of backups",     V0_5, Managers;
     LabelAuthors:     "labels that name their deployer",      V0_5, Managers;
@@ -143,7 +143,7 @@ features! {
     Handovers:        "handovers between services",           V0_5, Managers;
     CodeRollbacks:    "rollbacks of only the code",           V0_5, Managers;
     MoveFaults:       "the faults of failed moves",           V0_5, Managers;
-    StateInTarget:    "'starling backup set'",                V0_5, Managers;
+    StateInDestination: "'starling backup set'",              V0_5, Managers;
     Reinstatement:    "'starling volume use'",                V0_5, OwnNode;
     Reboots:          "'starling node reboot'",               V0_5, Managers | OwnNode;
     LastRounds:       "the record of last rounds",            V0_5, Managers;

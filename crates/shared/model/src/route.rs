@@ -3,11 +3,11 @@
 pub mod htpasswd;
 mod options;
 mod parse;
-mod targets;
+mod upstreams;
 
 pub use options::{ForwardAuth, Rate};
 pub use parse::{is_route_label, of_labels};
-pub use targets::{Target, while_waiting};
+pub use upstreams::{Upstream, while_waiting};
 
 use crate::{Feature, Features, Labels, SecretOrConfigId, ServiceSpec};
 use ipnet::IpNet;
@@ -244,15 +244,15 @@ pub fn stays_when_unhealthy(service: &Labels, container: &Labels) -> bool {
 }
 
 /// The routes by which a task with these labels of its service is checked before it counts as running: one for each
-/// path that must answer, and for each other target.
+/// path that must answer, and for each other upstream.
 pub fn to_check(labels: &Labels) -> Vec<Route> {
     // Versions without routes stored any value.
     let mut routes = of_labels(labels).unwrap_or_default();
     routes.sort_by_key(|it| (it.ready.is_none(), it.ready_seconds.is_none()));
     let mut seen = BTreeSet::new();
     routes.retain(|it| {
-        let is_first = seen.insert((it.target(), None));
-        it.forwards() && (seen.insert((it.target(), it.ready.clone())) || is_first)
+        let is_first = seen.insert((it.upstream(), None));
+        it.forwards() && (seen.insert((it.upstream(), it.ready.clone())) || is_first)
     });
     routes
 }

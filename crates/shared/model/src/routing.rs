@@ -6,7 +6,7 @@ use crate::address::{
 use crate::cluster::RootCa;
 use crate::encryption::Encryption;
 use crate::provider::{Provider, ProviderChange};
-use crate::route::{Route, Target};
+use crate::route::{Route, Upstream};
 use crate::site_certificate::{
     AccountBinding, AcmeAccount, CertificateChange, CertificateStatus, PrivateKey,
 };
@@ -244,16 +244,16 @@ pub struct RoutedService {
     /// The tasks that are canaries of an update that waits for its promotion.
     pub canaries: Vec<TaskId>,
     /// The tasks whose own spec has other ports or protocols than `routes`.
-    pub targets: Vec<TaskTargets>,
+    pub upstreams: Vec<TaskUpstreams>,
 }
 
-/// Tasks of one service that take requests at the same targets.
+/// Tasks of one service that take requests at the same upstreams.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TaskTargets {
+pub struct TaskUpstreams {
     /// The tasks.
     pub tasks: Vec<TaskId>,
     /// One for each of the service's routes.
-    pub targets: Vec<Target>,
+    pub upstreams: Vec<Upstream>,
 }
 
 /// A certificate for routers.

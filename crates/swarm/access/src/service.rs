@@ -257,7 +257,7 @@ pub fn registry_auth(service: &Service, task: &TaskSpec) -> Option<model::servic
 
 /// The spec after a requested rollback to a revision. The current credentials stay only if the registry does.
 pub fn back_to(current: &ServiceSpec, revision: &ServiceSpec) -> ServiceSpec {
-    let mut spec = current.back_to(revision).with_targets_of(revision);
+    let mut spec = current.back_to(revision).with_upstreams_of(revision);
     if !same_registry(&current.task, &revision.task) {
         spec.registry_auth.clone_from(&revision.registry_auth);
     }

@@ -325,7 +325,7 @@ impl Driver {
         }
     }
 
-    /// Persists all steps of the round in one write, then runs the rest of the batch. If the write fails, the batch is
+    /// Persists all steps of the pass in one write, then runs the rest of the batch. If the write fails, the batch is
     /// kept and grows until a write succeeds.
     async fn execute(&mut self, pending: &mut PendingWork) {
         if !pending.writes.is_empty() && !self.write(pending).await {

@@ -86,7 +86,7 @@ impl Link {
         }
     }
 
-    /// Runs one round of the search, whose times count from `origin`. If it fails, returns when to begin the next.
+    /// Runs one pass of the search, whose times count from `origin`. If it fails, returns when to begin the next.
     async fn find_leader(
         &self,
         search: &mut Search,
@@ -106,7 +106,7 @@ impl Link {
                 match output {
                     Output::Ask { addr, timeout } => attempts.push(self.ask(facts, addr, timeout)),
                     Output::WakeAt(at) => wake = Some(origin + at),
-                    Output::RoundFailed {
+                    Output::PassFailed {
                         is_refused,
                         next_at,
                     } => {

@@ -17,15 +17,15 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// How long managers must refuse this node before it counts as removed. A newly elected leader may not know of a node
 /// that has just joined, and removal is irreversible.
 const REFUSAL_PERIOD: Duration = Duration::from_secs(2);
-/// Maximum managers to try in one round. A cluster seldom has more than seven.
+/// Maximum managers to try in one pass. A cluster seldom has more than seven.
 const MAX_ATTEMPTS: usize = 16;
 
 /// An event that the search handles.
 #[derive(Debug)]
 pub enum Input {
-    /// A round begins with these addresses, the likeliest leader first.
+    /// A pass begins with these addresses, the likeliest leader first.
     Begin(Vec<String>),
-    /// The node has heard of a manager at this address during a round.
+    /// The node has heard of a manager at this address during a pass.
     Announced(String),
     /// The attempt at this address has failed.
     Failed(String, Failure),
@@ -58,11 +58,11 @@ pub enum Output {
     },
     /// Send [`Input::Tick`] at this time. It holds until the next step.
     WakeAt(Duration),
-    /// All attempts of the round have failed.
-    RoundFailed {
+    /// All attempts of the pass have failed.
+    PassFailed {
         /// Whether the node counts as removed from the swarm.
         is_refused: bool,
-        /// When to begin the next round.
+        /// When to begin the next pass.
         next_at: Duration,
     },
 }
@@ -79,15 +79,15 @@ pub struct Search {
     delay: Duration,
     /// The time from one turn of a node to its next, so that managers get attempts at an even rate even if all fail.
     window: Duration,
-    /// The pause after the last round.
+    /// The pause after the last pass.
     backoff: Duration,
     refused_since: Option<Duration>,
-    round: Round,
+    pass: Pass,
 }
 
 /// Asks each manager once.
 #[derive(Debug, Default)]
-struct Round {
+struct Pass {
     waiting: VecDeque<String>,
     asked: BTreeSet<String>,
     attempts: Vec<Attempt>,
@@ -123,30 +123,30 @@ impl Search {
         }
     }
 
-    /// Handles one input. Until the round has failed, an attempt is running or the outputs have a wake-up time.
+    /// Handles one input. Until the pass has failed, an attempt is running or the outputs have a wake-up time.
     pub fn step(&mut self, now: Duration, input: Input) -> Vec<Output> {
         match input {
             Input::Begin(mut addrs) => {
                 addrs.sort_by_key(|addr| self.last_leader.as_ref() != Some(addr));
-                self.round = Round {
+                self.pass = Pass {
                     waiting: addrs.into(),
-                    ..Round::default()
+                    ..Pass::default()
                 };
             }
             // Attempts at addresses that are gone take seconds to fail, so this one does not wait for them.
             Input::Announced(addr) => {
-                self.round.waiting.push_front(addr);
-                self.round.is_asking = false;
+                self.pass.waiting.push_front(addr);
+                self.pass.is_asking = false;
             }
             Input::Failed(addr, failure) => self.failed(now, &addr, failure),
             Input::Tick => {}
         }
         self.plan_attempts(now);
-        if self.round.attempts.is_empty() {
-            return vec![self.end_round(now)];
+        if self.pass.attempts.is_empty() {
+            return vec![self.end_pass(now)];
         }
         let mut out = Vec::new();
-        for attempt in &mut self.round.attempts {
+        for attempt in &mut self.pass.attempts {
             if attempt.starts_at.take_if(|at| *at <= now).is_some() {
                 // A new leader waits for two windows. Turns take a quarter of one, or all of it beside version 0.3.
                 let left = (self.window * 2).saturating_sub(self.delay.max(self.window / 4));
@@ -154,21 +154,21 @@ impl Search {
                 out.push(Output::Ask { addr, timeout });
             }
         }
-        let starts = self.round.attempts.iter().filter_map(|it| it.starts_at);
+        let starts = self.pass.attempts.iter().filter_map(|it| it.starts_at);
         out.extend(starts.min().map(Output::WakeAt));
         out
     }
 
     fn plan_attempts(&mut self, now: Duration) {
-        let round = &mut self.round;
+        let pass = &mut self.pass;
         // In a large swarm, the handshakes count for more than the delay, and the first manager names the leader.
-        while (self.window.is_zero() || !round.is_asking)
-            && let Some(addr) = round.waiting.pop_front()
+        while (self.window.is_zero() || !pass.is_asking)
+            && let Some(addr) = pass.waiting.pop_front()
         {
-            if round.asked.len() < MAX_ATTEMPTS && round.asked.insert(addr.clone()) {
+            if pass.asked.len() < MAX_ATTEMPTS && pass.asked.insert(addr.clone()) {
                 let is_last_leader = self.last_leader.as_ref() == Some(&addr);
-                round.is_asking |= !is_last_leader;
-                round.attempts.push(Attempt {
+                pass.is_asking |= !is_last_leader;
+                pass.attempts.push(Attempt {
                     addr,
                     is_last_leader,
                     starts_at: Some(if is_last_leader { now } else { self.turn_at }),
@@ -178,39 +178,39 @@ impl Search {
     }
 
     fn failed(&mut self, now: Duration, addr: &str, failure: Failure) {
-        let round = &mut self.round;
-        let Some(index) = round.attempts.iter().position(|it| it.addr == addr) else {
+        let pass = &mut self.pass;
+        let Some(index) = pass.attempts.iter().position(|it| it.addr == addr) else {
             return;
         };
         // Each pause is as long as the loss so far, so the attempts of all nodes thin out.
         let retry_at = now + now.saturating_sub(self.lost_at).max(BACKOFF_MIN);
         if matches!(failure, Failure::NoAnswer) && retry_at < self.turn_at {
-            round.attempts[index].starts_at = Some(retry_at);
+            pass.attempts[index].starts_at = Some(retry_at);
             return;
         }
-        let is_last_leader = round.attempts.remove(index).is_last_leader;
-        round.is_asking &= is_last_leader;
+        let is_last_leader = pass.attempts.remove(index).is_last_leader;
+        pass.is_asking &= is_last_leader;
         match failure {
             Failure::NotLeader(leader) => {
                 if is_last_leader {
                     self.last_leader = None;
                     // It may win the election before this node's turn, and is then named by the others.
                     if now < self.turn_at {
-                        round.asked.remove(addr);
+                        pass.asked.remove(addr);
                     }
                 }
-                round.is_refused = Some(false);
+                pass.is_refused = Some(false);
                 if let Some(leader) = leader {
-                    round.waiting.push_front(leader);
+                    pass.waiting.push_front(leader);
                 }
             }
-            Failure::Refused => round.is_refused = round.is_refused.or(Some(true)),
+            Failure::Refused => pass.is_refused = pass.is_refused.or(Some(true)),
             Failure::NoAnswer | Failure::Restored => {}
         }
     }
 
-    fn end_round(&mut self, now: Duration) -> Output {
-        match self.round.is_refused {
+    fn end_pass(&mut self, now: Duration) -> Output {
+        match self.pass.is_refused {
             Some(true) => self.refused_since = self.refused_since.or(Some(now)),
             Some(false) => self.refused_since = None,
             None => {}
@@ -219,7 +219,7 @@ impl Search {
         let ends_at = self.turn_at.max(now);
         self.turn_at = (self.turn_at + self.window).max(ends_at);
         self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        Output::RoundFailed {
+        Output::PassFailed {
             is_refused: self
                 .refused_since
                 .is_some_and(|at| at + REFUSAL_PERIOD <= now),
@@ -261,7 +261,7 @@ mod tests {
         let next = search.step(turn, names("b", Some("a")));
         assert!(matches!(&next[..], [Output::Ask { addr, .. }] if addr == "a"));
         let next = search.step(turn, names("a", Some("b")));
-        assert!(matches!(next[..], [Output::RoundFailed { .. }]));
+        assert!(matches!(next[..], [Output::PassFailed { .. }]));
     }
 
     #[test]

@@ -153,7 +153,7 @@ pub struct Restore {
     pub hosts_lost: bool,
     /// Volumes get their newest backups up to this time, instead of the newest of all.
     pub until: Option<model::Timestamp>,
-    /// Where the client has found the backup, if that is a target of volumes' backups.
+    /// Where the client has found the backup, if that is a destination of volumes' backups.
     pub found_at: Option<model::volume::backup::Location>,
 }
 

@@ -5,7 +5,7 @@ use api_types::backup::SavedState;
 use api_types::volume_backup::Files;
 use async_trait::async_trait;
 use model::volume::backup::{
-    Access, ClaimBackups, Departure, KeyBytes, Location, Progress, StoredBackup, Target,
+    Access, ClaimBackups, Departure, Destination, KeyBytes, Location, Progress, StoredBackup,
     VolumeBackupChange,
 };
 use std::collections::BTreeMap;
@@ -35,8 +35,8 @@ pub struct Findings {
 
 /// The result of [`VolumeBackups::add_passphrase`].
 pub struct NewKeys {
-    /// The target with its new keys.
-    pub target: Target,
+    /// The destination with its new keys.
+    pub destination: Destination,
     /// The new key of the states.
     pub state_key: KeyBytes,
     /// Await it once those are stored.
@@ -53,13 +53,21 @@ type RemoveOld = std::pin::Pin<Box<dyn Future<Output = Result<Vec<String>, Error
 #[async_trait]
 pub trait VolumeBackups: Send + Sync + 'static {
     /// Probes the location and derives its key. Fails with 400 if it is unusable, or has another passphrase.
-    async fn open_target(&self, location: Location, passphrase: &str) -> Result<Target, Error>;
-    /// Derives the key of the swarm's states in a target. Fails with 400 if it has states with another passphrase.
-    async fn state_key(&self, target: &Target, passphrase: &str) -> Result<KeyBytes, Error>;
+    async fn open_destination(
+        &self,
+        location: Location,
+        passphrase: &str,
+    ) -> Result<Destination, Error>;
+    /// Derives the key of the swarm's states in a destination. Fails with 400 if it has states with another passphrase.
+    async fn state_key(
+        &self,
+        destination: &Destination,
+        passphrase: &str,
+    ) -> Result<KeyBytes, Error>;
     /// The states of swarms at a location, oldest first.
     async fn states(&self, location: Location) -> Result<Vec<SavedState>, Error>;
     /// What opens the repository of this name, and no other.
-    fn access(&self, target: &Target, name: &str) -> Access;
+    fn access(&self, destination: &Destination, name: &str) -> Access;
     /// The names of the repositories.
     async fn repositories(&self, location: Location) -> Result<Vec<String>, Error>;
     /// A repository's backups.
@@ -101,7 +109,7 @@ pub trait VolumeBackups: Send + Sync + 'static {
     ) -> Result<Box<dyn AsyncRead + Send + Unpin>, Error>;
     /// What a backup has at this path, without `Backup`.
     async fn files(&self, access: Access, id: String, path: String) -> Result<Files, Error>;
-    /// Holds the backups with these full IDs, or releases them.
+    /// Holds the backups with these full IDs, or lifts their holds.
     async fn hold(&self, access: Access, ids: Vec<String>, is_held: bool) -> Result<(), Error>;
     /// Holds the backups that a restore passes over.
     async fn pass_over(&self, access: Access, ids: Vec<String>) -> Result<(), Error>;
@@ -114,15 +122,15 @@ pub trait VolumeBackups: Send + Sync + 'static {
         ids: Vec<String>,
         progress: OnProgress,
     ) -> Result<(), Error>;
-    /// Makes a target open with a new passphrase too. `state_key` is empty if no state is saved there.
+    /// Makes a destination open with a new passphrase too. `state_key` is empty if no state is saved there.
     async fn add_passphrase(
         &self,
-        target: Target,
+        destination: Destination,
         state_key: KeyBytes,
         passphrase: &str,
     ) -> Result<NewKeys, Error>;
-    /// The target that was set while this host was not in a swarm. Fails if its file cannot be read.
-    fn local_target(&self) -> Result<Option<Target>, Error>;
+    /// The destination that was set while this host was not in a swarm. Fails if its file cannot be read.
+    fn local_destination(&self) -> Result<Option<Destination>, Error>;
     /// The lineage that the backups of this host's volume get without a swarm, if it exists.
     fn local_lineage(&self, volume: &str) -> Option<String>;
     /// Applies a change that a client may send. In a swarm it fails with 409.

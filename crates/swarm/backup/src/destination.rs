@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 const PROBE: &str = "starling-probe-";
 
 /// A directory or a folder of a bucket.
-pub struct Destination(Kind);
+pub struct DestinationClient(Kind);
 
 enum Kind {
     Directory(PathBuf),
@@ -44,22 +44,24 @@ async fn on_disk<T: Send + 'static>(
         .await?
 }
 
-impl Destination {
+impl DestinationClient {
     /// The destination `/DIRECTORY` or `s3://BUCKET/FOLDER`. Nothing is contacted yet.
     ///
     /// # Errors
     /// If it is neither, or the settings do not fit it.
-    pub fn new(location: &str, s3: Option<S3Settings<'_>>) -> Result<Destination> {
+    pub fn new(location: &str, s3: Option<S3Settings<'_>>) -> Result<DestinationClient> {
         let text = match (location.strip_prefix("s3://"), s3) {
             (Some(path), Some(s3)) => {
-                return Ok(Destination(Kind::S3(Box::new(S3Folder::new(path, &s3)?))));
+                return Ok(DestinationClient(Kind::S3(Box::new(S3Folder::new(
+                    path, &s3,
+                )?))));
             }
             (Some(_), None) => "a bucket needs --s3-endpoint and credentials",
             (None, _) if !location.starts_with('/') => {
                 "the destination must be an absolute directory on the managers, or s3://BUCKET/FOLDER"
             }
             (None, Some(_)) => "the settings for S3 do not apply to a directory",
-            (None, None) => return Ok(Destination(Kind::Directory(location.into()))),
+            (None, None) => return Ok(DestinationClient(Kind::Directory(location.into()))),
         };
         Err(DestinationError(text.into()))
     }
@@ -67,14 +69,14 @@ impl Destination {
     /// The destination of volumes' backups.
     ///
     /// # Errors
-    /// As [`Destination::new`].
-    pub fn at(location: &Location) -> Result<Destination> {
+    /// As [`DestinationClient::new`].
+    pub fn at(location: &Location) -> Result<DestinationClient> {
         let s3 = location.s3.as_ref().map(S3Settings::from);
-        Destination::new(&location.destination, s3)
+        DestinationClient::new(&location.destination, s3)
     }
 
     /// Repeats requests for minutes, and also after a lost connection: for work that is costly to begin again.
-    pub fn patient(mut self) -> Destination {
+    pub fn patient(mut self) -> DestinationClient {
         if let Kind::S3(folder) = &mut self.0 {
             folder.retries.is_patient = true;
         }
@@ -234,7 +236,7 @@ mod tests {
             access_key: "a",
             secret_key: "b",
         };
-        let destination = Destination::new("s3://bucket", Some(s3)).unwrap();
+        let destination = DestinationClient::new("s3://bucket", Some(s3)).unwrap();
         let recipient = age::x25519::Identity::generate().to_public().to_string();
         let lock = Lock::recipients(&[recipient]).unwrap();
         let (header, state) = (Header::default(), b"state");

@@ -1,29 +1,31 @@
-//! Changes the passphrase of a target. The data of volumes is not written again, so the target's key stays.
+//! Changes the passphrase of a destination. The data of volumes is not written again, so the destination's key stays.
 //!
 //! The old passphrase and the old salt would still yield that key. So every copy of that salt is replaced: in the key
 //! files, in the states and in `.salt`. The new keys follow from the new passphrase, so a change that was interrupted can
 //! be repeated. Until then, each file opens with one of the two.
 
+use crate::opening::{MAX_KEY_FILE_BYTES, SALT_FILE, folders, key_files};
 use crate::repository_key::stretch;
-use crate::target::{MAX_KEY_FILE_BYTES, SALT_FILE, folders, key_files};
-use crate::{Destination, DestinationError, RepositoryKey, file_id, has_salt, repository_access};
+use crate::{
+    DestinationClient, DestinationError, RepositoryKey, file_id, has_salt, repository_access,
+};
 use futures_util::future::BoxFuture;
-use model::volume::backup::{KeyBytes, Target};
+use model::volume::backup::{Destination, KeyBytes};
 use ring::hmac;
 use std::collections::BTreeSet;
 
-/// It has only a key file, so that the target's key is stored although there may be no repository yet.
+/// It has only a key file, so that the destination's key is stored although there may be no repository yet.
 const ROOT_FOLDER: &str = ".root";
 
 type Result<T> = std::result::Result<T, DestinationError>;
 
 /// A change after which the new passphrase opens everything. Its keys must be stored before [`NewPassphrase::finish`].
 pub struct NewPassphrase {
-    /// The target with its new keys.
-    pub target: Target,
+    /// The destination with its new keys.
+    pub destination: Destination,
     /// The new key of the states.
     pub state_key: KeyBytes,
-    old: Target,
+    old: Destination,
     old_state_key: KeyBytes,
 }
 
@@ -36,28 +38,25 @@ fn mark_of(salt: &[u8]) -> String {
 ///
 /// # Errors
 /// If it cannot be read.
-pub async fn has_former_salt(destination: &Destination, salt: &[u8]) -> Result<bool> {
-    Ok(
-        !destination.files(&mark_of(salt)).await?.is_empty()
-            && !has_salt(destination, salt).await?,
-    )
+pub async fn has_former_salt(client: &DestinationClient, salt: &[u8]) -> Result<bool> {
+    Ok(!client.files(&mark_of(salt)).await?.is_empty() && !has_salt(client, salt).await?)
 }
 
-/// A write with such a salt would let the old passphrase open the target again.
-pub(crate) async fn refuse_former(destination: &Destination, salt: &[u8]) -> Result<()> {
-    match has_former_salt(destination, salt).await? {
+/// A write with such a salt would let the old passphrase open the destination again.
+pub(crate) async fn refuse_former(client: &DestinationClient, salt: &[u8]) -> Result<()> {
+    match has_former_salt(client, salt).await? {
         true => Err(DestinationError("the passphrase of the destination was changed: run 'starling backup passphrase' with the new one".into())),
         false => Ok(()),
     }
 }
 
 pub(crate) async fn write_and_compare(
-    destination: &Destination,
+    client: &DestinationClient,
     path: &str,
     file: Vec<u8>,
 ) -> Result<()> {
-    destination.write(path, file.clone()).await?;
-    match destination.read(path, file.len()).await? == Some(file) {
+    client.write(path, file.clone()).await?;
+    match client.read(path, file.len()).await? == Some(file) {
         true => Ok(()),
         false => Err(DestinationError(format!(
             "{path} was damaged when it was read back"
@@ -66,13 +65,17 @@ pub(crate) async fn write_and_compare(
 }
 
 impl NewPassphrase {
-    /// This blocks. The salt goes through scrypt too, or it would be a quick test of guesses for whoever has the target's key.
-    fn derive(old: Target, old_state_key: KeyBytes, passphrase: &str) -> Option<NewPassphrase> {
+    /// This blocks. The salt goes through scrypt too, or it would be a quick test of guesses for whoever has the destination's key.
+    fn derive(
+        old: Destination,
+        old_state_key: KeyBytes,
+        passphrase: &str,
+    ) -> Option<NewPassphrase> {
         let secret = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA512, &old.key.0), b"salt");
         let salt = stretch(passphrase, secret.as_ref())?.0;
         Some(NewPassphrase {
             state_key: crate::state::derive_key(passphrase, &salt)?,
-            target: Target {
+            destination: Destination {
                 wrapping_key: stretch(passphrase, &salt)?,
                 salt,
                 ..old.clone()
@@ -85,9 +88,9 @@ impl NewPassphrase {
     /// Adds key files for the new passphrase, and encrypts the states with it. Backups with the old keys fail afterwards.
     ///
     /// # Errors
-    /// If the destination is not the target's, or cannot be changed.
+    /// If the location has another salt, or cannot be changed.
     pub fn begin(
-        old: Target,
+        old: Destination,
         old_state_key: KeyBytes,
         passphrase: &str,
     ) -> BoxFuture<'static, Result<NewPassphrase>> {
@@ -98,21 +101,19 @@ impl NewPassphrase {
             })
             .await?;
             let change = change.ok_or_else(|| DestinationError("cannot derive a key".into()))?;
-            let (old, new) = (&change.old, &change.target);
-            let destination = Destination::at(&old.location)?.patient();
-            if !has_salt(&destination, &old.salt).await?
-                && !has_salt(&destination, &new.salt).await?
-            {
-                return Err(DestinationError(match has_former_salt(&destination, &old.salt).await? {
+            let (old, new) = (&change.old, &change.destination);
+            let client = DestinationClient::at(&old.location)?.patient();
+            if !has_salt(&client, &old.salt).await? && !has_salt(&client, &new.salt).await? {
+                return Err(DestinationError(match has_former_salt(&client, &old.salt).await? {
                     true => "the destination was given another new passphrase: repeat this command with that one first".into(),
-                    false => format!("{} lacks the target's file {SALT_FILE}: mount the share on this host, or set the target again", old.location.destination),
+                    false => format!("{} lacks the destination's file {SALT_FILE}: mount the share on this host, or set the destination again", old.location.destination),
                 }));
             }
-            destination.create_folder(ROOT_FOLDER).await?;
+            client.create_folder(ROOT_FOLDER).await?;
             // This comes first, so that only the same passphrase can continue the change.
-            destination.write(&mark_of(&old.salt), Vec::new()).await?;
-            write_and_compare(&destination, SALT_FILE, new.salt.clone()).await?;
-            change.convert(&destination, false).await?;
+            client.write(&mark_of(&old.salt), Vec::new()).await?;
+            write_and_compare(&client, SALT_FILE, new.salt.clone()).await?;
+            change.convert(&client, false).await?;
             Ok(change)
         })
     }
@@ -123,25 +124,28 @@ impl NewPassphrase {
     /// If the destination cannot be changed.
     pub fn finish(self) -> BoxFuture<'static, Result<Vec<String>>> {
         Box::pin(async move {
-            self.convert(&Destination::at(&self.target.location)?.patient(), true)
-                .await
+            self.convert(
+                &DestinationClient::at(&self.destination.location)?.patient(),
+                true,
+            )
+            .await
         })
     }
 
-    async fn convert(&self, destination: &Destination, removes_old: bool) -> Result<Vec<String>> {
+    async fn convert(&self, client: &DestinationClient, removes_old: bool) -> Result<Vec<String>> {
         let mut left = Vec::new();
         for name in BTreeSet::from_iter(
-            folders(destination)
+            folders(client)
                 .await?
                 .into_iter()
                 .chain([ROOT_FOLDER.into()]),
         ) {
-            let [old, new] =
-                [&self.old, &self.target].map(|target| repository_access(target, &name));
+            let [old, new] = [&self.old, &self.destination]
+                .map(|destination| repository_access(destination, &name));
             let [old_path, new_path] =
                 [&old, &new].map(|access| format!("{name}/keys/{}", file_id(&access.key_file)));
             let paths = Vec::from_iter(
-                key_files(destination, &name)
+                key_files(client, &name)
                     .await?
                     .into_iter()
                     .map(|(path, _)| path),
@@ -149,23 +153,23 @@ impl NewPassphrase {
             if !paths.contains(&new_path) {
                 if name != ROOT_FOLDER
                     && !paths.contains(&old_path)
-                    && !opens_config(destination, &name, &new.master_key).await?
+                    && !opens_config(client, &name, &new.master_key).await?
                 {
                     left.extend((!paths.is_empty()).then_some(name));
                     continue;
                 }
-                write_and_compare(destination, &new_path, new.key_file).await?;
+                write_and_compare(client, &new_path, new.key_file).await?;
             }
             for path in paths
                 .iter()
                 .filter(|path| removes_old && **path != new_path)
             {
-                destination.remove(path).await?;
+                client.remove(path).await?;
             }
         }
         left.extend(
-            destination
-                .reseal_states(&self.old_state_key, &self.state_key, &self.target.salt)
+            client
+                .reseal_states(&self.old_state_key, &self.state_key, &self.destination.salt)
                 .await?,
         );
         Ok(left)
@@ -173,13 +177,13 @@ impl NewPassphrase {
 }
 
 async fn opens_config(
-    destination: &Destination,
+    client: &DestinationClient,
     name: &str,
     master_key: &KeyBytes,
 ) -> Result<bool> {
     let path = format!("{name}/config");
     // A server may refuse to read a missing file without saying that it is missing.
-    if !destination
+    if !client
         .files(&path)
         .await?
         .iter()
@@ -187,7 +191,7 @@ async fn opens_config(
     {
         return Ok(false);
     }
-    let config = destination.read(&path, MAX_KEY_FILE_BYTES).await?;
+    let config = client.read(&path, MAX_KEY_FILE_BYTES).await?;
     Ok(RepositoryKey::new(&master_key.0)
         .zip(config)
         .is_some_and(|(key, config)| key.decrypt(&config).is_some()))
@@ -196,35 +200,36 @@ async fn opens_config(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{check_shared, open_state, open_target, state_key};
+    use crate::{check_shared, open_destination, open_state, state_key};
     use model::volume::backup::Location;
 
     #[tokio::test]
-    async fn only_the_new_passphrase_opens_the_target_and_an_interrupted_change_can_be_repeated() {
+    async fn only_the_new_passphrase_opens_the_destination_and_an_interrupted_change_can_be_repeated()
+     {
         let directory = tempfile::tempdir().unwrap();
         let location = Location {
             destination: directory.path().display().to_string(),
             s3: None,
         };
-        let (destination, open) = (Destination::at(&location).unwrap(), |passphrase| {
-            open_target(location.clone(), passphrase)
+        let (client, open) = (DestinationClient::at(&location).unwrap(), |passphrase| {
+            open_destination(location.clone(), passphrase)
         });
         let old = open("old").await.unwrap();
-        let foreign = Target {
+        let foreign = Destination {
             key: KeyBytes(vec![1; 64]),
             ..old.clone()
         };
-        for (target, name) in [(&old, "data"), (&foreign, "foreign")] {
-            let file = repository_access(target, name).key_file;
-            destination.create_folder(name).await.unwrap();
-            destination
+        for (destination, name) in [(&old, "data"), (&foreign, "foreign")] {
+            let file = repository_access(destination, name).key_file;
+            client.create_folder(name).await.unwrap();
+            client
                 .write(&format!("{name}/keys/{}", file_id(&file)), file)
                 .await
                 .unwrap();
         }
         let old_key = state_key(&old, "old").await.unwrap();
         let store = async |key: &KeyBytes, time| {
-            destination
+            client
                 .store_state((&old, key), ("swarm", time), b"state".to_vec())
                 .await
         };
@@ -236,11 +241,11 @@ mod tests {
         let begin =
             |key: &KeyBytes, passphrase| NewPassphrase::begin(old.clone(), key.clone(), passphrase);
         drop(begin(&KeyBytes::default(), "new").await.unwrap());
-        assert_eq!(key_files(&destination, "data").await.unwrap().len(), 2);
+        assert_eq!(key_files(&client, "data").await.unwrap().len(), 2);
         assert!(begin(&old_key, "other").await.is_err());
         let stale = [
             store(&old_key, 3).await.unwrap_err(),
-            check_shared(&destination, &repository_access(&old, "data"))
+            check_shared(&client, &repository_access(&old, "data"))
                 .await
                 .unwrap_err(),
         ];
@@ -249,7 +254,7 @@ mod tests {
             "{stale:?}"
         );
         let change = begin(&old_key, "new").await.unwrap();
-        let (new, new_key) = (change.target.clone(), change.state_key.clone());
+        let (new, new_key) = (change.destination.clone(), change.state_key.clone());
         assert_eq!(change.finish().await.unwrap(), ["foreign", &forged]);
 
         std::fs::remove_dir_all(directory.path().join("data")).unwrap();
@@ -263,7 +268,7 @@ mod tests {
             ),
             (new_key, new)
         );
-        assert_eq!(key_files(&destination, "foreign").await.unwrap().len(), 1);
+        assert_eq!(key_files(&client, "foreign").await.unwrap().len(), 1);
         let file = std::fs::read(directory.path().join(&state)).unwrap();
         assert_eq!(open_state(&state, &file, "new").unwrap(), b"state");
         assert!(open_state(&state, &file, "old").is_err());

@@ -1,14 +1,14 @@
 //! The keys of restic's repositories, and its key files.
 //!
-//! scrypt turns the passphrase into the target's key. That key encrypts each repository's key file, as restic expects,
+//! scrypt turns the passphrase into the destination's key. That key encrypts each repository's key file, as restic expects,
 //! and yields each master key by HMAC. So a master key opens one repository, and the passphrase opens all.
 //!
-//! A [later passphrase](crate::passphrase) yields a wrapping key instead, and each key file then has the target's key too.
+//! A [later passphrase](crate::passphrase) yields a wrapping key instead, and each key file then has the destination's key too.
 
 use aes256ctr_poly1305aes::aead::Aead;
 use aes256ctr_poly1305aes::{Aes256CtrPoly1305Aes, Key, Nonce};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use model::volume::backup::{Access, KeyBytes, Target};
+use model::volume::backup::{Access, Destination, KeyBytes};
 use ring::hmac;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ pub fn file_id(content: &[u8]) -> String {
     notation::text::hex(ring::digest::digest(&ring::digest::SHA256, content).as_ref())
 }
 
-/// The target's key. This blocks.
+/// The destination's key. This blocks.
 pub(crate) fn stretch(passphrase: &str, salt: &[u8]) -> Option<KeyBytes> {
     let (cost, mut key) = (
         scrypt::Params::new(COST.0, COST.1, COST.2).ok()?,
@@ -72,8 +72,8 @@ pub(crate) fn stretch(passphrase: &str, salt: &[u8]) -> Option<KeyBytes> {
 }
 
 /// What a node needs for the repository `name`. It is the same each time, so a repository gets one key file.
-pub fn repository_access(target: &Target, name: &str) -> Access {
-    let key = hmac::Key::new(hmac::HMAC_SHA512, &target.key.0);
+pub fn repository_access(destination: &Destination, name: &str) -> Access {
+    let key = hmac::Key::new(hmac::HMAC_SHA512, &destination.key.0);
     let derive = |purpose: &str| hmac::sign(&key, format!("{purpose}\0{name}").as_bytes());
     let (master, nonce) = (derive("master key"), derive("nonce"));
     let (master, nonce) = (master.as_ref(), &nonce.as_ref()[..NONCE_BYTES]);
@@ -85,25 +85,28 @@ pub fn repository_access(target: &Target, name: &str) -> Access {
     );
     // Written out, because the nonce is fixed: the same name must always give the same bytes.
     let plain = format!(r#"{{"mac":{{"k":"{k}","r":"{r}"}},"encrypt":"{encrypt}"}}"#);
-    let wrapping = RepositoryKey::new(&target.wrapping_key.0);
+    let wrapping = RepositoryKey::new(&destination.wrapping_key.0);
     let root = wrapping.as_ref().and_then(|key| {
-        key.encrypt_with(&derive("root nonce").as_ref()[..NONCE_BYTES], &target.key.0)
+        key.encrypt_with(
+            &derive("root nonce").as_ref()[..NONCE_BYTES],
+            &destination.key.0,
+        )
     });
     let root = root
         .map(|root| format!(r#","starling_root":"{}""#, text(&root)))
         .unwrap_or_default();
-    let data = wrapping.or_else(|| RepositoryKey::new(&target.key.0));
+    let data = wrapping.or_else(|| RepositoryKey::new(&destination.key.0));
     let data = data.and_then(|key| key.encrypt_with(nonce, plain.as_bytes()));
     // Without a valid key there is no key file, and `repository` refuses the access.
     let key_file = data.map(|data| {
         let (n, (_, r, p)) = (1_u32 << COST.0, COST);
-        let (salt, data) = (text(&target.salt), text(&data));
+        let (salt, data) = (text(&destination.salt), text(&data));
         format!(
             r#"{{"username":"{USER}","kdf":"scrypt","N":{n},"r":{r},"p":{p},"salt":"{salt}","data":"{data}"{root}}}"#
         )
     });
     Access {
-        location: target.location.clone(),
+        location: destination.location.clone(),
         name: name.into(),
         master_key: KeyBytes(master.to_vec()),
         key_file: key_file.unwrap_or_default().into_bytes(),
@@ -116,7 +119,7 @@ pub(crate) struct KeyFile {
     pub(crate) salt: Vec<u8>,
     /// The encrypted master key.
     data: Vec<u8>,
-    /// The encrypted key of the target, if the passphrase is not the first.
+    /// The encrypted key of the destination, if the passphrase is not the first.
     root: Option<Vec<u8>>,
 }
 
@@ -132,8 +135,8 @@ impl KeyFile {
         })
     }
 
-    /// The target without its location, if this is the file's passphrase. This blocks.
-    pub(crate) fn open(self, passphrase: &str) -> Option<Target> {
+    /// The destination without its location, if this is the file's passphrase. This blocks.
+    pub(crate) fn open(self, passphrase: &str) -> Option<Destination> {
         let stretched = stretch(passphrase, &self.salt)?;
         let cipher = RepositoryKey::new(&stretched.0)?;
         cipher.decrypt(&self.data)?;
@@ -141,11 +144,11 @@ impl KeyFile {
             Some(root) => (KeyBytes(cipher.decrypt(root)?), stretched),
             None => (stretched, KeyBytes::default()),
         };
-        Some(Target {
+        Some(Destination {
             salt: self.salt,
             key,
             wrapping_key,
-            ..Target::default()
+            ..Destination::default()
         })
     }
 }

@@ -1,9 +1,9 @@
-//! The swarm's states in the target of volumes' backups: `.state/starling-SWARM-TIME.state`.
+//! The swarm's states in the destination of volumes' backups: `.state/starling-SWARM-TIME.state`.
 //!
-//! A file has the line `starling-state 1`, the target's salt, a check of the key, and the encrypted [archive](crate::Archive).
+//! A file has the line `starling-state 1`, the destination's salt, a check of the key, and the encrypted [archive](crate::Archive).
 //! So the passphrase alone opens it.
 //!
-//! The state's key is scrypt of the passphrase with a salt of its own. Neither a repository's key nor the target's key leads
+//! The state's key is scrypt of the passphrase with a salt of its own. Neither a repository's key nor the destination's key leads
 //! to it, and workers may have both: the latter if they backed up to this destination before they joined.
 //!
 //! Workers can write to the destination. So the encryption is symmetric and authenticated, and depends on the file's name:
@@ -11,10 +11,10 @@
 
 use crate::repository_key::{SALT_BYTES, stretch};
 use crate::{
-    BackupFile, Destination, DestinationError, KeyError, RepositoryKey, has_salt, retention,
+    BackupFile, DestinationClient, DestinationError, KeyError, RepositoryKey, has_salt, retention,
 };
 use futures_util::future::BoxFuture;
-use model::volume::backup::{KeyBytes, Target};
+use model::volume::backup::{Destination, KeyBytes};
 use ring::hmac;
 use std::collections::BTreeSet;
 
@@ -114,30 +114,35 @@ pub fn open_state(
     archive.ok_or_else(damaged)
 }
 
-/// Derives the key of the states in a target. If it has some, the passphrase must be theirs.
+/// Derives the key of the states in a destination. If it has some, the passphrase must be theirs.
 ///
 /// # Errors
 /// If they cannot be read, or the passphrase is wrong.
-pub fn state_key(target: &Target, passphrase: &str) -> BoxFuture<'static, Result<KeyBytes>> {
-    let (target, passphrase) = (target.clone(), passphrase.to_owned());
+pub fn state_key(
+    destination: &Destination,
+    passphrase: &str,
+) -> BoxFuture<'static, Result<KeyBytes>> {
+    let (destination, passphrase) = (destination.clone(), passphrase.to_owned());
     Box::pin(async move {
-        let newest = Destination::at(&target.location)?.newest_head().await?;
+        let newest = DestinationClient::at(&destination.location)?
+            .newest_head()
+            .await?;
         isolation::plain::spawn_blocking(move || {
             let parts = newest.as_deref().and_then(Parts::of);
             if parts.is_some_and(|parts| parts.key(&passphrase).is_none()) {
                 return Err(DestinationError(format!(
                     "the passphrase does not open the states in {}: use the passphrase of these backups, or another destination",
-                    target.location.destination
+                    destination.location.destination
                 )));
             }
-            let key = derive_key(&passphrase, &target.salt);
+            let key = derive_key(&passphrase, &destination.salt);
             key.ok_or_else(|| DestinationError("cannot derive a key".into()))
         })
         .await?
     })
 }
 
-impl Destination {
+impl DestinationClient {
     /// The states of all swarms, oldest first.
     ///
     /// # Errors
@@ -168,22 +173,22 @@ impl Destination {
     /// If one of these fails. A file that came back different is deleted, so that it never counts as a backup.
     pub async fn store_state(
         &self,
-        (target, key): (&Target, &KeyBytes),
+        (destination, key): (&Destination, &KeyBytes),
         (swarm, seconds): (&str, i64),
         archive: Vec<u8>,
     ) -> Result<String> {
-        crate::passphrase::refuse_former(self, &target.salt).await?;
-        if target.location.s3.is_none() && !has_salt(self, &target.salt).await? {
+        crate::passphrase::refuse_former(self, &destination.salt).await?;
+        if destination.location.s3.is_none() && !has_salt(self, &destination.salt).await? {
             return Err(DestinationError(format!(
                 "{} on this host is not the directory for which the backups were set up: mount the same share on every host, or run 'starling backup set' again if it was emptied",
-                target.location.destination
+                destination.location.destination
             )));
         }
         let path = format!(
             "{STATE_FOLDER}/{}{STATE_ENDING}",
             retention::stem(swarm, seconds)
         );
-        let (own_key, salt, own_path) = (key.clone(), target.salt.clone(), path.clone());
+        let (own_key, salt, own_path) = (key.clone(), destination.salt.clone(), path.clone());
         let file =
             isolation::plain::spawn_blocking(move || seal(&own_key, &salt, &own_path, &archive))
                 .await?;

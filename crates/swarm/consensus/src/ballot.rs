@@ -3,7 +3,7 @@
 //! A voter syncs its vote to disk before granting it. openraft waits for votes for a fixed time shorter than the lease,
 //! and uses a new term for each attempt, so with slow disks no leader would ever be elected. This module first requests
 //! the same vote that openraft will request, and allows time for the disks. Once a majority has it on disk, openraft's
-//! request is answered immediately. Only that request decides the election; this round shows whether it is worthwhile.
+//! request is answered immediately. Only that request decides the election; this pre-vote shows whether it is worthwhile.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::types::{Metrics, Vote};
 /// How long voters' disks may take. A slower voter is of no use to a leader either.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The result of a round of vote requests.
+/// The result of asking all members for their votes.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Ballot {
     /// A majority voted for this member.

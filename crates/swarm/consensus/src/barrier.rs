@@ -1,4 +1,4 @@
-//! Linearizable reads. All waiting readers share one round of confirmations.
+//! Linearizable reads. All waiting readers share one pass of confirmations.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,10 +14,10 @@ use crate::leader;
 /// A reader waiting for a barrier.
 pub(crate) type Waiter = oneshot::Sender<Result<u64, ProposeError>>;
 
-/// Pause before a round that found no quorum is repeated.
+/// Pause before a pass that found no quorum is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-/// Serves the waiting readers in rounds until the node stops. A reader that arrives during a round waits for the next,
+/// Serves the waiting readers in passes until the node stops. A reader that arrives during a pass waits for the next,
 /// because a confirmation that started before the read proves nothing for it.
 pub(crate) async fn serve(inner: Arc<Inner>, mut waiting: mpsc::UnboundedReceiver<Waiter>) {
     while let Some(first) = waiting.recv().await {

@@ -26,7 +26,7 @@ use crate::types::{Membership, Metrics, members_of};
 const LEASE_MARGIN: Duration = Duration::from_millis(20);
 /// The delay between successive candidates after a crash. It is longer than an election among healthy members.
 const RANK_STEP: Duration = Duration::from_millis(60);
-/// Delay after a pre-vote round that found no majority.
+/// Delay after a pre-vote that found no majority.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Poll interval of a member that cannot stand for election.
 const IDLE: Duration = Duration::from_millis(50);

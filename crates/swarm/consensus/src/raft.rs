@@ -223,7 +223,7 @@ impl Raft {
     }
 
     /// Linearizable read: when it returns, the local state machine holds everything that was acknowledged before the
-    /// call. Leader only. Concurrent callers share a round. Returns the index of the last applied entry.
+    /// call. Leader only. Concurrent callers share a pass. Returns the index of the last applied entry.
     ///
     /// # Errors
     /// [`ProposeError::NotLeader`] or [`ProposeError::Stopped`].

@@ -1,5 +1,5 @@
 //! A process that writes under load is killed with SIGKILL again and again; every entry that it acknowledged is found
-//! after the next start. Set `CONSENSUS_KILL9` for more rounds.
+//! after the next start. Set `CONSENSUS_KILL9` for more passes.
 //!
 //! The process is this test binary itself, running the test `child`.
 
@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use consensus::{Config, Connector, Member, Raft, Restored, SnapshotEncoder, StateMachine};
 use test_support::DEADLINE;
 
-const ROUNDS: u32 = 20;
+const PASSES: u32 = 20;
 /// The variable with the child's directory. The test `child` does nothing unless it is set.
 const DIR: &str = "CONSENSUS_KILL9_CHILD_DIR";
 /// Proposals in flight at a time.
@@ -21,18 +21,18 @@ const WRITERS: u64 = 8;
 
 #[test]
 fn acknowledged_entries_survive_sigkill() {
-    let rounds = std::env::var("CONSENSUS_KILL9")
+    let passes = std::env::var("CONSENSUS_KILL9")
         .ok()
-        .and_then(|rounds| rounds.parse().ok())
-        .unwrap_or(ROUNDS);
+        .and_then(|passes| passes.parse().ok())
+        .unwrap_or(PASSES);
     let dir = tempfile::tempdir().expect("tempdir");
     let mut acknowledged = BTreeSet::new();
     let mut starts = Vec::new();
-    for round in 0..rounds {
+    for pass in 0..passes {
         // Every fourth child is killed while it opens the log.
-        let early = round % 4 == 3;
+        let early = pass % 4 == 3;
         let lifetime =
-            Duration::from_millis(u64::from(round * 37 % 200) + if early { 1 } else { 60 });
+            Duration::from_millis(u64::from(pass * 37 % 200) + if early { 1 } else { 60 });
         let mut child = Spawned::new(dir.path());
         let started = Instant::now();
         if early {
@@ -43,7 +43,7 @@ fn acknowledged_entries_survive_sigkill() {
             let lost: Vec<_> = acknowledged.difference(&held).collect();
             assert!(
                 lost.is_empty(),
-                "round {round}: {} of {} lost: {lost:?}",
+                "pass {pass}: {} of {} lost: {lost:?}",
                 lost.len(),
                 acknowledged.len()
             );
@@ -60,13 +60,13 @@ fn acknowledged_entries_survive_sigkill() {
         acknowledged.len()
     );
     assert!(
-        acknowledged.len() > 20 * rounds as usize,
+        acknowledged.len() > 20 * passes as usize,
         "hardly any load: {}",
         acknowledged.len()
     );
     starts.sort_unstable();
     println!(
-        "{rounds} kills, {} acknowledged entries, none lost; start p50 {:?}, max {:?}",
+        "{passes} kills, {} acknowledged entries, none lost; start p50 {:?}, max {:?}",
         acknowledged.len(),
         starts[starts.len() / 2],
         starts[starts.len() - 1]

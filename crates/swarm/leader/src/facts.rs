@@ -4,7 +4,7 @@
 use super::feed::Update;
 use super::io::Output;
 use super::members::{names, sends_from_host};
-use super::routing::targets;
+use super::routing::upstreams;
 use super::{Leader, Step, recovery};
 use model::network::{
     Fact, FactKey, HostEndpoint, MemberFact, PublishMode, ServiceFact, StandaloneContainer,
@@ -390,7 +390,7 @@ fn touched(view: &Store, events: &[Event]) -> BTreeSet<FactKey> {
             Event::Task(Changed { old, new, .. }) => {
                 let tasks = old.iter().chain(new);
                 tasks.for_each(|task| note_task(&mut touched, task));
-                let with_ports = targets::changed(view, old.as_deref(), new.as_deref());
+                let with_ports = upstreams::changed(view, old.as_deref(), new.as_deref());
                 services.extend(with_ports);
             }
             Event::Service(Changed { old, new, .. }) => services.extend(old.iter().chain(new)),
@@ -604,7 +604,7 @@ fn service(view: &Store, service: &Service, network: &NetworkId) -> Option<Fact>
             .collect(),
         ports: ports.cloned().collect(),
         routed_ports: match is_ingress {
-            true => targets::ports(view, service),
+            true => upstreams::ports(view, service),
             false => Vec::new(),
         },
     })))

@@ -74,15 +74,15 @@ pub enum Input {
     HostAnswers {
         /// The node's ID.
         node: NodeId,
-        /// The target of the probe.
-        target: ProbeTarget,
+        /// The kind of the probe.
+        kind: ProbeKind,
     },
     /// A probe of a node's host was refused or timed out.
     ProbeFailed {
         /// The node's ID.
         node: NodeId,
-        /// The target of the probe.
-        target: ProbeTarget,
+        /// The kind of the probe.
+        kind: ProbeKind,
     },
     /// The outcome of an [`Output::CheckRouter`].
     RouterChecked(RouterCheck, RouterAnswer),
@@ -219,8 +219,8 @@ pub enum Output {
         node: NodeId,
         /// The address to connect to.
         addr: SocketAddr,
-        /// The target of the probe, which determines what counts as a response.
-        target: ProbeTarget,
+        /// The kind of the probe, which determines what counts as a response.
+        kind: ProbeKind,
     },
     /// Send a request to the router of a floating address's holder. The outcome is an [`Input::RouterChecked`].
     CheckRouter(RouterCheck),
@@ -236,7 +236,7 @@ pub struct RouterCheck {
     /// Its generation.
     pub generation: u64,
     /// The address to connect to.
-    pub target: SocketAddr,
+    pub router: SocketAddr,
 }
 
 /// How a request to a router has ended.
@@ -252,9 +252,9 @@ pub enum RouterAnswer {
     Unknown,
 }
 
-/// The target of a probe of a node whose daemon does not respond.
+/// The kind of a probe of a node whose daemon does not respond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ProbeTarget {
+pub enum ProbeKind {
     /// The host's kernel. A refused connection also counts as a response: tasks may still be running.
     Kernel,
     /// The presence port, which accepts connections while tasks may be running. A refusal means that none is.

@@ -7,7 +7,7 @@
 //! Proposals are applied or refused atomically. Each loop has at most one in flight, and no loop runs while another's
 //! is, so nothing is decided twice. Client requests and reports are proposed independently of the loops.
 //!
-//! The release of a claim holds back the loops too. Each service's changes are a separate proposal, so one refusal does
+//! Giving up a claim holds back the loops too. Each service's changes are a separate proposal, so one refusal does
 //! not delay other services.
 //!
 //! A heartbeat costs the same in any swarm. Deadlines are kept in order (`leader::agenda`). Services that a change
@@ -50,12 +50,12 @@ pub mod volumes;
 pub mod what_if;
 
 pub use io::{
-    Input, Limits, Output, ProbeTarget, ProposalToken, RequestToken, RouterAnswer, RouterCheck,
+    Input, Limits, Output, ProbeKind, ProposalToken, RequestToken, RouterAnswer, RouterCheck,
     SessionId,
 };
 pub use liveness::{HEARTBEAT_PERIOD, PROMPT_SESSIONS, TIME_PER_SESSION, heartbeat_period};
 pub use orchestrator::Calendar;
-pub use plan::{MAX_NEW_SLOTS, MAX_ROUNDS, plan, plan_as};
+pub use plan::{MAX_NEW_SLOTS, MAX_PASSES, plan, plan_as};
 pub use rebalance::{LOOK_AGAIN, MOVES_AT_ONCE};
 
 use agenda::Agenda;
@@ -253,8 +253,8 @@ impl Leader {
                 session,
                 away,
             } => self.node_leaves(step, &node, session, away),
-            Input::HostAnswers { node, target } => self.host_answers(step, &node, target),
-            Input::ProbeFailed { node, target } => self.probe_failed(step, &node, target),
+            Input::HostAnswers { node, kind } => self.host_answers(step, &node, kind),
+            Input::ProbeFailed { node, kind } => self.probe_failed(step, &node, kind),
             Input::RouterChecked(check, answer) => self.addresses.checked(step.now, check, answer),
             Input::SessionClosed { node, session } => self.close_session(step, &node, session),
             Input::Heartbeat { node, session } => self.heard(step, &node, session),

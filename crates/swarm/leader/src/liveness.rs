@@ -5,7 +5,7 @@
 //! is recorded in the node's status, so a leader change does not restart the wait.
 
 use super::agenda::{Agenda, Timed};
-use super::io::{Limits, ProbeTarget, SessionId};
+use super::io::{Limits, ProbeKind, SessionId};
 use super::{Leader, Output, Step};
 use hosts::Hosts;
 use model::node::Away;
@@ -207,7 +207,7 @@ impl Liveness {
 
     /// The address at which the host's kernel is most likely to be reached, whether or not anything listens there.
     pub(super) fn kernel_of(node: &Node) -> Option<SocketAddr> {
-        hosts::target(node).map(|(addr, _)| addr)
+        hosts::probe_of(node).map(|(addr, _)| addr)
     }
 
     /// Returns the nodes that have just become quiet. If most nodes do so together, a network fault is more likely, and
@@ -513,32 +513,32 @@ impl Leader {
             self.liveness.presences.insert(node.id.clone(), presence);
             (
                 SocketAddr::new(kernel.ip(), port),
-                ProbeTarget::Presence(port),
+                ProbeKind::Presence(port),
             )
         });
-        for (addr, target) in presence.into_iter().chain([(kernel, ProbeTarget::Kernel)]) {
+        for (addr, kind) in presence.into_iter().chain([(kernel, ProbeKind::Kernel)]) {
             let node = node.id.clone();
-            step.out.push(Output::ProbeHost { node, addr, target });
+            step.out.push(Output::ProbeHost { node, addr, kind });
         }
     }
 
     /// Whether a probe was only about a floating address. The kernel of a host with a presence port says nothing about
     /// its tasks.
-    fn is_for_address(&self, view: &Store, id: &NodeId, target: ProbeTarget) -> bool {
+    fn is_for_address(&self, view: &Store, id: &NodeId, kind: ProbeKind) -> bool {
         let has_presence = |node: &Arc<Node>| node.status.presence_port.is_some();
-        target == ProbeTarget::Kernel
+        kind == ProbeKind::Kernel
             && self.addresses.holders.contains(id)
             && view.node(id).is_some_and(has_presence)
     }
 
-    pub(super) fn host_answers(&mut self, step: &mut Step<'_>, id: &NodeId, target: ProbeTarget) {
+    pub(super) fn host_answers(&mut self, step: &mut Step<'_>, id: &NodeId, kind: ProbeKind) {
         self.addresses.holders.answers(id, step.now);
-        if self.is_for_address(step.view, id, target) {
+        if self.is_for_address(step.view, id, kind) {
             return;
         }
         self.liveness.hosts.answers(id, step.now);
         if let Some(presence) = self.liveness.presences.get_mut(id) {
-            presence.reached |= target == ProbeTarget::Presence(presence.port);
+            presence.reached |= kind == ProbeKind::Presence(presence.port);
         }
         let there = self.sessions.contains_key(id) && !self.liveness.leaving.contains_key(id);
         let node = step.view.node(id).filter(|_| there);
@@ -546,16 +546,16 @@ impl Leader {
         self.propose_status(step, change.into_iter().collect());
     }
 
-    pub(super) fn probe_failed(&mut self, step: &mut Step<'_>, id: &NodeId, target: ProbeTarget) {
-        if target == ProbeTarget::Kernel {
+    pub(super) fn probe_failed(&mut self, step: &mut Step<'_>, id: &NodeId, kind: ProbeKind) {
+        if kind == ProbeKind::Kernel {
             self.addresses.holders.probe_failed(id);
         }
-        if self.is_for_address(step.view, id, target) {
+        if self.is_for_address(step.view, id, kind) {
             return;
         }
         self.liveness.hosts.probe_failed(id);
         if let Some(presence) = self.liveness.presences.get_mut(id)
-            && target == ProbeTarget::Presence(presence.port)
+            && kind == ProbeKind::Presence(presence.port)
             && presence.retries > 0
             && let Some((node, session)) = step.view.node(id).zip(self.sessions.get(id))
             && let Some(kernel) = hosts::kernel(node, &session.addr)
@@ -564,16 +564,16 @@ impl Leader {
             step.out.push(Output::ProbeHost {
                 node: id.clone(),
                 addr: SocketAddr::new(kernel.ip(), presence.port),
-                target,
+                kind,
             });
         }
     }
 
     fn probe_host(&self, step: &mut Step<'_>, id: &NodeId) {
-        let asked = step.view.node(id).and_then(|node| hosts::target(node));
-        if let Some((addr, target)) = asked {
+        let asked = step.view.node(id).and_then(|node| hosts::probe_of(node));
+        if let Some((addr, kind)) = asked {
             let node = id.clone();
-            step.out.push(Output::ProbeHost { node, addr, target });
+            step.out.push(Output::ProbeHost { node, addr, kind });
         }
     }
 

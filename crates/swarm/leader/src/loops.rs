@@ -175,9 +175,9 @@ impl Leader {
     }
 
     /// Whether the loops must wait for a proposal in flight. The store would accept an assignment that follows a claim
-    /// which has just been released, and the task would then start without a claim.
+    /// which has just been given up, and the task would then start without a claim.
     pub(super) fn awaits_outcome(&self) -> bool {
-        !self.deciding.is_empty() || self.requests.releases_claim()
+        !self.deciding.is_empty() || self.requests.gives_up_claim()
     }
 
     /// Runs the loops over the dirty objects and proposes their changes. The loops see the result once it is applied.
@@ -229,7 +229,7 @@ impl Leader {
         for change in moves.changes {
             self.propose_decision(step, vec![change]);
         }
-        for change in crate::volumes::disposable::releases(step.view) {
+        for change in crate::volumes::disposable::claims_to_give_up(step.view) {
             self.propose_decision(step, vec![change]);
         }
         let backups = &mut self.loop_state.backups;

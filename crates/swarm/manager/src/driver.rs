@@ -306,13 +306,13 @@ impl Driver {
             } => self.sessions.reported(session, sequence),
             Output::CloseSession { session, .. } => self.sessions.close(session),
             Output::Left { session, .. } => self.sessions.left(session),
-            Output::ProbeHost { node, addr, target } => {
-                probe_host(node, addr, target, self.answers.clone())
+            Output::ProbeHost { node, addr, kind } => {
+                probe_host(node, addr, kind, self.answers.clone())
             }
             Output::CheckRouter(check) => {
                 let answers = self.answers.clone();
                 isolation::plain::spawn(async move {
-                    let answer = crate::check_router(check.target).await;
+                    let answer = crate::check_router(check.router).await;
                     // The manager may be shutting down.
                     let _ = answers.send(Input::RouterChecked(check, answer)).await;
                 });

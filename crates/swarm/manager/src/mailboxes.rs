@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// The pause after a round of orders is this multiple of its duration, up to a limit, so that a large swarm merges more
-/// changes into one round.
+/// The pause after a pass of orders is this multiple of its duration, up to a limit, so that a large swarm merges more
+/// changes into one pass.
 const PAUSE_FACTOR: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ impl<T> Mailboxes<T> {
         isolation::lock(&self.0)
     }
 
-    /// The mailbox is empty until the next round, because earlier orders may be from another term.
+    /// The mailbox is empty until the next pass, because earlier orders may be from another term.
     pub(crate) fn open(&self, node: &NodeId) -> watch::Receiver<Option<T>> {
         let (sender, receiver) = watch::channel(None);
         self.lock().push((node.clone(), sender));
@@ -44,7 +44,7 @@ impl<T> Mailboxes<T> {
     }
 }
 
-/// Pauses after a round of orders.
+/// Pauses after a pass of orders.
 pub(crate) async fn rest(began: Instant, least: Duration) {
     tokio::time::sleep((began.elapsed() * PAUSE_FACTOR).clamp(least, LONGEST_PAUSE)).await;
 }

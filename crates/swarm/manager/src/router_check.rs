@@ -15,20 +15,20 @@ const REQUEST: &[u8] = b"HEAD / HTTP/1.0\r\n\r\n";
 /// The bytes of an answer that are read. A router's has fewer.
 const MAX_ANSWER_BYTES: u64 = 1024;
 
-/// Checks whether the router at `target` handles requests.
-pub async fn check_router(target: SocketAddr) -> RouterAnswer {
-    check(target, true).await
+/// Checks whether the router at this address handles requests.
+pub async fn check_router(router: SocketAddr) -> RouterAnswer {
+    check(router, true).await
 }
 
 /// The same, but the outcome is unknown while this host still has the address itself.
-pub async fn check_other_router(target: SocketAddr) -> RouterAnswer {
-    check(target, false).await
+pub async fn check_other_router(router: SocketAddr) -> RouterAnswer {
+    check(router, false).await
 }
 
-async fn check(target: SocketAddr, may_be_own: bool) -> RouterAnswer {
+async fn check(router: SocketAddr, may_be_own: bool) -> RouterAnswer {
     let exchange = async {
-        let mut stream = TcpStream::connect(target).await?;
-        if !may_be_own && stream.local_addr()?.ip() == target.ip() {
+        let mut stream = TcpStream::connect(router).await?;
+        if !may_be_own && stream.local_addr()?.ip() == router.ip() {
             return Err(ErrorKind::AddrInUse.into());
         }
         stream.write_all(REQUEST).await?;

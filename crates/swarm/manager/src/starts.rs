@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long a host has for its answers. A prediction must end before a follower repeats its query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// The time between two rounds about all services. A file that appears or vanishes causes no event.
+/// The time between two passes over all services. A file that appears or vanishes causes no event.
 const ROUTINE_PERIOD: Duration = Duration::from_secs(30);
 /// The same for those that a host has refused, whose failover may be waiting for a change there.
 const UNSETTLED_PERIOD: Duration = Duration::from_secs(5);
@@ -26,16 +26,16 @@ const UNSETTLED_PERIOD: Duration = Duration::from_secs(5);
 /// needs the answers before it replaces the tasks of the last leader's host.
 const EARLY_PERIOD: Duration = Duration::from_millis(500);
 const EARLY: Duration = Duration::from_secs(10);
-/// The least pause after a round, during which changes are merged.
-const ROUND_PAUSE: Duration = Duration::from_millis(250);
+/// The least pause after a pass, during which changes are merged.
+const PASS_PAUSE: Duration = Duration::from_millis(250);
 /// The characters of each text in an answer, which may get into the log.
 const MAX_TEXT: usize = 300;
 
-/// The rounds at a time for reads, and for steps that change something, which must not wait behind reads.
+/// The passes at a time for reads, and for steps that change something, which must not wait behind reads.
 static READ_TURNS: Semaphore = Semaphore::const_new(4);
 static STEP_TURNS: Semaphore = Semaphore::const_new(4);
 
-/// What the hosts have said in one round.
+/// What the hosts have said in one pass.
 struct Heard {
     surveys: Vec<((ServiceId, u64), Survey)>,
     own_backups: Vec<(NodeId, bool)>,
@@ -65,7 +65,7 @@ async fn lead(here: &LocalControl) {
         };
         let began = std::time::Instant::now();
         let inquiries = starts::inquiries(&here.machine.view(), &here.node, &scope);
-        tokio::join!(mailboxes::rest(began, ROUND_PAUSE), here.record(inquiries));
+        tokio::join!(mailboxes::rest(began, PASS_PAUSE), here.record(inquiries));
         let next = match now < took_office + EARLY {
             true => now + EARLY_PERIOD,
             false => routine.min(unsettled),

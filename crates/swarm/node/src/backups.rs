@@ -24,7 +24,7 @@ use engine::Engine;
 use http::StatusCode;
 use model::Timestamp;
 use model::volume::backup::{
-    Access, ClaimBackups, Departure, Hold, KeyBytes, Location, Restore, StoredBackup, Target,
+    Access, ClaimBackups, Departure, Destination, Hold, KeyBytes, Location, Restore, StoredBackup,
     VolumeBackupChange, local_lineage,
 };
 use repository::ErrorKind;
@@ -104,13 +104,21 @@ pub(crate) fn shown(backup: repository::Backup) -> StoredBackup {
 
 #[async_impl]
 impl backend::VolumeBackups for Backups {
-    async fn open_target(&self, location: Location, passphrase: &str) -> Result<Target, Error> {
-        let opened = backup::open_target(location, passphrase).await;
+    async fn open_destination(
+        &self,
+        location: Location,
+        passphrase: &str,
+    ) -> Result<Destination, Error> {
+        let opened = backup::open_destination(location, passphrase).await;
         opened.map_err(|error| Error::Status(StatusCode::BAD_REQUEST, error.to_string()))
     }
 
-    async fn state_key(&self, target: &Target, passphrase: &str) -> Result<KeyBytes, Error> {
-        let key = backup::state_key(target, passphrase).await;
+    async fn state_key(
+        &self,
+        destination: &Destination,
+        passphrase: &str,
+    ) -> Result<KeyBytes, Error> {
+        let key = backup::state_key(destination, passphrase).await;
         key.map_err(|error| Error::Status(StatusCode::BAD_REQUEST, error.to_string()))
     }
 
@@ -118,8 +126,8 @@ impl backend::VolumeBackups for Backups {
         let failed = |error: backup::DestinationError| {
             Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
         };
-        let destination = backup::Destination::at(&location).map_err(failed)?;
-        let files = destination.states().await.map_err(failed)?;
+        let client = backup::DestinationClient::at(&location).map_err(failed)?;
+        let files = client.states().await.map_err(failed)?;
         let describe = |file: backup::BackupFile| SavedState {
             file: file.name,
             time: api_types::Timestamp::new(file.seconds, 0),
@@ -129,8 +137,8 @@ impl backend::VolumeBackups for Backups {
         Ok(files.into_iter().map(describe).collect())
     }
 
-    fn access(&self, target: &Target, name: &str) -> Access {
-        backup::repository_access(target, name)
+    fn access(&self, destination: &Destination, name: &str) -> Access {
+        backup::repository_access(destination, name)
     }
 
     async fn repositories(&self, location: Location) -> Result<Vec<String>, Error> {
@@ -250,25 +258,25 @@ impl backend::VolumeBackups for Backups {
 
     async fn add_passphrase(
         &self,
-        target: Target,
+        destination: Destination,
         state_key: KeyBytes,
         passphrase: &str,
     ) -> Result<NewKeys, Error> {
         let failed = |error: backup::DestinationError| {
             Error::Status(StatusCode::INTERNAL_SERVER_ERROR, error.to_string())
         };
-        let change = backup::NewPassphrase::begin(target, state_key, passphrase)
+        let change = backup::NewPassphrase::begin(destination, state_key, passphrase)
             .await
             .map_err(failed)?;
         Ok(NewKeys {
-            target: change.target.clone(),
+            destination: change.destination.clone(),
             state_key: change.state_key.clone(),
             remove_old: Box::pin(async move { change.finish().await.map_err(failed) }),
         })
     }
 
-    fn local_target(&self) -> Result<Option<Target>, Error> {
-        self.local.target()
+    fn local_destination(&self) -> Result<Option<Destination>, Error> {
+        self.local.destination()
     }
 
     fn local_lineage(&self, volume: &str) -> Option<String> {

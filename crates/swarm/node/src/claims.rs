@@ -14,8 +14,8 @@ use wire::pb::dispatcher::VolumeNames;
 
 /// The timeout for the leader's response: enough for an election, but short enough for cleaning up an isolated host.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// The time limit of a release, which is enough for an entry on a slow disk.
-const RELEASE_LIMIT: Duration = Duration::from_secs(10);
+/// The time limit for giving up a claim, which is enough for an entry on a slow disk.
+const GIVE_UP_LIMIT: Duration = Duration::from_secs(10);
 
 /// What the swarm says about this host's volumes.
 pub(crate) enum Claims {
@@ -50,11 +50,11 @@ impl Claims {
         }
     }
 
-    /// Releases the claim of a volume that a client removes by name, if it has one.
+    /// Gives up the claim of a volume that a client removes by name, if it has one.
     ///
     /// # Errors
     /// The reason why the volume must stay.
-    pub(crate) async fn release(
+    pub(crate) async fn give_up(
         &self,
         engine: &Engine,
         volume: &str,
@@ -71,13 +71,13 @@ impl Claims {
         if !claimed.names.iter().any(|name| name == volume) {
             return match mark {
                 Ok(VolumeMark::Marked(mark)) if claimed.marks.contains(&mark) => Err(format!(
-                    "volume is claimed by the swarm under another node ID: on a manager, use it with 'starling volume claim {volume} NODE', or give it up with 'starling volume release {volume}'"
+                    "volume is claimed by the swarm under another node ID: on a manager, find it with 'starling volume copies {volume}' and run 'starling volume use {volume} COPY', or give it up with 'starling volume release {volume}'"
                 )),
                 _ => Ok(()),
             };
         }
-        let released = connector.release_unused(leader, volume, force);
-        let why = match timeout(RELEASE_LIMIT, released).await {
+        let given_up = connector.give_up_unused(leader, volume, force);
+        let why = match timeout(GIVE_UP_LIMIT, given_up).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
                 format!("run 'starling volume release {volume}' on a manager first")

@@ -135,12 +135,12 @@ impl Moves {
             Order::Send {
                 id,
                 claim,
-                target,
+                receiver,
                 pass,
             } => {
                 let key = (id, claim.volume.clone());
                 if !jobs.contains_key(&key)
-                    && let Err(error) = self.grants.grant(&key, claim, target, pass).await
+                    && let Err(error) = self.grants.grant(&key, claim, receiver, pass).await
                 {
                     let job = self.reporting(&key, News::Failed(error.to_string()));
                     jobs.insert(key, job);

@@ -46,10 +46,10 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay before retrying changes that the kernel refused.
 const RETRY: Duration = Duration::from_secs(1);
-/// The minimum interval between rounds of applying facts. When a hundred tasks start, each one affects all the others.
+/// The minimum interval between passes of applying facts. When a hundred tasks start, each one affects all the others.
 /// An isolated change is applied immediately.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
-/// The pause after a round is this multiple of its duration, up to a limit, so a busier host batches more changes. The
+/// The pause after a pass is this multiple of its duration, up to a limit, so a busier host batches more changes. The
 /// limit is well below the time that the leader waits for hosts before it stops a task.
 const BATCH_INTERVAL_FACTOR: u32 = 4;
 const MAX_BATCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -261,17 +261,14 @@ impl Standbys {
         (report, is_whole)
     }
 
-    /// What would stop the promotion of each copy now, so that the leader can choose another node in time.
+    /// What would stop the takeover by each copy now, so that the leader can choose another node in time.
     async fn obstacles(&self) -> BTreeMap<StandbyId, String> {
         let orders = self.state.leases.borrow().orders().standbys.clone();
         let found = with_engine(&self.moves.engine, move |engine| {
             Ok(BTreeMap::from_iter(orders.into_iter().filter_map(|it| {
                 let mut names = it.volumes.iter();
                 let why = names.find_map(|name| engine.check_can_vacate(name).err())?;
-                Some((
-                    it.primary.copy,
-                    format!("the copy cannot be promoted: {why}"),
-                ))
+                Some((it.primary.copy, format!("the copy cannot take over: {why}")))
             })))
         });
         found.await.unwrap_or_default()

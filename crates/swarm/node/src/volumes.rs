@@ -84,7 +84,7 @@ impl Volumes for EngineVolumes {
                 |why: String| Error::Status(StatusCode::CONFLICT, format!("remove {name}: {why}"));
             let claims = Claims::ask(&self.1).await;
             claims
-                .release(engine, name, force)
+                .give_up(engine, name, force)
                 .await
                 .map_err(conflict)?;
             for id in &view.users {

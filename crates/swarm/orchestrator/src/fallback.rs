@@ -20,7 +20,7 @@ pub(crate) fn of(service: &Service) -> Option<Arc<ServiceSpec>> {
         .find(|r| !r.is_unpromoted)
         .filter(|r| differs(&r.spec))?;
     let spec = service.spec.back_to(&older.spec);
-    let mut spec = spec.with_targets_of(&older.spec);
+    let mut spec = spec.with_upstreams_of(&older.spec);
     if !(spec.routed_ports().into_iter()).all(|port| older.spec.listens_on(port)) {
         // The update that failed added the first route.
         spec = spec.with_routes_of(&older.spec);

@@ -150,7 +150,7 @@ pub(crate) fn finish(
     drain::advance(ctx, plan);
     replace(ctx, plan);
     stop_delay::decide(plan);
-    promote(ctx, plan);
+    start_replacements(ctx, plan);
     close_unreported_tasks(ctx, plan);
     reaper::trim(plan);
 }
@@ -186,7 +186,7 @@ pub(crate) fn is_done(members: &[Member]) -> bool {
 /// Starts replacements whose start time has come and whose predecessor has ended. The wait for a predecessor has no
 /// timeout: its node limits the time to stop, and a lost node ends the wait too. Under start-first,
 /// they do not wait for a stop delay.
-pub(crate) fn promote(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
+pub(crate) fn start_replacements(ctx: &mut Context<'_>, plan: &mut ServicePlan<'_>) {
     let mut ready = Vec::new();
     let mut turns = Vec::new();
     let may_overlap = updater::is_start_first(plan);

@@ -115,7 +115,7 @@ fn outdated_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
         wanted.any(|m| m.dirty)
     };
     let slots = plan.slots.iter().filter(|(slot, members)| {
-        is_outdated(members) && !is_frozen(plan, slot) && !is_given_up(plan, members)
+        is_outdated(members) && !keeps_its_task(plan, slot) && !is_given_up(plan, members)
     });
     slots.map(|(slot, _)| slot.clone()).collect()
 }
@@ -128,13 +128,13 @@ fn marked_slots(plan: &ServicePlan<'_>) -> Vec<SlotKey> {
     };
     let slots = plan.slots.iter();
     slots
-        .filter(|(slot, members)| is_marked(members) && !is_frozen(plan, slot))
+        .filter(|(slot, members)| is_marked(members) && !keeps_its_task(plan, slot))
         .map(|(slot, _)| slot.clone())
         .collect()
 }
 
 /// A paused node keeps its global task unchanged, because it would not accept a new one.
-fn is_frozen(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
+fn keeps_its_task(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
     plan.service.spec.mode.is_global()
         && global::eligibility_of(plan, slot) != NodeEligibility::Takes
 }

@@ -142,7 +142,7 @@ impl Fetch {
                     let id = id.ok_or_else(|| "the leader sent an invalid image ID".to_owned())?;
                     let holders = sources.iter().filter(|it| !it.partial);
                     let holders: Vec<String> = holders.map(|it| it.node.clone()).collect();
-                    if self.round(&id, sources).await? {
+                    if self.try_sources(&id, sources).await? {
                         return Ok(Some(id));
                     }
                     let is_closed = |node| self.failures.get(node).is_some_and(|it| it.is_closed);
@@ -152,7 +152,7 @@ impl Fetch {
                 }
                 Err(status) => match status.code() {
                     Code::Unimplemented => return Ok(None),
-                    // After the first attempt there may have been an election, and nodes have yet to report.
+                    // After the first pass over the sources there may have been an election, and nodes have yet to report.
                     Code::NotFound if is_first => return Ok(None),
                     Code::NotFound => Some(self.explain()),
                     // A reference is shared only once its service has run it, which waiting does not bring about.
@@ -197,7 +197,7 @@ impl Fetch {
     }
 
     /// Tries each source once, and the one that failed last at the end. Returns whether this node now has the image.
-    async fn round(&mut self, id: &ImageId, sources: Vec<Source>) -> Result<bool, String> {
+    async fn try_sources(&mut self, id: &ImageId, sources: Vec<Source>) -> Result<bool, String> {
         if self.stage.borrow().id.as_ref() != Some(id) {
             // A reference may come to mean another image.
             self.incoming = None;

@@ -1,4 +1,4 @@
-//! Connects the target of a volume's move to its source. What the two exchange is not known here.
+//! Connects the receiver of a volume's move to its source. What the two exchange is not known here.
 
 use crate::Peers;
 use crate::channel::Connection;

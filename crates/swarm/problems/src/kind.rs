@@ -75,7 +75,7 @@ kinds! {
     FailoverBlocked "failover-blocked" "volumes" "A volume's host has failed, but no standby takes over"
         "the host is back, or a standby takes over";
     VolumeStranded "volume-stranded" "volumes" "A volume's host is down or removed, so its tasks wait"
-        "the host is back, or the claim moves or is released";
+        "the host is back, or the claim moves or is given up";
     VolumeInDoubt "volume-in-doubt" "volumes" "Another copy of a volume may be newer, so no task starts with it"
         "a copy is chosen";
     StackReturned "stack-returned" "stacks" "A deploy has failed, and the stack has gone back to its previous revision"
@@ -146,7 +146,7 @@ kinds! {
         "the schedule is replaced";
     BackupPredatesCa "backup-predates-ca" "backup" "The CA was rotated after the last backup, so workers would refuse a manager restored from it"
         "a backup succeeds";
-    BackupPredatesTarget "backup-predates-target" "backup" "The last backup of the state has an outdated target or credentials for volumes' backups"
+    BackupPredatesTarget "backup-predates-target" "backup" "The last backup of the state has an outdated destination or credentials for volumes' backups"
         "a backup succeeds";
     ClaimsOff "claims-off" "volumes" "Claims are off, so a task may start with an empty volume on another node"
         "claims are on, or no service needs them";
@@ -156,8 +156,8 @@ kinds! {
         "the stack owns all volumes that the labels would affect";
     BackupLabel "backup-label" "volumes" "The label for backups is invalid, or misses some or all of the service's data"
         "the label takes effect";
-    VolumeBackupTarget "volume-backup-target" "volumes" "A clone does not back up volumes to the original's target"
-        "the clone has its own target";
+    VolumeBackupTarget "volume-backup-target" "volumes" "A clone does not back up volumes to the original's destination"
+        "the clone has its own destination";
     VolumeBackupFailed "volume-backup-failed" "volumes" "A volume's backup has failed"
         "a backup succeeds, or its service is removed";
     VolumeBackupDamaged "volume-backup-damaged" "volumes" "A check has found damage in a volume's backups, so none is deleted"
@@ -169,12 +169,12 @@ kinds! {
     VolumeCheckOverdue "volume-check-overdue" "volumes" "No check or restore test of a volume's backups has passed, long after one was due"
         "a check passes";
     VolumeShrunk "volume-shrunk" "volumes" "A volume's backup was much smaller than the one before, which is held"
-        "you hold or release that backup";
+        "you hold that backup, or lift its hold";
     ImageBackup "image-backup" "volumes" "Images that no registry has are missing from the backups, or damaged there"
-        "the target has all pinned images, and no damage";
+        "the destination has all pinned images, and no damage";
     StandbyLabel "standby-label" "volumes" "The label for standbys is invalid, or misses some or all of the service's data"
         "the label takes effect";
-    FailoverAtRisk "failover-at-risk" "volumes" "The swarm has fewer than three managers, and losing one would rule out a failover or freeze the writers"
+    FailoverAtRisk "failover-at-risk" "volumes" "The swarm has fewer than three managers, and losing one would rule out a failover or pause the writers"
         "there are three managers, or workers have the volume and its standbys";
     CannotStart "cannot-start" "failover" "A service's standby, or each other host, lacks its image, a path, a device or a port"
         "that host has it";
@@ -193,7 +193,7 @@ kinds! {
     VolumeUnprotected "volume-unprotected" "volumes" "A claimed volume has neither a standby nor a backup"
         "the volume has a standby, a backup or a schedule";
     VolumesUnused "volumes-unused" "volumes" "A host that is down or removed has claimed volumes that no service mounts"
-        "the host is back, or the claims are released";
+        "the host is back, or the claims are given up";
     ReceiverFailing "receiver-failing" "notifications" "A receiver gets no notifications"
         "it accepts a request";
 }

@@ -8,7 +8,7 @@ use model::cluster::{JoinSecret, RootCa};
 use model::problem::Severity;
 use model::schedule::{JobRun, JobSchedule, RunState};
 use model::service::{Mode, RevisionCause, UpdateState};
-use model::volume::backup::{BACKUP_LABEL, Phase, Target, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, Destination, Phase, VolumeBackupChange};
 use model::{Change, Cluster, ClusterSpec, Node, Proposal, ServiceSpec};
 use model::{Claim, ClaimState, DesiredState, Feature, NewTask, TaskState, TaskStatus};
 use std::sync::Arc;
@@ -113,9 +113,12 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
             policy,
         },
     );
-    assert!(said(&store, HOUR)[0].contains("but the swarm has no target"));
+    assert!(said(&store, HOUR)[0].contains("but the swarm has no destination"));
 
-    change(&mut store, VolumeBackupChange::SetTarget(Box::default()));
+    change(
+        &mut store,
+        VolumeBackupChange::SetDestination(Box::default()),
+    );
     assert_eq!(said(&store, HOUR), ["", ""]);
     assert_eq!(
         said(&store, HOUR * 2),
@@ -146,11 +149,14 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
     );
     assert_eq!(said(&removed, HOUR), ["", bare]);
 
-    let paused = Target {
+    let paused = Destination {
         paused: true,
-        ..Target::default()
+        ..Destination::default()
     };
-    change(&mut store, VolumeBackupChange::SetTarget(paused.into()));
+    change(
+        &mut store,
+        VolumeBackupChange::SetDestination(paused.into()),
+    );
     let [findings, notes] = said(&store, HOUR * 2);
     assert!(
         findings.is_empty() && notes.contains("is a clone"),
@@ -161,7 +167,10 @@ fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
 #[test]
 fn damage_to_the_backups_of_images_counts_even_if_all_are_stored_again() {
     let mut store = swarm();
-    change(&mut store, VolumeBackupChange::SetTarget(Box::default()));
+    change(
+        &mut store,
+        VolumeBackupChange::SetDestination(Box::default()),
+    );
     let remedies = |store: &mut Store, images: &[&str], error: &str| {
         let (images, error) = (
             images.iter().map(|it| (*it).into()).collect(),
@@ -184,7 +193,7 @@ fn damage_to_the_backups_of_images_counts_even_if_all_are_stored_again() {
     let (id, spec) = ("s".into(), spec.into());
     apply(&mut store, vec![Change::CreateService { id, spec }]);
     assert!(remedies(&mut store, &[], "cut").contains("the leader tries again"));
-    assert!(remedies(&mut store, &["1"], "cut").contains("backup repair .images"));
+    assert!(remedies(&mut store, &["1"], "cut").contains("backup verify --repair .images"));
     assert_eq!(remedies(&mut store, &["1"], ""), "");
 }
 

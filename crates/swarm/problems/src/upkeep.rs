@@ -30,7 +30,7 @@ pub(crate) fn of_swarm(view: &Store, cluster: &Cluster, now: Timestamp) -> Vec<P
     let (due, schedule) = (cluster.backups.due, cluster.backups.active_schedule());
     if schedule.is_some_and(|it| now.since(due) > it.every.max(GRACE)) {
         let text = "the scheduled backup of the swarm is more than an interval late";
-        let remedy = "check the destination, then run `starling swarm backup schedule run`";
+        let remedy = "check the destination, then run `starling backup create`";
         all.push(since(due, Kind::BackupOverdue.warning(SWARM, text, remedy)));
     }
     for receiver in &cluster.receivers {
@@ -66,23 +66,30 @@ pub fn of_backups(cluster: &Cluster, nodes: &[&Node]) -> Vec<Problem> {
     let (backups, mut all) = (&cluster.backups, Vec::new());
     if let Some(run) = backups.last_run.iter().find(|run| !run.error.is_empty()) {
         let text = format!("the scheduled backup failed on {}: {}", run.host, run.error);
-        let remedy = "repair the destination, then run `starling swarm backup schedule run`";
+        let remedy = "repair the destination, then run `starling backup create`";
         all.push(since(
             run.due,
             on_host(&run.host, Kind::BackupFailed.warning(SWARM, text, remedy)),
         ));
     }
-    if backups.schedule.as_ref().is_some_and(|it| it.paused) {
+    if let Some(schedule) = backups.schedule.as_ref().filter(|it| it.paused) {
         let text = "the schedule of backups is paused, because this swarm is a clone";
-        let remedy = "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`";
+        let remedy = match schedule.uses_destination() {
+            true => {
+                "give it another destination with `starling backup set`, or remove it with `starling backup rm`"
+            }
+            false => {
+                "give it another destination with `starling swarm backup schedule set`, or remove it with `starling swarm backup schedule rm`"
+            }
+        };
         all.push(Kind::BackupPaused.warning(SWARM, text, remedy));
     }
     let remedy = match backups.active_schedule() {
-        Some(_) => "make a new one with `starling swarm backup schedule run`",
-        None => "make a new one with `starling swarm backup --output FILE --recipient KEY`",
+        Some(_) => "make a new one with `starling backup create`",
+        None => "make a new one with `starling backup set`",
     };
-    if backups.predates_target {
-        let text = "the target for backups of volumes was changed after the last backup of the swarm, so a restore would not use the present one";
+    if backups.predates_destination {
+        let text = "the destination for backups of volumes was changed after the last backup of the swarm, so a restore would not use the present one";
         all.push(Kind::BackupPredatesTarget.warning(SWARM, text, remedy));
     }
     if backups.predates_root {

@@ -17,7 +17,7 @@ use store::Store;
 
 /// The volumes that one problem names.
 const MAX_NAMED: usize = 10;
-pub(crate) const SET_TARGET: &str = "run 'starling backup set'";
+pub(crate) const SET_DESTINATION: &str = "run 'starling backup set'";
 pub(crate) const TURN_ON: &str = "'starling swarm update --volume-claims'";
 
 pub(crate) fn of_swarm(
@@ -27,7 +27,7 @@ pub(crate) fn of_swarm(
     now: Timestamp,
 ) -> Vec<Problem> {
     let (state, are_on) = (&cluster.volume_backups, cluster.spec.volume_claims);
-    let mut all = Vec::from_iter(of_target(view, state));
+    let mut all = Vec::from_iter(of_destination(view, state));
     if !are_on {
         all.extend(claims_off(view.services().map(AsRef::as_ref)));
     }
@@ -79,8 +79,8 @@ pub(crate) fn of_swarm(
         );
         own.extend(lost);
         own.extend(standbys::of_deferred_sync(view, claim));
-        // Without a target, nothing would ever end an old failure.
-        if state.active_target().is_some() && claim.state != ClaimState::New {
+        // Without a destination, nothing would ever end an old failure.
+        if state.active_destination().is_some() && claim.state != ClaimState::New {
             own.extend(of_backups(view, claim, now));
         }
         if view.has(Feature::VolumeBackups)
@@ -141,9 +141,9 @@ pub fn is_unprotected(claim: &Claim) -> bool {
 fn unprotected(volume: &str, state: &VolumeBackups) -> Problem {
     let text =
         format!("volume {volume} has neither a backup nor a standby, so it is lost with its host");
-    let first = match state.target {
+    let first = match state.destination {
         Some(_) => String::new(),
-        None => format!("{SET_TARGET}, and "),
+        None => format!("{SET_DESTINATION}, and "),
     };
     let remedy = format!(
         "{first}label its service {BACKUP_LABEL}=every=1h,keep-last=24; for a standby, label it {STANDBY_LABEL}=copies=1"
@@ -271,13 +271,13 @@ fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     all
 }
 
-pub(crate) fn of_target(view: &Store, state: &VolumeBackups) -> Option<Problem> {
-    if state.target.as_ref()?.paused {
-        let text = "no volume is backed up, because this swarm is a clone and the target is the original's";
+pub(crate) fn of_destination(view: &Store, state: &VolumeBackups) -> Option<Problem> {
+    if state.destination.as_ref()?.paused {
+        let text = "no volume is backed up, because this swarm is a clone and the destination is the original's";
         return Some(Kind::VolumeBackupTarget.note(
             SWARM,
             text,
-            format!("{SET_TARGET} with another destination"),
+            format!("{SET_DESTINATION} with another destination"),
         ));
     }
     let failure = state.images_failure.as_ref()?;
@@ -288,12 +288,12 @@ pub(crate) fn of_target(view: &Store, state: &VolumeBackups) -> Option<Problem> 
                 "the backups of the images that no registry has are damaged or could not be checked ({why})"
             ),
             format!(
-                "remove the cause, and run 'starling volume backup repair {IMAGES_REPOSITORY}'"
+                "remove the cause, and run 'starling volume backup verify --repair {IMAGES_REPOSITORY}'"
             ),
         ),
         missing => (
             format!(
-                "the target for backups lacks {missing} of the images that no registry has ({why})"
+                "the destination for backups lacks {missing} of the images that no registry has ({why})"
             ),
             "remove the cause, and the leader tries again".into(),
         ),

@@ -244,7 +244,7 @@ pub fn files(
     })
 }
 
-/// Gives these backups a manual hold, or releases one: that for a shrink first.
+/// Gives these backups a manual hold, or lifts one: that for a shrink first.
 ///
 /// # Errors
 /// If one that is to be held does not exist, or the repository is being pruned.

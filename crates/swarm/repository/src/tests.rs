@@ -9,7 +9,7 @@ mod restic;
 
 use crate::*;
 use images::tarball::{self, Entry, EntryKind};
-use model::volume::backup::{Access, KeyBytes, Location, Target};
+use model::volume::backup::{Access, Destination, KeyBytes, Location};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read;
@@ -29,7 +29,7 @@ fn child() {
 struct Fixture {
     dir: TempDir,
     volume: PathBuf,
-    target: Target,
+    destination: Destination,
     access: Access,
 }
 
@@ -46,17 +46,17 @@ impl Fixture {
         let volume = dir.path().join("volume");
         fs::create_dir(&volume).unwrap();
         fs::write(dir.path().join(".salt"), [1; 64]).unwrap();
-        let target = Target {
+        let destination = Destination {
             location: location(dir.path()),
             salt: vec![1; 64],
             key: KeyBytes(vec![2; 64]),
-            ..Target::default()
+            ..Destination::default()
         };
         Fixture {
-            access: backup::repository_access(&target, "data"),
+            access: backup::repository_access(&destination, "data"),
             dir,
             volume,
-            target,
+            destination,
         }
     }
 
@@ -236,7 +236,7 @@ async fn the_key_of_one_volume_does_not_open_another() {
     let mut it = Fixture::new();
     let made = it.back_up().await.unwrap();
     let before = it.stored("").len();
-    it.access = backup::repository_access(&it.target, "other");
+    it.access = backup::repository_access(&it.destination, "other");
     it.access.name = "data".into();
     assert_eq!(kind(it.list().await), Some(ErrorKind::WrongKey));
     assert_eq!(kind(it.bytes(&made).await), Some(ErrorKind::WrongKey));

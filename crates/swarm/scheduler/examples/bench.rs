@@ -22,7 +22,7 @@ use store::{Dirty, Store};
 /// The number of tasks that are pending at the same time.
 const TASKS: u64 = 100_000;
 /// The number of batches of that size.
-const ROUNDS: u32 = 3;
+const RUNS: u32 = 3;
 /// The maximum number of single-task decisions measured.
 const SINGLES: usize = 1_000;
 /// The number of cold starts measured.
@@ -317,9 +317,9 @@ fn median(mut times: Vec<Duration>) -> Duration {
 }
 
 /// Toggles a node between down and ready.
-fn change_node(store: &mut Store, nodes: u64, round: u64) {
-    let id = id(1, round / 2 * 7919 % nodes);
-    let state = if round.is_multiple_of(2) {
+fn change_node(store: &mut Store, nodes: u64, run: u64) {
+    let id = id(1, run / 2 * 7919 % nodes);
+    let state = if run.is_multiple_of(2) {
         NodeState::Down
     } else {
         NodeState::Ready
@@ -372,13 +372,13 @@ fn measure(nodes: u64, name: &str, kind: Kind) {
     cluster.wait(kind, 1);
     cluster.place();
     let mut decisions = Vec::new();
-    for _ in 0..ROUNDS {
+    for _ in 0..RUNS {
         cluster.wait(kind, TASKS);
         decisions.extend(cluster.place());
     }
     cluster.wait(kind, 1);
     let single = cluster.single(|_, _| ());
-    let after_change = cluster.single(|store, round| change_node(store, nodes, round));
+    let after_change = cluster.single(|store, run| change_node(store, nodes, run));
     let tenth = decisions.len() / 10;
     let [first, last] = [&decisions[..tenth], &decisions[decisions.len() - tenth..]]
         .map(|part| per_second(part, |spent| spent.processor));

@@ -33,7 +33,7 @@ mod sync_volumes;
 mod tree;
 
 pub use moves::{
-    Mounter, all_mounters, choose_target, incoming_volumes, misfit, misfit_of, mounters,
+    Mounter, all_mounters, choose_receiver, incoming_volumes, misfit, misfit_of, mounters,
     tied_volumes,
 };
 pub use place::next_chance;

@@ -140,7 +140,7 @@ pub fn tied_volumes(view: &Store, claims: &[&Claim]) -> BTreeSet<String> {
 /// The volumes that are on their way to a node.
 pub fn incoming_volumes(view: &Store, node: &NodeId) -> BTreeSet<String> {
     let claims = view.claims();
-    let incoming = claims.filter(|claim| claim.moving().is_some_and(|it| it.target == *node));
+    let incoming = claims.filter(|claim| claim.moving().is_some_and(|it| it.receiver == *node));
     incoming.map(|claim| claim.volume.clone()).collect()
 }
 
@@ -205,7 +205,7 @@ pub fn misfit_of(view: &Store, mounters: &[&Mounter<'_>], node: &Node) -> Option
 ///
 /// # Errors
 /// Explains why none can run the tasks that mount them, beside those that are already on their way there.
-pub fn choose_target<'a>(
+pub fn choose_receiver<'a>(
     view: &'a Store,
     volumes: &BTreeSet<String>,
     candidates: impl Iterator<Item = &'a Node>,

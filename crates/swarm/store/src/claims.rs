@@ -18,7 +18,7 @@ impl Tables {
         Vec::from_iter(volumes.iter().filter_map(|v| self.claims.get(&v.name)))
     }
 
-    pub(crate) fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
+    pub(crate) fn why_claim_must_stay(&self, claim: &Claim) -> Option<String> {
         if let Some(why) = claim.objection(Intent::Change) {
             return Some(why);
         }
@@ -45,9 +45,9 @@ impl Tables {
 }
 
 impl Store {
-    /// Why a claim cannot be released now: a task that is assigned with the volume would use it without a claim.
-    pub fn why_not_releasable(&self, claim: &Claim) -> Option<String> {
-        self.tables.why_not_releasable(claim)
+    /// Why a claim cannot be given up now: a task that is assigned with the volume would use it without a claim.
+    pub fn why_claim_must_stay(&self, claim: &Claim) -> Option<String> {
+        self.tables.why_claim_must_stay(claim)
     }
 
     /// The tasks on the claim's node that mount the volume and have not ended.

@@ -104,7 +104,7 @@ impl Expansions {
         }
     }
 
-    /// A claim was created or released.
+    /// A claim was created or given up.
     pub(crate) fn forget_claims(&mut self) {
         self.claimed.values_mut().for_each(|it| drop(it.take()));
     }

@@ -46,7 +46,7 @@ impl Indexes {
 }
 
 impl Store {
-    /// The nodes that have reported data under this name, which never had a claim. A release has given up the copies that
+    /// The nodes that have reported data under this name, which never had a claim. `volume release` has given up the copies that
     /// earlier claims have left.
     pub fn hosts_with_data<'a>(&'a self, volume: &str) -> impl Iterator<Item = &'a Node> {
         let ids = self.tables.indexes.data.get(volume).into_iter().flatten();
@@ -86,7 +86,7 @@ impl Store {
         let owner =
             |node: &Node, name: &str| Some(node.copies.named.as_ref()?.get(name)?.stack == stack);
         let node = self.node(&claim.node);
-        // A volume keeps its labels through moves and failovers, whose target may not have reported yet.
+        // A volume keeps its labels through moves and failovers, whose receiver may not have reported yet.
         let mut copies = self.copies_of(&claim.volume);
         copies.retain(|(_, it)| {
             it.mark == claim.mark.as_str() || claim.follows.first() == Some(&it.mark)

@@ -67,9 +67,9 @@ oneof! {
         }
         CreateToken = CreateToken(pb::CreateToken) { name, role, labels }
         ClaimVolume = ClaimVolume(pb::ClaimVolume) { volume, node, mark, replace }
-        ReleaseUnused = ReleaseUnused(pb::ReleaseUnused) { volume, node, force }
-        MoveVolume = MoveVolume(pb::MoveVolume) { volume, target, avoid }
-        FailOver = FailOver(pb::FailOver) { volume, target, force, is_impaired }
+        GiveUpUnused = ReleaseUnused(pb::ReleaseUnused) { volume, node, force }
+        MoveVolume = MoveVolume(pb::MoveVolume) { volume, receiver = target, avoid }
+        FailOver = FailOver(pb::FailOver) { volume, to = target, force, is_impaired }
     }
     values {
         CreateService.0 = CreateService,
@@ -82,7 +82,7 @@ oneof! {
         Backup.0 = Backup,
         User.0 = User,
         RemoveToken.name = RemoveToken,
-        ReleaseClaim.0 = ReleaseClaim,
+        GiveUpClaim.0 = ReleaseClaim,
         CancelMove.0 = CancelMove,
         Receivers.0 = Receivers: Boxed,
         Reboots.0 = Reboots,

@@ -13,7 +13,7 @@ use model::volume::moves::{
 use std::sync::Arc;
 
 messages! {
-    Move = objects::VolumeMove { id, target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault, undoes }
+    Move = objects::VolumeMove { id, receiver = target, from, to, phase, progress: OrDefault, copied, since, stopped_at, error, fault, undoes }
     Undone = objects::UndoneMove { id, node, error }
     Progress = objects::MoveProgress { bytes = received, total, checked }
     Leftover = objects::MoveLeftover { id, node, host, mark, is_handed_over }
@@ -36,9 +36,9 @@ impl Wire<objects::MoveChange> for MoveChange {
             MoveChange::Begin {
                 id,
                 volumes,
-                target,
+                receiver,
             } => {
-                let (volumes, target) = (volumes.clone(), target.to_string());
+                let (volumes, target) = (volumes.clone(), receiver.to_string());
                 (id, Kind::Begin(objects::BeginMove { volumes, target }))
             }
             MoveChange::Progress {
@@ -62,11 +62,14 @@ impl Wire<objects::MoveChange> for MoveChange {
             MoveChange::Undo {
                 id,
                 volumes,
-                target,
+                receiver,
                 undone,
             } => {
-                let (volumes, target, undone) =
-                    (volumes.clone(), target.to_string(), Some(undone.to_wire()));
+                let (volumes, target, undone) = (
+                    volumes.clone(),
+                    receiver.to_string(),
+                    Some(undone.to_wire()),
+                );
                 (
                     id,
                     Kind::Undo(objects::UndoMove {
@@ -90,7 +93,7 @@ impl Wire<objects::MoveChange> for MoveChange {
             Kind::Begin(it) => MoveChange::Begin {
                 id,
                 volumes: it.volumes,
-                target: it.target.into(),
+                receiver: it.target.into(),
             },
             Kind::Progress(it) => MoveChange::Progress {
                 id,
@@ -112,7 +115,7 @@ impl Wire<objects::MoveChange> for MoveChange {
             Kind::Undo(it) => MoveChange::Undo {
                 id,
                 volumes: it.volumes,
-                target: it.target.into(),
+                receiver: it.target.into(),
                 undone: Wire::from_wire(need("the move that is undone", it.undone)?)?,
             },
             Kind::Forget(volume) => MoveChange::Forget { id, volume },
@@ -127,12 +130,12 @@ impl Wire<pb::Order> for Order {
             Order::Send {
                 id,
                 claim,
-                target,
+                receiver,
                 pass,
             } => {
                 let send = pb::SendOrder {
                     claim: Some(claim.as_ref().into()),
-                    target: target.to_string(),
+                    target: receiver.to_string(),
                     pass: pass.to_wire(),
                 };
                 (id.as_str(), &claim.volume, Kind::Send(send))
@@ -183,7 +186,7 @@ impl Wire<pb::Order> for Order {
             Kind::Send(it) => Order::Send {
                 id,
                 claim: Arc::new(need("the claim of a move", it.claim)?.try_into()?),
-                target: it.target.into(),
+                receiver: it.target.into(),
                 pass: Wire::from_wire(it.pass)?,
             },
             Kind::Receive(it) => Order::Receive {

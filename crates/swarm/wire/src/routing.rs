@@ -10,11 +10,11 @@ use crate::pb::routing as pb;
 use model::TaskId;
 use model::address::{CheckedAddress, HeldAddress, ProbedAddress, TaskChecks};
 use model::provider::Finding;
-use model::route::Target;
+use model::route::Upstream;
 use model::routing::{
     Backends, Egress, RouteCounters, RouteStatus, RoutedService, RouterSettings, RouterStatus,
     RouterUpdate, RoutingItem, RoutingKey, RoutingUpdate, RoutingWrite, ServedCertificate,
-    TaskTargets,
+    TaskUpstreams,
 };
 use model::site_certificate::CertificateStatus;
 use prost::Message as _;
@@ -111,9 +111,9 @@ messages! {
     RouteStatus = pb::RouteStatus { service, service_name, stack, route: Required("a route"), ready, certificate, error }
     CertificateStatus = pb::CertificateStatus { source, not_after, problem, retry_at, ends_soon }
     RouterSettings = pb::RouterSettings { trusted_proxies: SUBNET, acme_thumbprint, acme_tokens, lists_tokens }
-    RoutedService = pb::RoutedService { id, name, stack, routes, canaries, targets }
-    TaskTargets = pb::TaskTargets { tasks, targets }
-    Target = pb::Target { port, h2c, tls }
+    RoutedService = pb::RoutedService { id, name, stack, routes, canaries, upstreams = targets }
+    TaskUpstreams = pb::TaskTargets { tasks, upstreams = targets }
+    Upstream = pb::Target { port, h2c, tls }
     ServedCertificate = pb::ServedCertificate { host, chain_pem, key: KEY }
     HeldAddress = pb::HeldAddress { address: ADDRESS, interface, generation, finishes, only_probes, only_checks }
     CheckedAddress = pb::CheckedAddress { address: ADDRESS, generation, is_reached }

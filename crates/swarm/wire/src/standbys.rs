@@ -57,7 +57,7 @@ oneof! {
         Set = Set(objects::SetStandbys) { volume, mark, standbys: Required("the standbys of a claim") }
         List = List(objects::ListStandbys) { volume, request: LIST }
         Begin = Begin(objects::BeginFailover) { id, standby, is_forced }
-        Promote = Promote(objects::PromoteStandby) { id, age, may_lack_writes }
+        TakeOver = Promote(objects::PromoteStandby) { id, age, may_lack_writes }
         Fail = Fail(objects::FailFailover) { id, error }
     }
 }

@@ -7,9 +7,9 @@ use crate::pb::volume_backups::{self as pb, report};
 use crate::pb::{log, objects};
 use model::Claim;
 use model::volume::backup::{
-    Access, CheckOutcome, CheckPolicy, CheckedVolume, Checks, ClaimBackups, Failure, Location,
-    News, Order, Policy, Progress, Report, Retention, Run, RunError, Saved, Share, SnapshotOptions,
-    Target, VolumeBackupChange, VolumeBackups,
+    Access, CheckOutcome, CheckPolicy, CheckedVolume, Checks, ClaimBackups, Destination, Failure,
+    Location, News, Order, Policy, Progress, Report, Retention, Run, RunError, Saved, Share,
+    SnapshotOptions, VolumeBackupChange, VolumeBackups,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,8 +105,8 @@ impl Wire<objects::CheckOutcome> for CheckOutcome {
 }
 
 messages! {
-    VolumeBackups = objects::VolumeBackups { target, images, images_failure }
-    Target = objects::BackupTarget { location: LOCATION, salt, key, wrapping_key, paused }
+    VolumeBackups = objects::VolumeBackups { destination = target, images, images_failure }
+    Destination = objects::BackupTarget { location: LOCATION, salt, key, wrapping_key, paused }
     Location = objects::BackupLocation { destination, s3 }
     ClaimBackups = objects::ClaimBackups { policy: POLICY, scheduled_since, requested, run, last_good, failure, damage: AsText, checks: OmitDefault }
     Checks = objects::BackupChecks { since, is_requested, passed, restored, passes, attempts, attempted, error: AsText }
@@ -141,8 +141,8 @@ oneof! {
         Reviewed = Reviewed(log::BackupReviewed) { volume, backup }
         ImagesSaved = ImagesSaved(log::ImagesSaved) { images, error: AsText }
     }
-    values { SetTarget.0 = SetTarget, Request.0 = Request, Cancel.0 = Cancel, RequestCheck.0 = RequestCheck }
-    units { RemoveTarget = RemoveTarget(true) }
+    values { SetDestination.0 = SetTarget, Request.0 = Request, Cancel.0 = Cancel, RequestCheck.0 = RequestCheck }
+    units { RemoveDestination = RemoveTarget(true) }
 }
 
 oneof! {

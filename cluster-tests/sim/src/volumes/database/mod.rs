@@ -1,4 +1,4 @@
-//! One database, whose volume is moved, copied to standbys, backed up, released, imported and removed, while hosts, disks
+//! One database, whose volume is moved, copied to standbys, backed up, given up, imported and removed, while hosts, disks
 //! and links fail, leaders change, and the swarm is restored from backups. The store and the leader are real.
 //!
 //! A seed has several outages. After each, the commands that the swarm names must lead to a running service. After the
@@ -17,7 +17,7 @@ mod tests;
 #[cfg(test)]
 mod what_if;
 
-use super::backups::set_target;
+use super::backups::set_destination;
 use super::exchange::exchange;
 use super::host::Clock;
 use super::network::{Call, LEADER, Message};
@@ -154,7 +154,7 @@ impl World {
         world.write(vec![first, Change::RaiseFormat { format }]);
         world.elect();
         (0..count).for_each(|host| world.join(host));
-        assert!(world.request(Write::VolumeBackups(set_target(false))));
+        assert!(world.request(Write::VolumeBackups(set_destination(false))));
         world.backup = world.store.snapshot();
         if world.rng.chance(70) {
             world.relabel();
@@ -220,8 +220,8 @@ impl World {
                         agent.session.take_if(|own| *own == session);
                     }
                 }
-                Output::ProbeHost { node, target, .. } => {
-                    answers.push(Input::ProbeFailed { node, target });
+                Output::ProbeHost { node, kind, .. } => {
+                    answers.push(Input::ProbeFailed { node, kind });
                 }
                 Output::Reported { .. }
                 | Output::Inform { .. }

@@ -52,9 +52,9 @@ impl World {
             }
             30..42 => drop(self.move_to(host)),
             42..47 => {
-                if self.request(Write::ReleaseClaim(volume)) {
+                if self.request(Write::GiveUpClaim(volume)) {
                     self.hosts.overrule();
-                    self.hosts.give_up_all("released", host);
+                    self.hosts.give_up_all("given up", host);
                 }
             }
             47..54 => {
@@ -143,7 +143,7 @@ impl World {
     pub(super) fn move_to(&mut self, host: usize) -> Result<(), String> {
         self.ask(Write::MoveVolume {
             volume: VOLUME.into(),
-            target: Some(self.hosts[host].node.clone()),
+            receiver: Some(self.hosts[host].node.clone()),
             avoid: Vec::new(),
         })
     }
@@ -295,7 +295,7 @@ impl World {
         let claim = self.store.claim(&volume).cloned();
         if claim.as_ref().is_some_and(|it| it.node == node) {
             let (volume, force) = (volume.clone(), true);
-            if !self.request(Write::ReleaseUnused {
+            if !self.request(Write::GiveUpUnused {
                 volume,
                 node,
                 force,
@@ -340,7 +340,7 @@ impl World {
         let is_impaired = youngest.is_overdue || heard.iter().any(|it| !it.obstacle.is_empty());
         self.ask(Write::FailOver {
             volume: VOLUME.into(),
-            target: youngest.member.node.clone(),
+            to: youngest.member.node.clone(),
             is_impaired,
             force,
         })?;

@@ -138,7 +138,7 @@ impl Rebooting {
             hosts[host].boots == 1 && hosts[host].disk.volumes.keys().all(|name| name == VOLUME)
         };
         // Without a failover, the rules for moves rule out any loss.
-        let has_failed_over = hosts.counts.contains_key(&("promoted", ""));
+        let has_failed_over = hosts.counts.contains_key(&("failed over", ""));
         if self.lost.is_none()
             && (step != Step::Done
                 || !world.runs()

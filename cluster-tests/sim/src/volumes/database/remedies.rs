@@ -1,6 +1,6 @@
 //! An operator who knows only what the swarm says: the list of problems, and the refusals of commands.
 //!
-//! The hosts that are down stay down, and the operator has no archive. They never release or remove a volume, since the
+//! The hosts that are down stay down, and the operator has no archive. They never give up or remove a volume, since the
 //! volume has a backup.
 
 use super::World;
@@ -66,7 +66,7 @@ impl World {
                     self.deploy(1);
                     true
                 }
-                // The claim was released, so this is not about the volume.
+                // The claim was given up, so this is not about the volume.
                 _ if self.store.claim(VOLUME).is_none() && text.contains("not available") => {
                     self.hosts
                         .numbers()

@@ -200,7 +200,7 @@ impl World {
             state = TaskState::Running;
         }
         if state == TaskState::Running && !self.hosts.write(host, VOLUME) {
-            self.hosts.count("frozen");
+            self.hosts.count("paused");
         }
         (state, String::new())
     }

@@ -114,7 +114,7 @@ impl World {
         let loss = kept.map(|(_, taken)| began.since(*taken)).min();
         match (stop.map(|effect| effect.bound), data, outage) {
             (None, None, None) => Ok("nothing"),
-            (Some(None), None, Some(WATCHED)) if host != primary => Ok("frozen"),
+            (Some(None), None, Some(WATCHED)) if host != primary => Ok("paused"),
             (Some(None), Some(data), Some(WATCHED)) if data.needs_person => {
                 Ok(if data.reason.contains("takes over") {
                     "blocked"
@@ -151,7 +151,7 @@ fn the_loss_of_a_host_does_what_was_predicted() {
     assert!(
         !is_full
             || seen
-                .is_superset(&["nothing", "frozen", "blocked", "stranded", "failed over"].into()),
+                .is_superset(&["nothing", "paused", "blocked", "stranded", "failed over"].into()),
         "{seen:?}"
     );
 }

@@ -20,7 +20,7 @@ fn is_rejected(hosts: &Hosts, why: &str) -> bool {
 }
 
 #[test]
-fn a_second_writer_must_be_frozen_or_overruled() {
+fn a_second_writer_must_be_paused_or_overruled() {
     let expired = Lease::Until(Duration::ZERO);
     for (lease, is_overruled, is_allowed) in [
         (expired, false, true),
@@ -89,7 +89,7 @@ fn only_a_requested_failover_may_lose_more_than_the_policy_allows() {
         };
         hosts[0].disk.standbys.insert("copy".into(), copy);
         (hosts.history.requested).extend(is_requested.then(|| failover.id.clone()));
-        hosts.check_promotion(&Standbys::default(), None, &failover, lost);
+        hosts.check_takeover(&Standbys::default(), None, &failover, lost);
         assert_eq!(
             is_rejected(&hosts, "loses the writes"),
             !is_allowed,

@@ -83,11 +83,7 @@ pub(crate) fn compare(options: &Options) -> Result<()> {
     let mut all_passed = true;
     for count in 1..=options.rounds {
         for engine in &engines {
-            println!(
-                "== round {count}: {} {}",
-                engine.kind.name(),
-                engine.version
-            );
+            println!("== run {count}: {} {}", engine.kind.name(), engine.version);
             let start = || Lab::start(engine, options.tiny);
             let measure = |lab: &Lab, part: &Part, values: &mut Vec<f64>| {
                 let measured = (part.measure)(lab, values);
@@ -103,7 +99,7 @@ pub(crate) fn compare(options: &Options) -> Result<()> {
                 }
                 measured
             };
-            all_passed &= round(engine, &parts, &mut results, start, measure)?;
+            all_passed &= run_once(engine, &parts, &mut results, start, measure)?;
         }
     }
     println!("{}", report::table(&results, &parts::rows()));
@@ -119,7 +115,7 @@ pub(crate) fn compare(options: &Options) -> Result<()> {
 }
 
 /// Measures the parts on one engine, and returns whether all passed. After a failed part, the others go on in a new lab.
-fn round<L>(
+fn run_once<L>(
     engine: &Engine,
     parts: &[&Part],
     results: &mut Results,

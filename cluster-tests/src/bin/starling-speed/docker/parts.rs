@@ -42,7 +42,7 @@ pub(super) struct Part {
     pub(super) rows: &'static [Row],
 }
 
-/// The parts of a round share a lab. `idle` needs a new one, and the last two leave it without some hosts.
+/// The parts of a run share a lab. `idle` needs a new one, and the last two leave it without some hosts.
 pub(super) const PARTS: [Part; 10] = [
     Part {
         name: "idle",

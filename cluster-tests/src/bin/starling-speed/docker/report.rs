@@ -17,12 +17,12 @@ pub(super) const README: &str = "README.md";
 pub(super) const MANUAL: &str = "docs/reference/performance.md";
 pub(super) const PLOT: &str = "docs/images/bench.svg";
 
-/// A property of the cells that were measured, such as "3", or "3 or 5" after runs with different numbers of rounds.
+/// A property of the cells that were measured, such as "3", or "3 or 5" if their numbers of runs differ.
 fn property(results: &Results, kinds: &[Kind], rows: &[&Row], of: fn(Cell) -> String) -> String {
     let cells = kinds
         .iter()
         .flat_map(|kind| rows.iter().map(|row| results.get(*kind, row)));
-    distinct(cells.filter(|cell| cell.rounds() > 0).map(of)).join(" or ")
+    distinct(cells.filter(|cell| cell.runs() > 0).map(of)).join(" or ")
 }
 
 pub(super) fn table(results: &Results, rows: &[&Row]) -> String {
@@ -73,7 +73,7 @@ pub(super) fn plot(results: &Results) -> String {
 }
 
 fn section(results: &Results, rows: &[&Row], link: &str) -> String {
-    let rounds = property(results, &Kind::BOTH, rows, |cell| cell.rounds().to_string());
+    let runs = property(results, &Kind::BOTH, rows, |cell| cell.runs().to_string());
     let cores = property(results, &Kind::BOTH, rows, |cell| cell.cores.to_string());
     let info = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = info
@@ -82,9 +82,8 @@ fn section(results: &Results, rows: &[&Row], link: &str) -> String {
     let processor = model
         .map_or(std::env::consts::ARCH, |(_, name)| name)
         .replace("(R)", "");
-    let caption = format!(
-        "Medians (ranges) of {rounds} rounds on {cores} cores ({processor}); bold is better."
-    );
+    let caption =
+        format!("Medians (ranges) of {runs} runs on {cores} cores ({processor}); bold is better.");
     format!(
         "\n{caption}\n\n{}\n\n![All measurements]({link})\n\n",
         table(results, rows)

@@ -24,7 +24,7 @@ pub(super) fn number(value: f64) -> String {
     }
 }
 
-/// One round of one row.
+/// One run of one row.
 #[derive(Clone, Copy)]
 pub(super) enum Outcome<'a> {
     Value(f64),
@@ -32,7 +32,7 @@ pub(super) enum Outcome<'a> {
     KernelLacks(&'a str),
 }
 
-/// All rounds of one row on one engine.
+/// All runs of one row on one engine.
 #[derive(Clone, Default)]
 pub(super) struct Cell {
     /// Empty if the row was never measured.
@@ -49,7 +49,7 @@ impl Cell {
         (!self.values.is_empty()).then(|| summarize(self.values.clone()))
     }
 
-    pub(super) fn rounds(&self) -> usize {
+    pub(super) fn runs(&self) -> usize {
         self.values.len() + self.errors.len()
     }
 
@@ -91,12 +91,7 @@ impl fmt::Display for Cell {
             write!(f, " ({low}–{high})")?;
         }
         if !self.errors.is_empty() {
-            write!(
-                f,
-                "; {} of {} rounds failed",
-                self.errors.len(),
-                self.rounds()
-            )?;
+            write!(f, "; {} of {} runs failed", self.errors.len(), self.runs())?;
         }
         Ok(())
     }
@@ -164,14 +159,13 @@ impl Results {
         Ok(fs::rename(partial, &self.file)?)
     }
 
-    /// The engine with fewer failed rounds, or else with the better median as it is printed.
+    /// The engine with fewer failed runs, or else with the better median as it is printed.
     pub(super) fn winner(&self, row: &Row) -> Option<Kind> {
         let rank = |kind| {
             let cell = self.get(kind, row);
             let median = cell.summary().map_or(0.0, |[median, ..]| rounded(median));
-            let failed = cell.errors.len() as f64 / cell.rounds() as f64;
-            (cell.rounds() > 0)
-                .then_some((failed, if row.more_is_better { -median } else { median }))
+            let failed = cell.errors.len() as f64 / cell.runs() as f64;
+            (cell.runs() > 0).then_some((failed, if row.more_is_better { -median } else { median }))
         };
         let (ours, theirs) = (rank(Kind::Starling)?, rank(Kind::Docker)?);
         (ours != theirs).then_some(if ours < theirs {

@@ -53,7 +53,7 @@ fn a_cell_shows_median_range_and_failures() {
     };
     assert_eq!(cell.to_string(), "12.3 (0.51–1,230)");
     (cell.values, cell.errors) = (vec![0.0, 0.0], vec!["lost".to_owned()]);
-    assert_eq!(cell.to_string(), "0; 1 of 3 rounds failed");
+    assert_eq!(cell.to_string(), "0; 1 of 3 runs failed");
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_failed_row_loses_no_other_and_only_a_failure_replaces_the_lab() -> Result<(
         Ok(())
     };
     let starling = engine(Kind::Starling);
-    assert!(!super::round(
+    assert!(!super::run_once(
         &starling,
         &parts,
         &mut new_run(&root)?,

@@ -23,7 +23,7 @@ fn partition(cut: fn(&Host, &Host) -> Result<()>, heal: fn(&Host) -> Result<()>)
     writer.continues(&[primary, standby], kept)?;
     ensure!(
         !primary.container_processes().is_empty(),
-        "the old writer was not frozen, but has ended"
+        "the old writer was not paused, but has ended"
     );
     let rows = fs::read(files(primary, "data").join("rows"))?;
     heal(primary)?;
@@ -40,7 +40,7 @@ fn partition(cut: fn(&Host, &Host) -> Result<()>, heal: fn(&Host) -> Result<()>)
 }
 
 #[test]
-fn a_primary_that_is_cut_off_freezes_first_and_never_writes_again() -> Result<()> {
+fn a_primary_that_is_cut_off_pauses_first_and_never_writes_again() -> Result<()> {
     partition(|primary, _| primary.cut(), Host::heal)
 }
 

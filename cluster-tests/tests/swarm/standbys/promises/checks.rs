@@ -88,7 +88,7 @@ fn shutdown(site: &Site) -> Result<()> {
     );
     ensure!(
         site.tries_way(&Host::shut_down)?,
-        "the standby was not promoted"
+        "the standby has not taken over"
     );
     let acknowledged = if site.way.goes_back(site.mode) {
         before

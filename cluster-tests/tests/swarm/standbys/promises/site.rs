@@ -1,4 +1,4 @@
-//! The service `db` on one of two workers, with a few files in the volume `data` and a target for backups.
+//! The service `db` on one of two workers, with a few files in the volume `data` and a destination for backups.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;

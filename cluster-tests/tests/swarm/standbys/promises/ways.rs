@@ -67,7 +67,7 @@ impl Site {
     pub(super) fn takes_way(&self) -> Result<()> {
         ensure!(
             self.tries_way(&Host::crash)?,
-            "the standby was not promoted"
+            "the standby has not taken over"
         );
         Ok(())
     }

@@ -35,8 +35,8 @@ pub(crate) struct SharedSums(Arc<Mutex<Sums>>);
 /// Adds up the growth of each node's counters, so that a restart of a router or a silent node lowers no sum.
 #[derive(Default)]
 struct Sums {
-    /// When the first and the last round ended, in Unix nanoseconds.
-    rounds: Option<(i64, i64)>,
+    /// When the first and the last pass ended, in Unix nanoseconds.
+    passes: Option<(i64, i64)>,
     /// The last answer of each node.
     last: BTreeMap<NodeId, ByRoute>,
     totals: ByRoute,
@@ -50,8 +50,8 @@ impl Sums {
         if now.is_empty() && before.is_some() {
             return;
         }
-        // The earlier requests of a node that first answers in a later round would look like a burst.
-        if before.is_some() || self.rounds.is_none() {
+        // The earlier requests of a node that first answers in a later pass would look like a burst.
+        if before.is_some() || self.passes.is_none() {
             for (route, counts) in &now {
                 let has_grown = |old: &&Counts| old.iter().zip(counts).all(|(old, new)| old <= new);
                 let old = before.and_then(|it| it.get(route)).filter(has_grown);
@@ -83,7 +83,7 @@ impl Sums {
         silent.sort_by(|a, b| a.hostname.cmp(&b.hostname));
         self.unanswered = silent;
         let now = api.host.now();
-        self.rounds = Some((self.rounds.map_or(now, |it| it.0), now));
+        self.passes = Some((self.passes.map_or(now, |it| it.0), now));
         Ok(())
     }
 }
@@ -116,15 +116,15 @@ pub(crate) async fn of_swarm(call: Call) -> Result<Response<Body>, ApiError> {
     let (api, shared) = (call.api, call.sums);
     let routes = super::visible(&api).await?.into_iter();
     let routes = BTreeSet::from_iter(routes.map(|it| (it.service_name, it.route.key())));
-    // Holding the lock lets concurrent requests share one round.
+    // Holding the lock lets concurrent requests share one pass.
     let mut sums = shared.0.lock().await;
     let age = |(_, last): (i64, i64)| Duration::from_nanos(api.host.now().abs_diff(last));
     let asks = !routes.is_empty();
-    if asks && sums.rounds.map(age).is_none_or(|age| age >= FRESH) {
+    if asks && sums.passes.map(age).is_none_or(|age| age >= FRESH) {
         sums.refresh(&api).await?;
     }
     let now = api.host.now();
-    let (since, time) = sums.rounds.filter(|_| asks).unwrap_or((now, now));
+    let (since, time) = sums.passes.filter(|_| asks).unwrap_or((now, now));
     let counters = routes.into_iter().filter_map(|route| {
         let counts = sums.totals.get(&route)?;
         Some(RouteCounters {
@@ -161,7 +161,7 @@ mod tests {
         ] {
             let counts = Counts::default().map(|_| count);
             sums.add(&NodeId::from(node), [(route.clone(), counts)].into());
-            sums.rounds = Some((0, 0));
+            sums.passes = Some((0, 0));
             sums.add(&NodeId::from(node), ByRoute::new());
             assert_eq!(sums.totals[&route], counts.map(|_| total), "{node} {count}");
         }

@@ -1,6 +1,6 @@
 //! Keeps the backups that a volume leaves behind when its files are replaced. `model::volume::backup::history` has the rules.
 //!
-//! A target that cannot be written to must not prevent a recovery, so each failure here is a warning.
+//! A destination that cannot be written to must not prevent a recovery, so each failure here is a warning.
 
 use super::{backend, owner, settings, state_of};
 use crate::backend::VolumeBackups;
@@ -12,7 +12,7 @@ use model::volume::copies::VolumeCopy;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a manager waits for the target in each step, while the volume's tasks are stopped. It exceeds the wait for a lock.
+/// How long a manager waits for the destination in each step, while the volume's tasks are stopped. It exceeds the wait for a lock.
 const STEP_LIMIT: Duration = Duration::from_secs(20);
 
 /// The files that a volume gets.
@@ -103,7 +103,7 @@ impl History {
 
 fn no_answer() -> ApiError {
     ApiError::internal(format!(
-        "the target did not answer within {} s",
+        "the destination did not answer within {} s",
         STEP_LIMIT.as_secs()
     ))
 }
@@ -139,10 +139,10 @@ impl Replacement {
 
     async fn hold(api: &Api, volume: &str, files: Files<'_>) -> Result<Replacement, ApiError> {
         let (settings, backend) = (settings(api).await?, backend(api)?);
-        let Some(target) = settings.active_target() else {
+        let Some(destination) = settings.active_destination() else {
             return Ok(Replacement::default());
         };
-        let access = backend.access(target, volume);
+        let access = backend.access(destination, volume);
         let all = match backend.list(access.clone()).await.map_err(ApiError::from) {
             // Otherwise, the repository is in a directory that this host lacks.
             Err(error)

@@ -28,8 +28,8 @@ async fn named(
         )));
     }
     read::check_name(volume)?;
-    let (access, target) = read::access_and_target(api, volume).await?;
-    admit_change(api, &target, needed).await?;
+    let (access, destination) = read::access_and_destination(api, volume).await?;
+    admit_change(api, &destination, needed).await?;
     let (stored, mut ids) = (backend(api)?.list(access.clone()).await?, Vec::new());
     for start in starts {
         ids.push(
@@ -49,7 +49,7 @@ async fn named(
     Ok((access, ids, last.unwrap_or_default()))
 }
 
-/// Route `volume.hold_backups`: Keeps backups until they are released. This ends the problem of one that was held by itself.
+/// Route `volume.hold_backups`: Keeps backups until their holds are lifted. This ends the problem of one that was held by itself.
 /// - Query `ids` (`String`): The starts of their IDs, with commas between them.
 /// - Response 204
 ///

@@ -33,12 +33,11 @@ pub(crate) async fn run(
     volume: &str,
     action: Action,
 ) -> Result<Response<Body>, ApiError> {
-    let (access, target) = read::access_and_target(&call.api, volume).await?;
+    let (access, destination) = read::access_and_destination(&call.api, volume).await?;
     let route = match action {
         Action::Check => "check",
-        Action::Repair if target.paused => {
-            let text =
-                "the target belongs to the swarm that this one is a clone of: run the repair there";
+        Action::Repair if destination.paused => {
+            let text = "the destination belongs to the swarm that this one is a clone of: run the repair there";
             return Err(ApiError::new(StatusCode::CONFLICT, text));
         }
         Action::Repair => "repair",
@@ -82,7 +81,7 @@ async fn record(api: &Api, volume: String, damage: Option<String>) -> Result<(),
         let settings = settings(api).await?;
         let failure = settings.images_failure.as_ref();
         settings
-            .active_target()
+            .active_destination()
             .map(|_| failure.map(|it| it.error.to_string()))
     } else {
         super::state_of(api, &volume)

@@ -1,4 +1,4 @@
-//! `/volume-backups`: the target, requests for backups, and their state.
+//! `/volume-backups`: the destination, requests for backups, and their state.
 //!
 //! A manager works on the swarm's state, and a host without a swarm on its own. Every other host returns the swarm's
 //! refusal, which tells a worker's client to use a manager.
@@ -28,7 +28,7 @@ use http::{Response, StatusCode};
 use model::control::{Query, Write};
 use model::validate::is_volume_name;
 use model::volume::backup::{
-    self as volume_backup, ClaimBackups, Location, Target, VolumeBackupChange,
+    self as volume_backup, ClaimBackups, Destination, Location, VolumeBackupChange,
 };
 use model::{Labels, Timestamp};
 use std::collections::BTreeMap;
@@ -44,13 +44,13 @@ fn has_no_swarm(api: &Api) -> bool {
     api.swarm.local().state == LocalState::Inactive
 }
 
-/// The target of the swarm, or of this host if it has none.
+/// The destination of the swarm, or of this host if it has none.
 async fn settings(api: &Api) -> Result<volume_backup::VolumeBackups, ApiError> {
     if !has_no_swarm(api) {
         return Ok(super::swarm::cluster(api).await?.volume_backups.clone());
     }
     Ok(volume_backup::VolumeBackups {
-        target: backend(api)?.local_target()?,
+        destination: backend(api)?.local_destination()?,
         ..Default::default()
     })
 }
@@ -78,12 +78,16 @@ async fn state_of(api: &Api, volume: &str) -> Result<Option<ClaimBackups>, ApiEr
         .map(|claim| *claim.backups.clone().unwrap_or_default()))
 }
 
-/// Refuses a change to the target itself in a clone, and while a node lacks the feature.
-async fn admit_change(api: &Api, target: &Target, feature: model::Feature) -> Result<(), ApiError> {
+/// Refuses a change to the destination itself in a clone, and while a node lacks the feature.
+async fn admit_change(
+    api: &Api,
+    destination: &Destination,
+    feature: model::Feature,
+) -> Result<(), ApiError> {
     let refuse = |text: &str| Err(ApiError::new(StatusCode::CONFLICT, text));
-    if target.paused {
+    if destination.paused {
         return refuse(
-            "the target belongs to the swarm that this one is a clone of: run the command there",
+            "the destination belongs to the swarm that this one is a clone of: run the command there",
         );
     }
     if has_no_swarm(api) {
@@ -103,12 +107,12 @@ async fn admit_change(api: &Api, target: &Target, feature: model::Feature) -> Re
     }
 }
 
-/// Route `volume.set_backup_target`: Checks a location, and makes it the target of backups. In a clone, this ends the pause.
+/// Route `volume.set_backup_target`: Checks a location, and makes it the destination of backups. In a clone, this ends the pause.
 /// After `POST /swarm/backup/setup`, the backups of the swarm's state follow.
 /// - Query `force` (`bool`): Accepts a location that has the backups of another swarm.
 /// - Body (`volume_backup::Target`)
 /// - Response 204
-pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
+pub(crate) async fn set_destination(call: Call) -> Result<Response<Body>, ApiError> {
     let asked: types::Target = read_json(&call.headers, call.body).await?;
     let (api, force) = (&call.api, call.query.flag("force"));
     if !has_no_swarm(api) {
@@ -118,13 +122,17 @@ pub(crate) async fn set_target(call: Call) -> Result<Response<Body>, ApiError> {
             .backups
             .schedule
             .as_ref()
-            .filter(|it| it.uses_target())
+            .filter(|it| it.uses_destination())
         {
             return setup::apply(api, asked, schedule.every, force).await;
         }
     }
-    let target = open_target(api, asked, force).await?;
-    apply(api, VolumeBackupChange::SetTarget(Box::new(target))).await?;
+    let destination = open_destination(api, asked, force).await?;
+    apply(
+        api,
+        VolumeBackupChange::SetDestination(Box::new(destination)),
+    )
+    .await?;
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
@@ -136,28 +144,32 @@ pub(super) fn location(asked: types::Target) -> Location {
 }
 
 /// Checks the location and the passphrase, and unless `force` whose backups are there.
-async fn open_target(api: &Api, asked: types::Target, force: bool) -> Result<Target, ApiError> {
+async fn open_destination(
+    api: &Api,
+    asked: types::Target,
+    force: bool,
+) -> Result<Destination, ApiError> {
     let passphrase = asked.passphrase.0.clone();
     if passphrase.is_empty() {
         let text = "the passphrase is empty: backups are always encrypted, so give one";
         return Err(ApiError::bad_request(text));
     }
-    let mut target = backend(api)?
-        .open_target(location(asked), &passphrase)
+    let mut destination = backend(api)?
+        .open_destination(location(asked), &passphrase)
         .await?;
-    target.paused = false;
+    destination.paused = false;
     if !force {
-        owner::refuse_foreign(api, &target).await?;
+        owner::refuse_foreign(api, &destination).await?;
     }
-    Ok(target)
+    Ok(destination)
 }
 
-/// Route `volume.remove_backup_target`: Removes the target, and cancels all backups. The repositories stay.
-/// Backups of the swarm's state to that target end too.
-/// - Query `local` (`bool`): Removes the target that this host had before it joined a swarm, instead of the swarm's.
+/// Route `volume.remove_backup_target`: Removes the destination, and cancels all backups. The repositories stay.
+/// Backups of the swarm's state to that destination end too.
+/// - Query `local` (`bool`): Removes the destination that this host had before it joined a swarm, instead of the swarm's.
 /// - Response 204
-pub(crate) async fn remove_target(call: Call) -> Result<Response<Body>, ApiError> {
-    let remove = VolumeBackupChange::RemoveTarget;
+pub(crate) async fn remove_destination(call: Call) -> Result<Response<Body>, ApiError> {
+    let remove = VolumeBackupChange::RemoveDestination;
     match call.query.flag("local") {
         true => backend(&call.api)?.change_local(remove).await?,
         false => apply(&call.api, remove).await?,
@@ -191,22 +203,25 @@ pub(crate) async fn check_labels(call: Call) -> Result<Response<Body>, ApiError>
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-/// Route `volume.backups`: Returns the target, and the state of each volume's backups.
-/// - Query `repositories` (`bool`): Also lists the repositories in the target, as this host sees it.
+/// Route `volume.backups`: Returns the destination, and the state of each volume's backups.
+/// - Query `repositories` (`bool`): Also lists the repositories in the destination, as this host sees it.
 /// - Response 200 (`volume_backup::Overview`)
 pub(crate) async fn overview(call: Call) -> Result<Response<Body>, ApiError> {
     let api = &call.api;
     let settings = settings(api).await?;
     let mut answer = types::Overview::default();
-    if let Some(target) = &settings.target {
+    if let Some(destination) = &settings.destination {
         answer.target = Some(types::Target {
-            destination: target.location.destination.clone(),
-            s3: target.location.s3.as_ref().map(s3_shown),
+            destination: destination.location.destination.clone(),
+            s3: destination.location.s3.as_ref().map(s3_shown),
             passphrase: "".into(),
-            paused: target.paused,
+            paused: destination.paused,
         });
         if call.query.flag("repositories") {
-            match backend(api)?.repositories(target.location.clone()).await {
+            match backend(api)?
+                .repositories(destination.location.clone())
+                .await
+            {
                 Ok(names) => answer.repositories = names,
                 Err(error) => answer.warnings.push(format!(
                     "cannot list the repositories: {}",
@@ -242,7 +257,7 @@ pub(crate) async fn overview(call: Call) -> Result<Response<Body>, ApiError> {
         let claims = claims::list(api).await?.claims;
         answer.volumes = claims.into_iter().map(status).collect();
     }
-    if settings.active_target().is_none() {
+    if settings.active_destination().is_none() {
         (answer.volumes.iter_mut()).for_each(|it| it.backups.next_run = None);
     }
     if let Some(failure) = settings.images_failure {
@@ -257,7 +272,7 @@ fn local_states(api: &Api) -> Result<BTreeMap<String, types::State>, ApiError> {
     Ok(states.map(|(name, it)| (name, shown(&it, now))).collect())
 }
 
-/// The backups of these volumes of this host, if a target is set. `claims` is absent if this host does not know them.
+/// The backups of these volumes of this host, if a destination is set. `claims` is absent if this host does not know them.
 pub(super) async fn of_volumes(
     api: &Api,
     volumes: &[Volume],
@@ -266,14 +281,16 @@ pub(super) async fn of_volumes(
     let mut states = match claims {
         Some(claims) => {
             let found = claims::query_with_timeout(api, Query::Cluster).await?;
-            if (found.cluster).is_none_or(|it| it.volume_backups.target.is_none()) {
+            if (found.cluster).is_none_or(|it| it.volume_backups.destination.is_none()) {
                 return Ok(None);
             }
             let here = claims.iter().filter(|it| it.local);
             here.filter_map(|it| Some((it.volume.clone(), it.backups.clone()?)))
                 .collect()
         }
-        None if has_no_swarm(api) && backend(api)?.local_target()?.is_some() => local_states(api)?,
+        None if has_no_swarm(api) && backend(api)?.local_destination()?.is_some() => {
+            local_states(api)?
+        }
         None => return Ok(None),
     };
     let listed = volumes.iter().map(|it| &it.name);

@@ -6,9 +6,9 @@ use crate::{Api, ApiError};
 use http::StatusCode;
 use model::control::Query;
 use model::validate::is_volume_name;
-use model::volume::backup::{Owner, Target};
+use model::volume::backup::{Destination, Owner};
 
-/// The repositories that are read before a target is set. Each takes a process, and another swarm is in most of them.
+/// The repositories that are read before a destination is set. Each takes a process, and another swarm is in most of them.
 const MAX_SAMPLED: usize = 16;
 
 async fn swarm_id(api: &Api) -> Result<String, ApiError> {
@@ -32,34 +32,34 @@ pub(super) async fn of(api: &Api, volume: &str) -> Result<Owner, ApiError> {
     Ok(Owner { swarm, lineage })
 }
 
-/// Refuses a new target that another swarm uses. Retention and restores do not rely on this, so a repository that cannot
+/// Refuses a new destination that another swarm uses. Retention and restores do not rely on this, so a repository that cannot
 /// be read is accepted.
-pub(super) async fn refuse_foreign(api: &Api, target: &Target) -> Result<(), ApiError> {
+pub(super) async fn refuse_foreign(api: &Api, destination: &Destination) -> Result<(), ApiError> {
     let refuse = |whose: String| {
         let text = format!(
             "{} has the backups of {whose}: choose another destination, or use --force if that swarm is gone or is to share it",
-            target.location.destination
+            destination.location.destination
         );
         Err(ApiError::new(StatusCode::CONFLICT, text))
     };
-    let old = settings(api).await?.target;
-    match old.filter(|it| it.has_repositories_of(target)) {
+    let old = settings(api).await?.destination;
+    match old.filter(|it| it.has_repositories_of(destination)) {
         Some(old) if old.paused => return refuse("the swarm that this one is a clone of".into()),
         Some(_) => return Ok(()),
         None => {}
     }
     let (backend, own) = (backend(api)?, swarm_id(api).await?);
-    let states = backend.states(target.location.clone()).await?;
+    let states = backend.states(destination.location.clone()).await?;
     if let Some(newest) = states.last().filter(|it| it.swarm != own) {
         return refuse(format!("the swarm {}", newest.swarm));
     }
-    let names = backend.repositories(target.location.clone()).await?;
+    let names = backend.repositories(destination.location.clone()).await?;
     for name in names
         .iter()
         .filter(|it| is_volume_name(it))
         .take(MAX_SAMPLED)
     {
-        let listed = backend.list(backend.access(target, name)).await;
+        let listed = backend.list(backend.access(destination, name)).await;
         let newest = listed.ok().and_then(|mut it| it.backups.pop());
         if let Some(it) = newest.filter(|it| !it.swarm.is_empty() && it.swarm != own) {
             return refuse(format!("the swarm {}", it.swarm));

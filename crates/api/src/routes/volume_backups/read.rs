@@ -17,12 +17,12 @@ use model::actor::UserRole;
 use model::control::Query;
 use model::validate::is_volume_name;
 use model::volume::backup::{
-    Access, Hold, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup, Target,
+    Access, Destination, Hold, IMAGES_REPOSITORY, KeyBytes, Location, Owner, StoredBackup,
 };
 use model::{Feature, Node, NodeState};
 use std::sync::Arc;
 
-/// Refuses a name that could lead out of the target, or out of a node's route.
+/// Refuses a name that could lead out of the destination, or out of a node's route.
 pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     match is_volume_name(name) {
         true => Ok(()),
@@ -33,20 +33,23 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     }
 }
 
-/// What opens the repository of a volume. A clone may read, so the target may be paused.
+/// What opens the repository of a volume. A clone may read, so the destination may be paused.
 pub(super) async fn access(api: &Api, volume: &str) -> Result<Access, ApiError> {
     check_name(volume)?;
-    Ok(access_and_target(api, volume).await?.0)
+    Ok(access_and_destination(api, volume).await?.0)
 }
 
 /// As [`access`], also for the repository of images.
-pub(super) async fn access_and_target(api: &Api, name: &str) -> Result<(Access, Target), ApiError> {
+pub(super) async fn access_and_destination(
+    api: &Api,
+    name: &str,
+) -> Result<(Access, Destination), ApiError> {
     check_repository(name)?;
-    let target = settings(api).await?.target.ok_or_else(|| {
-        let text = "no target for backups is set: run 'starling volume backup target set'";
+    let destination = settings(api).await?.destination.ok_or_else(|| {
+        let text = "no destination for backups is set: run 'starling backup set'";
         ApiError::new(StatusCode::CONFLICT, text)
     })?;
-    Ok((backend(api)?.access(&target, name), target))
+    Ok((backend(api)?.access(&destination, name), destination))
 }
 
 fn check_repository(name: &str) -> Result<(), ApiError> {
@@ -167,7 +170,8 @@ pub(super) async fn stored(api: &Api, access: Access) -> Result<StoredBackups, A
     backend(api)?.list(access).await.map_err(|error| {
         let mut error = ApiError::from(error);
         if is_per_host && error.status == StatusCode::NOT_FOUND {
-            error.message += "; the target is a directory, so another host may have it: use --node";
+            error.message +=
+                "; the destination is a directory, so another host may have it: use --node";
         }
         error
     })

@@ -118,7 +118,7 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
     };
     let source = source.as_str();
     read::check_name(source)?;
-    let (access, target) = read::access_and_target(&call.api, source).await?;
+    let (access, destination) = read::access_and_destination(&call.api, source).await?;
     if call.query.get("node").is_empty() && !has_no_swarm(&call.api) {
         refuse_lost_node(&call.api, name).await?;
     }
@@ -132,7 +132,7 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
         .labels
         .get(RETIRED_LABEL)
         .is_some_and(|of| of == source);
-    let keeps_history = (is_in_place || is_staged) && !target.paused;
+    let keeps_history = (is_in_place || is_staged) && !destination.paused;
     let is_left_to_manager = match is_in_place {
         true => import
             .remote_node()

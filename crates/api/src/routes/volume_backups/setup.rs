@@ -1,6 +1,6 @@
 //! One destination and one passphrase for the backups of volumes and of the swarm's state.
 
-use super::{admit_change, backend, has_no_swarm, open_target, settings};
+use super::{admit_change, backend, has_no_swarm, open_destination, settings};
 use crate::body::{self, Body, json, read_json};
 use crate::router::Call;
 use crate::routes::backup::interval;
@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Workers can read the destination, and so try passphrases at their own speed. The right one makes them root everywhere.
 const MIN_PASSPHRASE_CHARS: usize = 16;
 
-/// Route `swarm.set_up_backups`: Sets the target of volumes' backups, and saves the swarm's state there: now, regularly, and
+/// Route `swarm.set_up_backups`: Sets the destination of volumes' backups, and saves the swarm's state there: now, regularly, and
 /// after each deploy. `GET /swarm/backup/schedule` has the result.
 /// - Query `force` (`bool`): Accepts a location that has the backups of another swarm.
 /// - Body (`backup::Setup`)
@@ -38,10 +38,10 @@ pub(super) async fn apply(
 ) -> Result<Response<Body>, ApiError> {
     let passphrase = asked.passphrase.0.clone();
     check_length(&passphrase)?;
-    let target = open_target(api, asked, force).await?;
+    let destination = open_destination(api, asked, force).await?;
     let setup = Setup {
-        state_key: backend(api)?.state_key(&target, &passphrase).await?,
-        target,
+        state_key: backend(api)?.state_key(&destination, &passphrase).await?,
+        destination,
         every,
     };
     api.write(Write::Backup(BackupChange::SetUp(Box::new(setup))))
@@ -58,7 +58,7 @@ fn check_length(passphrase: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Route `volume.change_backup_passphrase`: Replaces the passphrase of all backups in the target. After a failure, repeat it.
+/// Route `volume.change_backup_passphrase`: Replaces the passphrase of all backups in the destination. After a failure, repeat it.
 /// - Body (`volume_backup::NewPassphrase`)
 /// - Response 204
 pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiError> {
@@ -67,8 +67,11 @@ pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiE
     let NewPassphrase { passphrase } = read_json(&call.headers, call.body).await?;
     check_length(&passphrase.0)?;
     let (api, _turn) = (&call.api, TURN.acquire().await);
-    let target = settings(api).await?.target.ok_or_else(no_destination)?;
-    admit_change(api, &target, model::Feature::NewPassphrase).await?;
+    let destination = settings(api)
+        .await?
+        .destination
+        .ok_or_else(no_destination)?;
+    admit_change(api, &destination, model::Feature::NewPassphrase).await?;
     let schedule = match has_no_swarm(api) {
         true => None,
         false => cluster(api)
@@ -76,7 +79,7 @@ pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiE
             .backups
             .schedule
             .clone()
-            .filter(|it| it.uses_target()),
+            .filter(|it| it.uses_destination()),
     };
     let change = async {
         let state_key = schedule
@@ -84,19 +87,25 @@ pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiE
             .map(|it| it.state_key.clone())
             .unwrap_or_default();
         let new = backend(api)?
-            .add_passphrase(target, state_key, &passphrase.0)
+            .add_passphrase(destination, state_key, &passphrase.0)
             .await?;
         match &schedule {
             Some(schedule) => {
                 let setup = Setup {
-                    target: new.target,
+                    destination: new.destination,
                     state_key: new.state_key,
                     every: schedule.every,
                 };
                 api.write(Write::Backup(BackupChange::SetUp(Box::new(setup))))
                     .await?;
             }
-            None => super::apply(api, VolumeBackupChange::SetTarget(Box::new(new.target))).await?,
+            None => {
+                super::apply(
+                    api,
+                    VolumeBackupChange::SetDestination(Box::new(new.destination)),
+                )
+                .await?
+            }
         }
         Ok::<_, ApiError>(new.remove_old.await?)
     };
@@ -126,10 +135,12 @@ fn no_destination() -> ApiError {
     )
 }
 
-/// Route `swarm.saved_states`: Lists the states of swarms in the target of volumes' backups, oldest first.
+/// Route `swarm.saved_states`: Lists the states of swarms in the destination of volumes' backups, oldest first.
 /// - Response 200 (`Vec<backup::SavedState>`)
 pub(crate) async fn states(call: Call) -> Result<Response<Body>, ApiError> {
-    let target = cluster(&call.api).await?.volume_backups.target.clone();
-    let target = target.ok_or_else(no_destination)?;
-    Ok(json(&backend(&call.api)?.states(target.location).await?))
+    let destination = cluster(&call.api).await?.volume_backups.destination.clone();
+    let destination = destination.ok_or_else(no_destination)?;
+    Ok(json(
+        &backend(&call.api)?.states(destination.location).await?,
+    ))
 }

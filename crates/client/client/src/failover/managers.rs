@@ -13,7 +13,7 @@ const MAX_OTHERS: usize = 9;
 pub struct Managers {
     /// The swarm's ID. A machine's context learns it at its first use.
     pub cluster: String,
-    /// The managers. A machine's context lists the other machines of the swarm after them, since they may be promoted.
+    /// The managers. A machine's context lists the other machines of the swarm after them, since they may be made managers.
     pub endpoints: Vec<ManagerEndpoint>,
 }
 

@@ -126,7 +126,7 @@ pub(super) fn privileges(
             }
             _ => remarks.warn(
                 "security_opt",
-                format!("ignored: the services of a cluster cannot have {option}"),
+                format!("ignored: the services of a swarm cannot have {option}"),
             ),
         }
     }

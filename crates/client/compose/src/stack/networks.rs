@@ -217,7 +217,7 @@ pub(super) fn attachments(
             };
         }
         ignore!("the cluster gives tasks their addresses": ipv4_address ipv6_address link_local_ips mac_address);
-        ignore!("the services of a cluster have no such setting": driver_opts gw_priority interface_name priority);
+        ignore!("the services of a swarm have no such setting": driver_opts gw_priority interface_name priority);
         let target = project.networks.get(key).map_or(key, |it| &it.name);
         if is_predefined(target) {
             ignore!("this network has no name resolution": aliases);

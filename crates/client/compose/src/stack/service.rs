@@ -64,7 +64,7 @@ pub(super) fn convert(
     refuse!("tasks may run on different nodes: mount a named volume in both services": volumes_from);
     refuse!("make it a service, and depend on it with service_completed_successfully": pre_start);
     refuse!("a stack does not support it": models provider use_api_socket);
-    ignore!("the services of a cluster have no such setting":
+    ignore!("the services of a swarm have no such setting":
         annotations blkio_config cgroup cgroup_parent cpu_rt_period cpu_rt_runtime cpu_shares cpuset device_cgroup_rules
         domainname ipc mac_address oom_kill_disable pid runtime storage_opt userns_mode uts);
     ignore!("set it with service update --memory-swap or --memory-swappiness": mem_swappiness memswap_limit);

@@ -223,7 +223,7 @@ impl Work<'_> {
                 &console::table::capitalized(&old.summary.state),
             ),
             (Action::Restart, Some(old)) => ctx.restart(old, self.whole.up.grace).await?,
-            (Action::Unpause, _) => ctx.freeze(&peer, false).await?,
+            (Action::Unpause, _) => ctx.set_paused(&peer, false).await?,
             _ if self.whole.up.options.no_start => {}
             _ => self.start(&peer, prepares).await?,
         }

@@ -153,15 +153,15 @@ pub(super) async fn pause(
     session: &Session,
     all: &ComposeArgs,
     services: &Services,
-    frozen: bool,
+    paused: bool,
 ) -> Result<()> {
     let (ctx, containers) = ProjectContext::to_change(session, all, &services.names).await?;
-    let state = if frozen { "running" } else { "paused" };
+    let state = if paused { "running" } else { "paused" };
     let meant = containers
         .iter()
         .filter(|it| ctx.has(it) && it.summary.state == state);
     let meant: Vec<Peer> = meant.map(Existing::peer).collect();
-    ctx.all(meant.iter().map(|peer| ctx.freeze(peer, frozen)))
+    ctx.all(meant.iter().map(|peer| ctx.set_paused(peer, paused)))
         .await
         .map(drop)
 }
@@ -267,8 +267,8 @@ impl ProjectContext {
         self.all(each).await.map(drop)
     }
 
-    pub(super) async fn freeze(&self, peer: &Peer, frozen: bool) -> Result<()> {
-        let (verb, done) = if frozen {
+    pub(super) async fn set_paused(&self, peer: &Peer, paused: bool) -> Result<()> {
+        let (verb, done) = if paused {
             ("/pause", "Paused")
         } else {
             ("/unpause", "Unpaused")

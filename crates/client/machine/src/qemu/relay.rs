@@ -25,7 +25,7 @@ const MAC_PREFIX: [u8; 5] = [0x52, 0x54, 0x00, 0x53, 0x4c];
 const LENGTH_BYTES: usize = 4;
 /// The size of QEMU's own buffer.
 const MAX_FRAME_BYTES: usize = 69_632;
-/// The frames that wait for one machine, as many as in a Linux adapter's queue. Further ones are dropped, so that a frozen
+/// The frames that wait for one machine, as many as in a Linux adapter's queue. Further ones are dropped, so that a halted
 /// machine delays no other.
 const QUEUE_FRAMES: usize = 1000;
 
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_reach_their_machines_despite_a_frozen_or_restarted_one() {
+    async fn frames_reach_their_machines_despite_a_halted_or_restarted_one() {
         let story = async {
             let directory = tempfile::tempdir().unwrap();
             let [(mut a, _), (mut b, relay), (mut c, _)] =

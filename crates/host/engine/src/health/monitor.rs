@@ -46,10 +46,10 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
             let pause = {
                 let state = container.state.borrow();
                 let health = state.health.clone().unwrap_or_default();
-                let frozen = container.fencing_of(number).earlier;
+                let without_lease = container.fencing_of(number).earlier;
                 probe.pause(
                     &health,
-                    running_for(state.started_at).saturating_sub(frozen),
+                    running_for(state.started_at).saturating_sub(without_lease),
                 )
             };
             tokio::time::sleep(pause).await;
@@ -58,7 +58,7 @@ async fn monitor(engine: Weak<Inner>, container: &Arc<Container>, number: u64, p
             let mut holds = container.holds.subscribe();
             let mut fencing = container.fencing.subscribe();
             let (engine, result) = loop {
-                // Nor can one that is frozen for a snapshot or lacks a lease, after which the probe is repeated.
+                // Nor can one that is paused for a snapshot or lacks a lease, after which the probe is repeated.
                 drop(
                     fencing
                         .wait_for(|(run, it)| *run != number || it.since.is_none())

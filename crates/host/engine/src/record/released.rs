@@ -5,7 +5,7 @@
 //! contain older versions of rows, and rows of removed containers. The latest state of each container is used, and its
 //! directory shows whether it was removed.
 //!
-//! The database is left unchanged, to allow a downgrade to 0.1.0.
+//! The database is only read, so an interrupted upgrade can read it again.
 
 use super::{ContainerRecord, Phase, State};
 use serde::Deserialize;

@@ -32,9 +32,9 @@ const MARKER: &str = "leased";
 pub enum Lease {
     /// It needs no lease.
     Unlimited,
-    /// Its writers are frozen from this [`boot_time`](crate::boot_time) on.
+    /// Its writers are paused from this [`boot_time`](crate::boot_time) on.
     Until(Duration),
-    /// Another host was promoted, so its writers are killed.
+    /// Another host has taken over, so its writers are killed.
     Revoked,
 }
 
@@ -159,7 +159,7 @@ impl Engine {
         Ok(names)
     }
 
-    /// Whether a container that may write to one of these volumes is running, frozen or starting.
+    /// Whether a container that may write to one of these volumes is running, paused or starting.
     pub fn has_writers(&self, volumes: &[String]) -> bool {
         !self.writers_of(volumes).is_empty()
     }
@@ -248,7 +248,7 @@ impl Engine {
         }
     }
 
-    /// Takes the supervisor's report that it has frozen or thawed a writer.
+    /// Takes the supervisor's report that it has paused or resumed a writer.
     pub(crate) fn note_fencing(&self, id: &str, run: u64, fencing: Fencing) {
         let Some(container) = self.0.get(id) else {
             return;
@@ -256,10 +256,10 @@ impl Engine {
         let (_, before) = container.fencing.send_replace((run, fencing));
         let what = match (before.since, fencing.since) {
             (_, Some(_)) => {
-                "a volume's lease has expired: its writer is frozen until this host reaches the leader or all standbys"
+                "a volume's lease has expired: its writer is paused until this host reaches the leader or all standbys"
             }
             (Some(_), None) => {
-                "a frozen writer has the leases of its volumes again, and may resume"
+                "a paused writer has the leases of its volumes again, and may resume"
             }
             (None, None) => return,
         };
@@ -273,12 +273,12 @@ impl Engine {
 }
 
 impl Container {
-    /// Whether the run of this state is frozen for lack of a lease.
+    /// Whether the run of this state is paused for lack of a lease.
     pub(crate) fn lacks_lease(&self, state: &State) -> bool {
         state.phase == Phase::Running && self.fencing_of(state.run).since.is_some()
     }
 
-    /// When this run was frozen for lack of a lease.
+    /// When this run was paused for lack of a lease.
     pub(crate) fn fencing_of(&self, run: u64) -> Fencing {
         match *self.fencing.borrow() {
             (of, fencing) if of == run => fencing,

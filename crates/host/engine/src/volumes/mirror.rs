@@ -105,7 +105,7 @@ pub(super) fn explain(error: io::Error) -> io::Error {
             return error;
         }
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            "the target's disk is full: free some space there, or choose another node"
+            "the new host's disk is full: free some space there, or choose another node"
         }
         ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset => {
             "the connection to the source host was lost"
@@ -116,13 +116,13 @@ pub(super) fn explain(error: io::Error) -> io::Error {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the target's disk is full: the volume needs {needed} MB, and {free} MB are free")]
+#[error("the new host's disk is full: the volume needs {needed} MB, and {free} MB are free")]
 struct LackOfRoom {
     needed: u64,
     free: u64,
 }
 
-/// Refuses a move whose bytes do not fit on the target.
+/// Refuses a move whose bytes do not fit on the receiver.
 pub(super) fn check_fits(needed: u64, free: u64) -> io::Result<()> {
     if needed <= free {
         return Ok(());

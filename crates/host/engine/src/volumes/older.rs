@@ -46,7 +46,7 @@ pub struct IncomingVolume {
 }
 
 impl Engine {
-    /// As [`Engine::serve_move`], for a target of 0.3.0 or 0.4.0.
+    /// As [`Engine::serve_move`], for a receiver of 0.3.0 or 0.4.0.
     ///
     /// # Errors
     /// When the volume cannot be read, which the receiver is told too, or when the socket fails.

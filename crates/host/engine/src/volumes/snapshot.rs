@@ -3,8 +3,8 @@
 //! ```text
 //! <data root>/snapshots/<random>/<volume>/_data   only root can reach it; the next daemon deletes it
 //! ```
-//! A first copy is made while the writers run. They are then frozen or stopped, and starts and `cp` wait, during a last
-//! pass. Of frozen writers, a snapshot has what killing them all would leave. Processes of the host are not frozen, but a
+//! A first copy is made while the writers run. They are then paused or stopped, and starts and `cp` wait, during a last
+//! pass. Of paused writers, a snapshot has what killing them all would leave. Processes of the host are not paused, but a
 //! last pass that notices a change fails.
 
 mod area;
@@ -84,7 +84,7 @@ impl Engine {
     /// label `before_in`, or without one in a standalone container.
     ///
     /// # Errors
-    /// When a volume is missing or on a device, the disk has too little space, a writer cannot be frozen, or the command
+    /// When a volume is missing or on a device, the disk has too little space, a writer cannot be paused, or the command
     /// fails.
     pub fn prepare_snapshot(
         &self,
@@ -128,7 +128,7 @@ impl Engine {
             self.0.volumes.check_no_upload(name)?;
         }
         if !stops {
-            self.check_freezable(&self.writers_of(volumes))?;
+            self.check_pausable(&self.writers_of(volumes))?;
         }
         Ok(())
     }
@@ -164,7 +164,7 @@ impl Engine {
 }
 
 impl PreparedSnapshot {
-    /// Freezes the running writers for the last pass. With `stop`, it stops standalone containers and starts them again,
+    /// Pauses the running writers for the last pass. With `stop`, it stops standalone containers and starts them again,
     /// even if the future is dropped.
     ///
     /// # Errors
@@ -173,7 +173,7 @@ impl PreparedSnapshot {
         Box::pin(async move {
             let (at, pause) = match self.options.stop {
                 true => self.take_stopped().await?,
-                false => self.take_frozen().await?,
+                false => self.take_paused().await?,
             };
             self.on_thread(copier::check_skipped).await?;
             self.on_thread(copier::finish).await?;
@@ -201,21 +201,21 @@ impl PreparedSnapshot {
         );
     }
 
-    async fn take_frozen(&mut self) -> Result<Taken, FilesError> {
+    async fn take_paused(&mut self) -> Result<Taken, FilesError> {
         self.on_thread(copier::catch_up).await?;
         let (engine, limit) = (self.engine.clone(), self.options.max_pause);
         let gates = engine.close_gates(&self.volumes).await?;
         let writers = engine.writers_of(&self.volumes);
-        let ids = engine.check_freezable(&writers)?;
+        let ids = engine.check_pausable(&writers)?;
         if ids.is_empty() {
             return Ok((self.last_pass(None, Held::default()).await?, Duration::ZERO));
         }
         let is_incremental = self.copiers.iter().all(Copier::is_incremental);
         let probes = Probes::suspend(writers);
         let hold = engine.0.supervisor().hold_of(&ids, limit);
-        let (hold, begun) = (hold.map_err(unfrozen)?, Instant::now());
+        let (hold, begun) = (hold.map_err(not_paused)?, Instant::now());
         let held = tokio::select! {
-            end = hold.freeze() => match end.map_err(unfrozen)? {
+            end = hold.freeze() => match end.map_err(not_paused)? {
                 Some(end) => return Err(pauses::never_still(end, limit)),
                 None => Held::default(),
             },
@@ -226,7 +226,7 @@ impl PreparedSnapshot {
         let mut pass = Box::pin(self.last_pass(begun.checked_add(limit), held));
         let copied = tokio::time::timeout(left, &mut pass).await;
         let is_late = begun.elapsed() >= limit;
-        let end = hold.release().await.map_err(unfrozen)?;
+        let end = hold.release().await.map_err(not_paused)?;
         let (pause, pauses) = (begun.elapsed(), &engine.0.pauses);
         drop((probes, gates));
         if is_kept && copied.is_err() {
@@ -278,11 +278,13 @@ impl PreparedSnapshot {
     /// Returns the snapshot's point in time.
     async fn last_pass(
         &mut self,
-        thaws_at: Option<Instant>,
+        resumes_at: Option<Instant>,
         held: Held,
     ) -> Result<u64, FilesError> {
-        self.copiers.iter_mut().for_each(|it| it.set_thaw(thaws_at));
-        let left = thaws_at.map_or(Duration::MAX, |it| {
+        self.copiers
+            .iter_mut()
+            .for_each(|it| it.set_resume(resumes_at));
+        let left = resumes_at.map_or(Duration::MAX, |it| {
             it.saturating_duration_since(Instant::now())
         });
         let until = Instant::now() + WRITE_BACK_LIMIT.min(left / 3);
@@ -346,7 +348,7 @@ impl Snapshot {
         self.taken_at
     }
 
-    /// How long the writers were frozen, or standalone containers were stopped.
+    /// How long the writers were paused, or standalone containers were stopped.
     pub fn pause(&self) -> Duration {
         self.pause
     }
@@ -383,8 +385,8 @@ fn fingerprint_of(area: &Area) -> Result<Hash, FilesError> {
     Ok(found?)
 }
 
-fn unfrozen(error: sandbox::ClientError) -> FilesError {
-    io::Error::other(format!("cannot freeze the volume's writers: {error}")).into()
+fn not_paused(error: sandbox::ClientError) -> FilesError {
+    io::Error::other(format!("cannot pause the volume's writers: {error}")).into()
 }
 
 fn refusal(writer: &Container, why: &str) -> FilesError {

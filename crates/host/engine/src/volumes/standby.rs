@@ -13,7 +13,7 @@
 //! ```
 //! Nothing in `files` changes before a round is verified, synced and committed. Applying the journal can be repeated, and
 //! precedes each use of the copy, and so does a [`check`]. A round fetches whatever that has found damaged. The trees are
-//! made only for a promotion, so no round acts on a path that the peer chose.
+//! made only for a takeover, so no round acts on a path that the peer chose.
 //!
 //! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
 //! keeps a temporary copy. A former primary begins its copy from its own disk ([`seed`]). A synchronous copy is [`streamed`],
@@ -25,7 +25,6 @@ mod convert;
 mod incoming;
 mod journal;
 mod live;
-mod promote;
 mod read_back;
 mod receive;
 mod record;
@@ -33,6 +32,7 @@ mod seed;
 mod source;
 mod staging;
 mod streamed;
+mod takeover;
 #[cfg(test)]
 mod tests;
 mod wire;
@@ -234,7 +234,7 @@ impl Engine {
             self.0
                 .paths
                 .check_beside_volumes(&self.0.paths.standbys())?;
-            let had = promote::as_copies(id, directory);
+            let had = takeover::as_copies(id, directory);
             let round = receive::Round {
                 kind: wire::Kind::Snapshot,
                 directory: &self.0.volumes.standbys.place_of_rounds(directory)?,
@@ -246,7 +246,7 @@ impl Engine {
             let ran = round
                 .run(progress)
                 .and_then(|()| convert::adopt_rounds(directory));
-            if had != promote::as_copies(id, directory) {
+            if had != takeover::as_copies(id, directory) {
                 self.0.volumes.note_change();
             }
             ran.map_err(super::mirror::explain)?;

@@ -22,7 +22,7 @@ fn retire(host: &Host, name: &str) -> String {
     retired
 }
 
-fn promote(host: &Host, id: &str, mark: &str) {
+fn take_over(host: &Host, id: &str, mark: &str) {
     host.engine()
         .reserve_standby(id, mark, &Default::default())
         .unwrap();
@@ -48,7 +48,7 @@ async fn it_fetches_only_the_differences_and_its_own_writes_stay_in_the_retired_
     )
     .unwrap();
     round(&source, &new, "one", fresh()).await.unwrap();
-    promote(&new, "one", "new");
+    take_over(&new, "one", "new");
     change(&old, 0);
     change(&new, 3 << 20);
     // The other volume is not retired yet.
@@ -70,7 +70,7 @@ async fn it_fetches_only_the_differences_and_its_own_writes_stay_in_the_retired_
         .seed_standby("two", &names, &Transfer::default())
         .unwrap();
     retire(&old, "logs");
-    promote(&old, "two", "back");
+    take_over(&old, "two", "back");
     assert!(fs::read(file(&old, "data")).unwrap() == fs::read(file(&new, "data")).unwrap());
     assert!(!old.engine().remove_handed_over(&retired).unwrap());
     assert!(

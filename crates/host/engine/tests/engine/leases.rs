@@ -65,7 +65,7 @@ async fn assert_killed(host: &Host, id: &str) {
 }
 
 #[tokio::test]
-async fn writers_freeze_without_a_daemon_and_stay_so_under_the_next() {
+async fn writers_are_paused_without_a_daemon_and_stay_so_under_the_next() {
     let (mut host, id) = with_writer(|_| ()).await;
     let mut reader = writer(&host, "reader", "data", "exec sleep 1000");
     reader.mounts[0].read_only = true;
@@ -139,7 +139,7 @@ async fn starts_around_the_first_lease_have_its_deadline() {
     set(&host, Lease::Unlimited).await;
     assert!(leased(&host).is_empty() && !ids.iter().any(|id| host.is_frozen(id)));
     eventually("none is shown as paused", || {
-        !ids.iter().any(|id| state(&host, id).is_frozen())
+        !ids.iter().any(|id| state(&host, id).is_shown_as_paused())
     })
     .await;
 }
@@ -162,7 +162,7 @@ async fn a_revocation_kills_writers_and_ends_their_restarts() {
 }
 
 #[tokio::test]
-async fn writers_of_a_retired_copy_stay_frozen_until_the_revocation() {
+async fn writers_of_a_retired_copy_stay_paused_until_the_revocation() {
     let (mut host, id) = with_writer(|_| ()).await;
     host.engine().mark_volume("data", "mark").unwrap();
     grant(&host, Duration::ZERO).await;
@@ -259,7 +259,7 @@ async fn a_probe_is_repeated_after_an_expiry() {
 }
 
 #[tokio::test]
-async fn the_start_period_excludes_frozen_time() {
+async fn the_start_period_excludes_paused_time() {
     let (period, begun) = (SHORT * 4, boot_time());
     let check = HealthConfig {
         test: vec!["CMD".into(), "false".into()],

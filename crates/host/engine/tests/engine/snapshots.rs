@@ -61,7 +61,7 @@ async fn take(host: &Host, stop: bool, before: &str) -> Result<Snapshot, FilesEr
 }
 
 #[tokio::test]
-async fn writers_are_frozen_or_stopped_and_keep_their_state() {
+async fn writers_are_paused_or_stopped_and_keep_their_state() {
     let mut host = with_writer().await;
     let state = |host: &Host| host.engine().inspect("writer").unwrap().state;
     let error = take(&host, false, "echo no table; exit 3")

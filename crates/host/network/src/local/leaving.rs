@@ -20,7 +20,7 @@ impl LocalNetworks {
             self.place(container)?;
             let mut state = self.0.state.lock().await;
             let place = self.shown().places.remove(container)?;
-            self.promote_successor(&mut state, container).await;
+            self.activate_successor(&mut state, container).await;
             self.vacate(&mut state, container).await;
             self.reinstate(&mut state, &place.request.succeeds).await;
             for endpoint in place.endpoints() {

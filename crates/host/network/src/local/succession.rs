@@ -27,8 +27,8 @@ impl LocalNetworks {
         self.succeed(&mut state, container).await
     }
 
-    /// Promotes the container that is waiting to succeed the exited container `ended`, if any.
-    pub(super) async fn promote_successor(&self, state: &mut State, ended: &str) {
+    /// Activates the container that is waiting to succeed the exited container `ended`, if any.
+    pub(super) async fn activate_successor(&self, state: &mut State, ended: &str) {
         let mut places = state.sandboxes.values().map(|sandbox| &sandbox.place);
         let successor = places.find(|p| p.duty == Duty::Waiting && p.request.succeeds == ended);
         if let Some(successor) = successor.map(|place| place.request.container.clone()) {

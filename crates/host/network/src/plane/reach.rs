@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use tokio::time::{sleep_until, timeout};
 use verdicts::{Path, Verdicts};
 
-/// How long a round waits for answers, which is more than a round trip around the world.
-const ROUND: Duration = Duration::from_millis(500);
+/// How long a pass waits for answers, which is more than a round trip around the world.
+const PASS: Duration = Duration::from_millis(500);
 /// The probes whose answers fit into a socket's buffer, and the time for reading those.
 const AT_ONCE: usize = 64;
 const READ_PAUSE: Duration = Duration::from_millis(10);
@@ -96,9 +96,9 @@ pub(super) async fn run(shared: Weak<Shared>, mut wanted: watch::Receiver<Option
             sockets = Sockets::open(&host, &verdicts.targets).await;
         }
         let answers = match &mut sockets {
-            Some(sockets) => sockets.round(&probes).await,
+            Some(sockets) => sockets.pass(&probes).await,
             None => {
-                tokio::time::sleep(ROUND).await;
+                tokio::time::sleep(PASS).await;
                 BTreeSet::new()
             }
         };
@@ -141,8 +141,8 @@ impl Sockets {
     }
 
     /// Returns the hosts that have answered.
-    async fn round(&mut self, probes: &[(IpAddr, Path)]) -> BTreeSet<IpAddr> {
-        // An answer that came too late for the last round must not count for another path.
+    async fn pass(&mut self, probes: &[(IpAddr, Path)]) -> BTreeSet<IpAddr> {
+        // An answer that came too late for the last pass must not count for another path.
         let asked = BTreeSet::from_iter(probes.iter().map(|it| it.0));
         while let Some(Ok(_)) =
             futures_util::FutureExt::now_or_never(poll_fn(|cx| self.own.poll_frame(cx)))
@@ -166,7 +166,7 @@ impl Sockets {
             }
             let _ = timeout(READ_PAUSE, self.read(&mut missing)).await;
         }
-        let _ = timeout(ROUND, self.read(&mut missing)).await;
+        let _ = timeout(PASS, self.read(&mut missing)).await;
         &asked - &missing
     }
 

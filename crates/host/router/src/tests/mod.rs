@@ -11,6 +11,6 @@ mod panics;
 mod requests;
 mod slow;
 mod support;
-mod targets;
 mod tls_tasks;
 mod updates;
+mod upstreams;

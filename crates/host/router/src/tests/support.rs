@@ -203,7 +203,7 @@ pub(super) fn web(routes: &[&str], tasks: &[&Task], canaries: &[&Task]) -> Route
             name: "web".into(),
             routes,
             canaries,
-            targets: Vec::new(),
+            upstreams: Vec::new(),
         })));
     let tasks = tasks
         .iter()

@@ -56,13 +56,13 @@ pub(super) async fn dial(worker: &Worker, to: SocketAddr) -> io::Result<TcpStrea
 async fn open(
     worker: &Worker,
     address: std::net::IpAddr,
-    target: model::route::Target,
+    upstream: model::route::Upstream,
 ) -> io::Result<Socket> {
     let mut socket = Socket::new(
-        dial(worker, SocketAddr::new(address, target.port)).await?,
-        target.port,
+        dial(worker, SocketAddr::new(address, upstream.port)).await?,
+        upstream.port,
     );
-    if target.tls {
+    if upstream.tls {
         timeout(
             worker.shared.limits.handshake,
             Box::pin(socket.encrypt(address)),
@@ -124,7 +124,7 @@ impl Search<'_> {
             if let Some(lease) = next {
                 self.tried.push(Rc::clone(&lease));
                 pending.push((
-                    Box::pin(open(worker, lease.address, served.target(&lease))),
+                    Box::pin(open(worker, lease.address, served.upstream(&lease))),
                     lease,
                 ));
             }

@@ -75,7 +75,7 @@ pub(crate) async fn forward(
     for attempt in 0..MAX_ATTEMPTS {
         let now = Instant::now();
         let chosen = first.take().map(Lease::new);
-        let fits = |task: &Task, link: &Link| link.fits(message, served.target(task).port);
+        let fits = |task: &Task, link: &Link| link.fits(message, served.upstream(task).port);
         let (mut lease, own) = match login::take(&client, served, *caller, fits) {
             Some((task, link)) => (Lease::new(task), Some(link)),
             None => (
@@ -90,7 +90,7 @@ pub(crate) async fn forward(
                 caller: *caller,
             })
         });
-        let port = served.target(&lease).port;
+        let port = served.upstream(&lease).port;
         // After one idle connection has failed, the others probably would too.
         let max_idle = (attempt == 0 && owner.is_none()).then_some(if *is_repeatable {
             task::MAX_IDLE

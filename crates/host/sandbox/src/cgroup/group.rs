@@ -13,8 +13,8 @@ use super::{CgroupError, Layout, V1Controller};
 /// They exit within milliseconds.
 const LEFT_OVER_TRIES: u32 = 100;
 const LEFT_OVER_PAUSE: Duration = Duration::from_millis(5);
-/// The number of kill rounds in a hierarchy without `cgroup.kill`, where a forking process may escape a round.
-const KILL_ROUNDS: u32 = 10;
+/// The number of kill passes in a hierarchy without `cgroup.kill`, where a forking process may escape a pass.
+const KILL_PASSES: u32 = 10;
 
 /// A container's cgroup: `<cgroup_parent>/<id>`, with a leading slash.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,7 +104,7 @@ impl Group {
             }
         }
         for path in self.paths(layout) {
-            for _ in 0..KILL_ROUNDS {
+            for _ in 0..KILL_PASSES {
                 let pids = processes_below(&path);
                 if pids.is_empty() {
                     break;

@@ -54,7 +54,7 @@ pub(crate) enum CgroupError {
     #[error("this host's kernel has no {0}: remove that limit")]
     NoControl(&'static str),
     #[error(
-        "no cgroup hierarchy can freeze processes: mount cgroup2 or the v1 controller \"freezer\""
+        "no cgroup hierarchy can pause processes: mount cgroup2 or the v1 controller \"freezer\""
     )]
     NoFreezer,
     #[error("cannot load the BPF program that restricts devices: {0}")]

@@ -9,8 +9,8 @@ use super::group::{create, processes};
 use super::values::Limits;
 use super::{CgroupError, DeviceAccess, Group, Layout, V1Controller, devices, write, write_limit};
 
-/// The number of rounds of moving processes into a cgroup. A forking process may leave a child behind in a round.
-const GATHER_ROUNDS: u32 = 10;
+/// The number of passes of moving processes into a cgroup. A forking process may leave a child behind in a pass.
+const GATHER_PASSES: u32 = 10;
 /// A cpuset cgroup's CPUs and memory nodes. A new one has none, so no process can enter it until they are set.
 const CPUSET_FILES: [&str; 2] = ["cpuset.cpus", "cpuset.mems"];
 
@@ -71,7 +71,7 @@ pub(super) fn change(layout: &Layout, group: &Group, limits: &Limits) -> Result<
 
 /// Moves a container's processes into a newly created cgroup.
 fn gather(layout: &Layout, group: &Group, path: &Path) {
-    for _ in 0..GATHER_ROUNDS {
+    for _ in 0..GATHER_PASSES {
         let all = group
             .paths(layout)
             .into_iter()

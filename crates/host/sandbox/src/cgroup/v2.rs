@@ -11,8 +11,8 @@ use super::{CgroupError, Group, Layout, V1Controller, devices, write, write_limi
 
 /// The cgroup that takes the processes of a cgroup namespace's root. Docker in Docker uses the same name.
 const INIT_GROUP: &str = "init";
-/// The rounds of moving processes out of that root. A forking process may leave a child behind in a round.
-const MOVE_ROUNDS: u32 = 10;
+/// The passes of moving processes out of that root. A forking process may leave a child behind in a pass.
+const MOVE_PASSES: u32 = 10;
 
 /// In a container, moves the processes of the cgroup namespace's root into a child cgroup, because only the host's root
 /// cgroup may have both processes and children with controllers. Does nothing elsewhere.
@@ -41,7 +41,7 @@ pub fn leave_root_cgroup() -> Result<(), String> {
 fn move_processes(root: &Path) -> Result<(), CgroupError> {
     let child = root.join(INIT_GROUP);
     std::fs::create_dir_all(&child).map_err(|e| CgroupError::file("create", &child, e))?;
-    for _ in 0..MOVE_ROUNDS {
+    for _ in 0..MOVE_PASSES {
         for pid in processes(root) {
             // The process may have exited.
             let _ = write(&child.join("cgroup.procs"), pid.to_string());

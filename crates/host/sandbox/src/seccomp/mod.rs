@@ -82,5 +82,5 @@ pub(crate) fn install(filter: &Filter) -> io::Result<()> {
             return Err(error);
         }
     }
-    unreachable!("the second round returns")
+    unreachable!("the second pass returns")
 }

@@ -76,7 +76,7 @@ impl Container {
             return Ok(());
         }
         let text = format!(
-            "container {} is frozen, because the lease of one of its volumes has expired: restore this host's connection to the swarm",
+            "container {} is paused, because the lease of one of its volumes has expired: restore this host's connection to the swarm",
             self.state.id
         );
         Err(Refusal::new(RefusalKind::NotRunning, text))

@@ -18,7 +18,7 @@ impl Container {
     /// Thaws a container that was told to stop, because it cannot exit while frozen.
     pub(super) fn thaw_for_stop(&mut self, layout: &Layout) {
         if let Err(error) = self.thaw(layout) {
-            eprintln!("container {} stays frozen: {error}", self.state.id);
+            eprintln!("container {} stays paused: {error}", self.state.id);
         }
     }
 }
@@ -34,7 +34,7 @@ impl Server {
             && let Err(error) =
                 Group::from_name(&container.state.cgroup).thaw(&self.launcher.host.layout)
         {
-            eprintln!("container {} stays frozen: {error}", container.state.id);
+            eprintln!("container {} stays paused: {error}", container.state.id);
         }
     }
 

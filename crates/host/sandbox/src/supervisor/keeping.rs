@@ -13,7 +13,7 @@ use super::poller::Token;
 use super::server::{Answer, Server};
 use crate::protocol::{Refusal, RefusalKind, Reply};
 
-/// The number of connections accepted per round, so that clients cannot starve the containers.
+/// The number of connections accepted per pass, so that clients cannot starve the containers.
 const CALLERS_AT_ONCE: usize = 64;
 
 /// The held sockets by name.

@@ -149,7 +149,7 @@ impl Poller {
         ready: &mut Vec<(Token, EventFlags)>,
         timeout: Option<Duration>,
     ) -> io::Result<()> {
-        /// Events per round; more wait for the next one.
+        /// Events per pass; more wait for the next one.
         const BATCH: usize = 64;
         let none = Event {
             flags: EventFlags::empty(),

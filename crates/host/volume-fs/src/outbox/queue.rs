@@ -236,7 +236,7 @@ impl Queue {
             && self.records.front().is_none_or(|it| now < it.at + MAX_LAG)
     }
 
-    /// Whether writers should go on without it. Silence does not make one late that lacks nothing, so it can still be promoted.
+    /// Whether writers should go on without it. Silence does not make one late that lacks nothing, so it can still take over.
     pub(super) fn is_late(&self, now: Duration) -> bool {
         let oldest = self
             .records

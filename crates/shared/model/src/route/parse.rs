@@ -64,11 +64,11 @@ impl Route {
             ("log", self.log),
             ("issuer=internal", self.internal),
         ];
-        let target = match &self.redirect {
+        let action = match &self.redirect {
             Some(url) => format!("redirect={url}"),
             None => format!("port={}", self.port),
         };
-        let mut all = vec![self.url(), target];
+        let mut all = vec![self.url(), action];
         all.extend(flags.into_iter().filter(|it| it.1).map(|it| it.0.into()));
         all.extend(self.allow.iter().map(|it| format!("allow={it}")));
         all.extend(self.auth.iter().map(|it| format!("auth={}", it.name)));

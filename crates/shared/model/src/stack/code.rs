@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 impl ServiceSpec {
     /// This spec with the image of `then`, and with what names files in that image: the command, the working directory,
-    /// the health check and the targets of routes.
+    /// the health check and the upstreams of routes.
     #[must_use]
     pub fn with_code_of(&self, then: &ServiceSpec) -> ServiceSpec {
         let (mut spec, from) = (self.clone(), &then.task.container);
@@ -43,7 +43,7 @@ impl ServiceSpec {
                 route.port = today.port;
             }
         }
-        spec.with_targets_of(&then)
+        spec.with_upstreams_of(&then)
     }
 }
 

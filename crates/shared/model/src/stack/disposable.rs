@@ -6,7 +6,7 @@
 //! 2. The stack then gets a *stamp*, which no other stack has ever had, nor this one before (`Users::disposable`).
 //! 3. A node stamps a volume only as it creates it, empty, for a task of the stack that declares it as its own. Any other
 //!    use, an import, a restore or a move takes the stamp away for good (`engine::volumes::store::stamp`).
-//! 4. `stack rm` moves the stamp to `Users::disposed`. The leader releases the claims of the volumes that nodes report
+//! 4. `stack rm` moves the stamp to `Users::disposed`. The leader gives up the claims of the volumes that nodes report
 //!    with it, and then orders their deletion (`leader::volumes::disposable`). The node checks the stamp again.
 //!
 //! The store forgets a stamp when no marked user covers its stack any more, when a service leaves the stack, and when

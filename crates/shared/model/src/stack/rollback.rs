@@ -81,7 +81,10 @@ fn back(current: &ServiceSpec, then: &ServiceSpec) -> ServiceSpec {
     let mut spec = then.clone();
     // A restart since then is not a reason for another one, unless it was for other ports of routes.
     Arc::make_mut(&mut spec.task).force_update = current.task.force_update;
-    if spec.task != current.task || current.retargets(then) || then.retargets(current) {
+    if spec.task != current.task
+        || current.changes_upstreams(then)
+        || then.changes_upstreams(current)
+    {
         spec.task = Arc::clone(&then.task);
     }
     // The earlier credentials may have expired, but the current ones must not reach another registry.

@@ -44,9 +44,9 @@ pub const DEFAULT_MAX_PAUSE: Duration = Duration::from_secs(5);
 /// How a snapshot gets one point in time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotOptions {
-    /// Whether the writers are stopped instead of frozen.
+    /// Whether the writers are stopped instead of paused.
     pub stop: bool,
-    /// The time after which frozen writers are thawed, and the snapshot fails.
+    /// The time after which paused writers are resumed, and the snapshot fails.
     pub max_pause: Duration,
     /// A shell command that must succeed in a writer first; empty for none.
     pub before: String,
@@ -109,7 +109,7 @@ impl fmt::Debug for KeyBytes {
 
 /// Where the repositories are, and the key from which their keys are derived. The passphrase is not stored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Target {
+pub struct Destination {
     /// The parent of the repositories.
     pub location: Location,
     /// The salt for scrypt, which the key files of all repositories share.
@@ -139,8 +139,8 @@ pub struct Access {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeBackups {
     /// Written by the API.
-    pub target: Option<Target>,
-    /// The IDs of the pinned images that the target has. Emptied by the store when the location changes.
+    pub destination: Option<Destination>,
+    /// The IDs of the pinned images that the destination has. Emptied by the store when the location changes.
     pub images: BTreeSet<String>,
     /// The last attempt to save images, if it failed.
     pub images_failure: Option<Failure>,
@@ -157,7 +157,7 @@ pub struct ClaimBackups {
     pub requested: Option<Timestamp>,
     /// The backup in progress.
     pub run: Option<Run>,
-    /// The last backup that was stored. Removed by the store when the target's location changes.
+    /// The last backup that was stored. Removed by the store when the destination's location changes.
     pub last_good: Option<Saved>,
     /// Why the last run failed, or could not prune; absent if it succeeded.
     pub failure: Option<Failure>,
@@ -238,7 +238,7 @@ pub struct Saved {
     pub bytes: u64,
     /// The bytes by which the repository grew.
     pub added: u64,
-    /// How long the writers were frozen.
+    /// How long the writers were paused.
     pub pause: Duration,
     /// The ID of a backup that is held because the volume has shrunk since, until someone has looked.
     pub shrunk_from: Option<String>,
@@ -261,10 +261,10 @@ pub struct Failure {
 /// one is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VolumeBackupChange {
-    /// Replaces the target. Runs fail if it has other repositories, or is paused.
-    SetTarget(Box<Target>),
-    /// Removes the target, and fails all runs. The repositories stay.
-    RemoveTarget,
+    /// Replaces the destination. Runs fail if it has other repositories, or is paused.
+    SetDestination(Box<Destination>),
+    /// Removes the destination, and fails all runs. The repositories stay.
+    RemoveDestination,
     /// Asks for a backup of this claimed volume.
     Request(String),
     /// Withdraws that request, and fails the volume's run.
@@ -278,7 +278,7 @@ pub enum VolumeBackupChange {
     },
     /// Asks for the check of this claimed volume that its schedule would make.
     RequestCheck(String),
-    /// Ends [`Saved::shrunk_from`] if it is this backup, which someone has held, released or deleted.
+    /// Ends [`Saved::shrunk_from`] if it is this backup, which someone has held or deleted, or whose hold was lifted.
     Reviewed {
         /// The volume.
         volume: String,
@@ -293,7 +293,7 @@ pub enum VolumeBackupChange {
         policy: Policy,
     },
     /// Begins a run for claims that are on one node. Refused if one has a run or is being moved, or without an active
-    /// target.
+    /// destination.
     Begin {
         /// The new run.
         id: BackupRunId,

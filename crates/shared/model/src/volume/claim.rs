@@ -2,7 +2,7 @@
 //! volume on another node.
 //!
 //! A claimed volume has one node. The claim is part of the proposal of the first assignment, the store refuses an
-//! assignment to another node, and only a client's request releases the claim. A node may create the volume only until
+//! assignment to another node, and only a client's request gives up the claim. A node may create the volume only until
 //! it has reported that a task was prepared with it.
 //!
 //! A claim changes its node only by a move, a [failover](crate::volume::standby), an operator's request, or at the end of a
@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 /// A label for volume mounts. With the value `false`, the mount neither creates nor follows a claim.
 pub const CLAIM_LABEL: &str = "starling.claim";
 
-/// A claim in the replicated state. It outlives its service and its node; only an operator releases it.
+/// A claim in the replicated state. It outlives its service and its node; only an operator gives it up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The volume's name, which identifies the claim. Written once.
@@ -41,7 +41,7 @@ pub struct Claim {
     pub mark: Mark,
     /// The marks of the copies that the volume succeeds; see [`crate::volume::copies`]. Completed by the store with each mark.
     pub follows: Vec<String>,
-    /// Those of them that were released before the volume was created again. Written by the store.
+    /// Those of them that were given up before the volume was created again. Written by the store.
     pub unrelated: Vec<String>,
     /// The first mark of its data, which identifies its backups after `follows` has forgotten it. Written with the second mark.
     pub origin: Option<String>,
@@ -51,7 +51,7 @@ pub struct Claim {
     pub moved: Option<Box<Move>>,
     /// The copies that former nodes keep, until an operator removes them.
     pub retired: Vec<Leftover>,
-    /// The copies that the targets of failed moves may delete, newest first.
+    /// The copies that the receivers of failed moves may delete, newest first.
     pub discarded: Vec<Leftover>,
     /// Its backups; absent until it has a policy or a request. Written by the steps of backups, and not sent to nodes.
     pub backups: Option<Box<crate::volume::backup::ClaimBackups>>,

@@ -1,10 +1,10 @@
 //! Moves of claimed volumes between nodes: their replicated state, the orders for the nodes, and the nodes' reports.
 //!
-//! The target copies the volume while its tasks run, and again after they have stopped. One change then gives the claim
-//! to the target, with the move's ID as its mark. Until that change, a failure leaves the claim as it was.
+//! The receiver copies the volume while its tasks run, and again after they have stopped. One change then gives the claim
+//! to the receiver, with the move's ID as its mark. Until that change, a failure leaves the claim as it was.
 //!
 //! A move switches a claim in one entry, and gives it a new mark. The store refuses the last copy and the switch while
-//! a task uses the volume, assignments in between, and reports of another move or pass. A target deletes a verified
+//! a task uses the volume, assignments in between, and reports of another move or pass. A receiver deletes a verified
 //! copy only on the leader's order.
 
 use crate::service::RegistryAuth;
@@ -25,16 +25,16 @@ pub struct Move {
     /// Its ID.
     pub id: MoveId,
     /// The node that gets the volume.
-    pub target: NodeId,
+    pub receiver: NodeId,
     /// The host name of the source when the move was requested.
     pub from: String,
-    /// The host name of the target when the move was requested.
+    /// The host name of the receiver when the move was requested.
     pub to: String,
     /// How far it is.
     pub phase: Phase,
     /// The progress of the current or last pass.
     pub progress: Progress,
-    /// Whether the target has completed that pass.
+    /// Whether the receiver has completed that pass.
     pub copied: bool,
     /// When the phase or the progress last changed.
     pub since: Timestamp,
@@ -53,7 +53,7 @@ pub struct Move {
 pub struct Undone {
     /// Its ID.
     pub id: MoveId,
-    /// Its target.
+    /// Its receiver.
     pub node: NodeId,
     /// Why they did not.
     pub error: String,
@@ -64,8 +64,8 @@ pub struct Undone {
 pub enum Fault {
     /// The source has reported an error.
     Source,
-    /// The target has reported an error.
-    Target,
+    /// The receiver has reported an error.
+    Receiver,
     /// An operator has canceled it.
     Canceled,
     /// The leader has ended it.
@@ -81,9 +81,9 @@ pub enum Phase {
     Copying,
     /// The tasks are being stopped.
     Stopping,
-    /// The last pass, which ends with a verified copy on the target's disk.
+    /// The last pass, which ends with a verified copy on the receiver's disk.
     Finishing,
-    /// The claim is on the target, where the tasks are being started.
+    /// The claim is on the receiver, where the tasks are being started.
     Starting,
     /// The move has succeeded.
     Done,
@@ -124,18 +124,18 @@ impl Move {
         format!("on {host}: {why}")
     }
 
-    /// Whether it has failed in a way that another target may avoid. Once tasks were stopped for it, only the target's
+    /// Whether it has failed in a way that another receiver may avoid. Once tasks were stopped for it, only the receiver's
     /// own error is worth another pause.
     pub fn may_succeed_elsewhere(&self) -> bool {
         let of_older_manager = || match &self.error {
-            error if released::move_failed_on(error, &self.to) => Fault::Target,
+            error if released::move_failed_on(error, &self.to) => Fault::Receiver,
             error if released::move_failed_on(error, &self.from) => Fault::Source,
             error if released::move_was_canceled(error) => Fault::Canceled,
             _ => Fault::Other,
         };
         self.phase == Phase::Failed
             && match self.fault.unwrap_or_else(of_older_manager) {
-                Fault::Target => true,
+                Fault::Receiver => true,
                 Fault::Other => self.stopped_at.is_none(),
                 Fault::Source | Fault::Canceled => false,
             }
@@ -146,7 +146,7 @@ impl Move {
         self.phase < Phase::Starting
     }
 
-    /// How long the tasks did not run, once they run on the target.
+    /// How long the tasks did not run, once they run on the receiver.
     pub fn pause(&self) -> Option<Duration> {
         let has_ended = self.phase == Phase::Done && self.error.is_empty();
         let stopped_at = self.stopped_at.filter(|_| has_ended)?;
@@ -192,7 +192,7 @@ impl Claim {
     }
 
     /// Prepares a claim from a backup for a restored swarm. A move that was under way may have switched
-    /// since, so the target gets no order to delete its copy. A backup of the volume is neither continued nor begun for
+    /// since, so the receiver gets no order to delete its copy. A backup of the volume is neither continued nor begun for
     /// an old request.
     pub fn restore(&mut self) {
         const WHY: &str = "the swarm was restored from a backup";
@@ -222,7 +222,7 @@ pub enum MoveChange {
         /// Its volumes.
         volumes: Vec<String>,
         /// The node that gets them.
-        target: NodeId,
+        receiver: NodeId,
     },
     /// Like [`MoveChange::Begin`], for a move that undoes the last one. Refused if there has been another since.
     Undo {
@@ -231,11 +231,11 @@ pub enum MoveChange {
         /// Its volumes.
         volumes: Vec<String>,
         /// The node that gets them back.
-        target: NodeId,
+        receiver: NodeId,
         /// The last move.
         undone: Undone,
     },
-    /// Records the target's progress with one volume. Refused unless the move is in that pass.
+    /// Records the receiver's progress with one volume. Refused unless the move is in that pass.
     Progress {
         /// The move.
         id: MoveId,
@@ -285,7 +285,7 @@ pub enum Pass {
     Last,
 }
 
-/// How far a pass is. Any change shows that the target is working.
+/// How far a pass is. Any change shows that the receiver is working.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The bytes received.
@@ -299,14 +299,14 @@ pub struct Progress {
 /// An order, which may be repeated any number of times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Serve the claimed volume to `target` only.
+    /// Serve the claimed volume to `receiver` only.
     Send {
         /// The move.
         id: MoveId,
         /// The claim, without its moves.
         claim: Arc<Claim>,
         /// The node that may read the volume.
-        target: NodeId,
+        receiver: NodeId,
         /// The latest pass that may be served.
         pass: Pass,
     },
@@ -388,21 +388,21 @@ pub struct Report {
 /// The content of a [`Report`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// The target is working on a pass.
+    /// The receiver is working on a pass.
     Progress {
         /// The pass.
         pass: Pass,
         /// How far it is.
         progress: Progress,
     },
-    /// The target has completed a pass.
+    /// The receiver has completed a pass.
     Copied {
         /// The pass.
         pass: Pass,
         /// Its totals.
         progress: Progress,
     },
-    /// The source or the target cannot continue, for this reason.
+    /// The source or the receiver cannot continue, for this reason.
     Failed(String),
     /// The retired copy no longer exists.
     Gone,
@@ -424,7 +424,7 @@ mod tests {
     fn move_in(phase: Phase) -> Move {
         Move {
             id: "move".into(),
-            target: "w2".into(),
+            receiver: "w2".into(),
             from: "w1".into(),
             to: "w2".into(),
             phase,

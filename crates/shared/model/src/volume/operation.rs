@@ -19,7 +19,7 @@ use crate::volume::standby::Failover;
 pub enum Operation<'a> {
     /// Until the switch or the failure.
     Move(&'a Move),
-    /// Until the promotion or the failure.
+    /// Until the takeover or the failure.
     Failover(&'a Failover),
     /// Until the backup is saved and pruned, or has failed.
     Backup(&'a Run),
@@ -30,7 +30,7 @@ pub enum Operation<'a> {
 pub enum Intent {
     /// Begin a backup.
     Backup,
-    /// Begin a move or a failover, change the standbys, or release the claim.
+    /// Begin a move or a failover, change the standbys, or give up the claim.
     Change,
     /// Continue with other data, as an operator has decided: a standby, another copy, a backup or an archive.
     Choose,
@@ -126,7 +126,7 @@ mod tests {
         claim.moved = moving.map(|phase| {
             Box::new(Move {
                 id: "m".into(),
-                target: "b".into(),
+                receiver: "b".into(),
                 from: "a".into(),
                 to: "b".into(),
                 phase,

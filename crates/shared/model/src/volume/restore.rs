@@ -26,7 +26,7 @@ pub fn unusable(Claim { volume, host, .. }: &Claim, problem: &str) -> String {
 /// Why a task is rejected whose claimed volume is marked as leaving.
 pub fn outdated(Claim { volume, host, .. }: &Claim) -> String {
     format!(
-        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or stop the service and use this copy with 'starling volume claim {volume} {host}'"
+        "the volume {volume} on host {host} may be outdated, because that host missed the end of its move: bring back the host that it was moved to, or use this copy with 'starling volume use {volume} {host}'"
     )
 }
 
@@ -79,7 +79,7 @@ impl Import<'_> {
             )
         } else if node.copies.list.iter().any(|it| it.name == *name) {
             format!(
-                "and the import would replace another copy on {host}: use that one with 'starling volume claim {name} {host}', or choose another node"
+                "and the import would replace another copy on {host}: use that one with 'starling volume use {name} {host}', or choose another node"
             )
         } else if !self.force {
             "whose copy may be newer than the archive: use --force to put the archive in its place"

@@ -39,7 +39,7 @@ pub struct Standbys {
     pub volumes: Vec<String>,
     /// What the labels ask for.
     pub policy: Policy,
-    /// Changes with the primary and with [`Policy::promotes_older_copies`]. The primary stores it in each snapshot, which so
+    /// Changes with the primary and with [`Policy::allows_older_copies`]. The primary stores it in each snapshot, which so
     /// shows what the primary knew. A restore changes it too.
     pub term: String,
     /// The standbys.
@@ -63,7 +63,7 @@ pub struct Member {
     pub host: String,
 }
 
-/// The promotion of a standby.
+/// A failover to a standby.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failover {
     /// Its ID.
@@ -76,7 +76,7 @@ pub struct Failover {
     pub is_forced: bool,
     /// When it began or ended.
     pub since: Timestamp,
-    /// The age of the copy when it was promoted; absent unless it was. Zero if it had a last round or was in step.
+    /// The age of the copy when it took over; absent unless it did. Zero if it had a last round or was in step.
     pub age: Option<Duration>,
     /// Why it has failed, if it has.
     pub error: String,
@@ -149,13 +149,13 @@ pub enum StandbyChange {
     Begin {
         /// Its ID.
         id: MoveId,
-        /// The member to promote.
+        /// The member that is to take over.
         standby: StandbyId,
         /// See [`Failover::is_forced`].
         is_forced: bool,
     },
     /// Gives the claims to the standby. Refused if the primary is up and a task uses one of the volumes.
-    Promote {
+    TakeOver {
         /// The failover.
         id: MoveId,
         /// See [`Failover::age`].
@@ -198,7 +198,7 @@ pub struct CopyStatus {
     pub bytes: u64,
     /// Whether it needs attention: its snapshot is too old, its first round has failed, or its node is silent.
     pub is_overdue: bool,
-    /// Whether it is reachable, and can be promoted with all commits. Its age is then zero.
+    /// Whether it is reachable, and can take over with all commits. Its age is then zero.
     pub is_in_step: bool,
     /// Why its last round has failed, if it has.
     pub error: String,

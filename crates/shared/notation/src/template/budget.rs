@@ -11,7 +11,7 @@ const VALUE_BYTES: usize = 48;
 /// The limits of a group of templates, which are parsed and rendered one after another.
 #[derive(Debug)]
 pub struct Budget {
-    /// Tokens that are parsed, and actions, operands and rounds of loops that are evaluated.
+    /// Tokens that are parsed, and actions, operands and passes of loops that are evaluated.
     steps: Counter,
     /// Bytes of the values that are created or copied. They are never given back, so this limits work too.
     values: Counter,

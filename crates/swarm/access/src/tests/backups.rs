@@ -46,12 +46,12 @@ fn a_command_before_snapshots_reaches_no_task_that_exec_would_refuse() {
 }
 
 #[test]
-fn only_admins_change_the_target_or_back_up_unknown_volumes_and_nobody_records_runs() {
+fn only_admins_change_the_destination_or_back_up_unknown_volumes_and_nobody_records_runs() {
     let world = World::new();
     let as_root = |change| admit(&world.0, &Actor::root(), Write::VolumeBackups(change));
     for change in [
-        VolumeBackupChange::SetTarget(Box::default()),
-        VolumeBackupChange::RemoveTarget,
+        VolumeBackupChange::SetDestination(Box::default()),
+        VolumeBackupChange::RemoveDestination,
         VolumeBackupChange::Request("shop_data".into()),
         VolumeBackupChange::Cancel("shop_data".into()),
         VolumeBackupChange::RequestCheck("shop_data".into()),

@@ -1,6 +1,6 @@
 //! Files in the sub-folders of a destination, which several hosts may use at once.
 
-use super::{Destination, DestinationError, Kind, Result, on_disk};
+use super::{DestinationClient, DestinationError, Kind, Result, on_disk};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
 use std::os::unix::fs::DirBuilderExt;
@@ -11,7 +11,7 @@ const MAX_ENTRIES: usize = 1 << 20;
 /// The levels of directories that are listed. A repository has its data in two.
 const MAX_DEPTH: usize = 2;
 
-impl Destination {
+impl DestinationClient {
     /// What follows the name of a file in a directory until it is complete.
     pub const UNFINISHED: &str = "-tmp-";
 

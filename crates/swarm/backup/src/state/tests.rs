@@ -1,5 +1,5 @@
 use super::*;
-use crate::{open_target, repositories, repository_access};
+use crate::{open_destination, repositories, repository_access};
 use model::volume::backup::Location;
 use std::fs;
 
@@ -8,7 +8,7 @@ const DAY: i64 = 24 * 3600;
 
 struct Fixture {
     dir: tempfile::TempDir,
-    target: Target,
+    destination: Destination,
     key: KeyBytes,
 }
 
@@ -19,17 +19,21 @@ impl Fixture {
             destination: dir.path().display().to_string(),
             s3: None,
         };
-        let target = open_target(location, PASSPHRASE).await.unwrap();
-        let key = state_key(&target, PASSPHRASE).await.unwrap();
-        Fixture { dir, target, key }
+        let destination = open_destination(location, PASSPHRASE).await.unwrap();
+        let key = state_key(&destination, PASSPHRASE).await.unwrap();
+        Fixture {
+            dir,
+            destination,
+            key,
+        }
     }
 
-    fn folder(&self) -> Destination {
-        Destination::at(&self.target.location).unwrap()
+    fn folder(&self) -> DestinationClient {
+        DestinationClient::at(&self.destination.location).unwrap()
     }
 
     async fn store(&self, swarm: &str, seconds: i64) -> Result<String> {
-        let (folder, keys) = (self.folder(), (&self.target, &self.key));
+        let (folder, keys) = (self.folder(), (&self.destination, &self.key));
         folder
             .store_state(keys, (swarm, seconds), b"archive".into())
             .await
@@ -45,7 +49,12 @@ async fn only_the_passphrase_opens_an_unchanged_state_under_its_own_name() {
     let f = Fixture::new().await;
     let path = f.store("abc", 1).await.unwrap();
     assert_eq!(path, ".state/starling-abc-19700101T000001Z.state");
-    assert!(repositories(&f.target.location).await.unwrap().is_empty());
+    assert!(
+        repositories(&f.destination.location)
+            .await
+            .unwrap()
+            .is_empty()
+    );
     let file = f.read(&path);
     let copy = path.replace(".state/", "/tmp/");
     assert_eq!(open_state(&copy, &file, PASSPHRASE).unwrap(), b"archive");
@@ -62,7 +71,7 @@ async fn only_the_passphrase_opens_an_unchanged_state_under_its_own_name() {
         let refusal = open_state(path, file, passphrase).unwrap_err().0;
         assert!(refusal.contains(why), "{refusal}");
     }
-    let refusal = state_key(&f.target, "other").await.unwrap_err().0;
+    let refusal = state_key(&f.destination, "other").await.unwrap_err().0;
     assert!(refusal.contains("does not open the states"), "{refusal}");
 }
 
@@ -78,9 +87,9 @@ async fn no_key_that_a_worker_may_have_opens_a_state() {
             .flatten()
             .any(|key| key.decrypt(encrypted).is_some())
     };
-    assert!(opens(&f.key) && !opens(&f.target.key));
+    assert!(opens(&f.key) && !opens(&f.destination.key));
     for name in ["data", ".images", STATE_FOLDER, &path] {
-        assert!(!opens(&repository_access(&f.target, name).master_key));
+        assert!(!opens(&repository_access(&f.destination, name).master_key));
     }
     assert!(!model::validate::is_volume_name(STATE_FOLDER));
 }

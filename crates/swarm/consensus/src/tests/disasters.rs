@@ -41,7 +41,7 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_restarts_after_a_crash_during_snapshot_installation() {
     let (mut cluster, third, joins) = joining().await;
-    for round in 0..2 {
+    for pass in 0..2 {
         eventually_some("the snapshot to arrive", async || {
             let toy = cluster.nodes[third].machine();
             toy.restoring.load(Ordering::SeqCst).then_some(())
@@ -50,7 +50,7 @@ async fn a_member_restarts_after_a_crash_during_snapshot_installation() {
         // Give openraft time to react.
         tokio::time::sleep(Duration::from_millis(200)).await;
         // Copy its directory now: the threads of a member killed within this process could still write.
-        let image = cluster.nodes[third].dir.with_extension(round.to_string());
+        let image = cluster.nodes[third].dir.with_extension(pass.to_string());
         copy(&cluster.nodes[third].dir, &image);
         cluster.nodes[third].kill();
         cluster.nodes[third].dir = image;
@@ -82,24 +82,24 @@ async fn after_a_failure_a_member_starts_again_in_the_same_process() {
     };
     let config = Config::new(dir.path(), me);
     let mut acknowledged: Vec<Vec<u8>> = Vec::new();
-    for round in 0..5_u8 {
+    for pass in 0..5_u8 {
         let (toy, links) = (
             Arc::new(RecordingMachine::default()),
             Arc::new(PlainConnector { me: 1, links: None }),
         );
         let started = Raft::start_on(config.clone(), toy.clone(), links, Arc::clone(&sync)).await;
         let raft = started.expect("starts while the old one is still in memory");
-        if round == 0 {
+        if pass == 0 {
             raft.initialize().await.expect("initializes");
         }
         let mut leads = raft.leadership();
         let leads = tokio::time::timeout(DEADLINE, leads.wait_for(|now| now.is_leader));
         leads.await.expect("in time").expect("it leads");
         for entry in &acknowledged {
-            assert!(toy.contains(entry), "round {round}");
+            assert!(toy.contains(entry), "pass {pass}");
         }
-        raft.propose(vec![round]).await.expect("accepted");
-        acknowledged.push(vec![round]);
+        raft.propose(vec![pass]).await.expect("accepted");
+        acknowledged.push(vec![pass]);
         broken.store(true, Ordering::SeqCst);
         raft.propose(b"lost".to_vec())
             .await

@@ -8,12 +8,12 @@ use super::cluster::{Cluster, PATIENT_MAX, PATIENT_MIN, halted, p50_max, patient
 use crate::{Halt, ProposeError, StartError};
 use test_support::{DEADLINE, eventually_some, expect_within};
 
-/// Rounds of killing the leader. Set `CONSENSUS_KILLS` for more.
+/// Passes of killing the leader. Set `CONSENSUS_KILLS` for more.
 const KILLS: usize = 10;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
-    let rounds = std::env::var("CONSENSUS_KILLS")
+    let passes = std::env::var("CONSENSUS_KILLS")
         .ok()
         .and_then(|kills| kills.parse().ok())
         .unwrap_or(KILLS);
@@ -24,9 +24,9 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
     cluster.form(3).await;
     let mut acknowledged = Vec::new();
     let mut times = Vec::new();
-    for round in 0..rounds {
+    for pass in 0..passes {
         for number in 0..20 {
-            let entry = format!("{round} before {number}").into_bytes();
+            let entry = format!("{pass} before {number}").into_bytes();
             cluster.write(&entry).await;
             acknowledged.push(entry);
         }
@@ -35,17 +35,14 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
         let raft = cluster.nodes[leader].raft().clone();
         let in_flight: Vec<_> = (0..20)
             .map(|number| {
-                let (raft, entry) = (
-                    raft.clone(),
-                    format!("{round} during {number}").into_bytes(),
-                );
+                let (raft, entry) = (raft.clone(), format!("{pass} during {number}").into_bytes());
                 tokio::spawn(async move { raft.propose(entry.clone()).await.ok().map(|_| entry) })
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(2)).await;
         let start = Instant::now();
         cluster.nodes[leader].kill();
-        let entry = format!("{round} after").into_bytes();
+        let entry = format!("{pass} after").into_bytes();
         cluster.write(&entry).await;
         times.push(start.elapsed());
         acknowledged.push(entry);
@@ -83,10 +80,10 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
     let terms = cluster.nodes[0].leadership().term;
     let (p50, max) = p50_max(times);
     println!(
-        "leader kill to next accepted write, {rounds} rounds, {terms} terms: p50 {p50:?}, max {max:?}"
+        "leader kill to next accepted write, {passes} passes, {terms} terms: p50 {p50:?}, max {max:?}"
     );
     assert!(
-        terms <= 4 * (rounds as u64 + 1),
+        terms <= 4 * (passes as u64 + 1),
         "too many elections: {terms} terms"
     );
     expect_within("the slowest fail-over", max, Duration::from_secs(5));
@@ -96,15 +93,15 @@ async fn leaders_are_killed_and_nothing_acknowledged_is_lost() {
 async fn the_group_has_a_leader_after_a_quick_leader_restart() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
-    for round in 0..5 {
+    for pass in 0..5 {
         let leader = cluster.leader().await;
-        cluster.write(format!("before {round}").as_bytes()).await;
+        cluster.write(format!("before {pass}").as_bytes()).await;
         cluster.nodes[leader].kill();
         // Long enough for the others to see that connections are refused, but shorter than the lease.
-        tokio::time::sleep(Duration::from_millis(50 * round)).await;
+        tokio::time::sleep(Duration::from_millis(50 * pass)).await;
         cluster.start(leader).await;
         let last = cluster
-            .write(format!("after {round}").as_bytes())
+            .write(format!("after {pass}").as_bytes())
             .await
             .index;
         cluster.settle(last).await;
@@ -130,12 +127,12 @@ async fn a_membership_change_survives_a_leader_crash() {
     let fourth = cluster.prepare(4, "node4");
     cluster.start(fourth).await;
     let mut times = Vec::new();
-    for round in 0..8_u64 {
+    for pass in 0..8_u64 {
         let leader = cluster.leader().await;
         let raft = cluster.nodes[leader].raft().clone();
         let member = cluster.nodes[fourth].member.clone();
         let change = tokio::spawn(async move { raft.add_member(member).await });
-        tokio::time::sleep(Duration::from_millis(round * 3)).await;
+        tokio::time::sleep(Duration::from_millis(pass * 3)).await;
         cluster.nodes[leader].kill();
         // The caller dies with the process.
         change.abort();
@@ -150,7 +147,7 @@ async fn a_membership_change_survives_a_leader_crash() {
                 raft.members()
                     .iter()
                     .any(|member| member.raft_id == 4 && member.voter),
-                "round {round}"
+                "pass {pass}"
             );
         }
         // Adding is idempotent from any intermediate state.
@@ -169,7 +166,7 @@ async fn a_membership_change_survives_a_leader_crash() {
                 let Err(error) = result else { break };
                 assert!(
                     Instant::now() < deadline,
-                    "round {round}, {step}: {error}, {}",
+                    "pass {pass}, {step}: {error}, {}",
                     cluster.describe()
                 );
             }
@@ -179,7 +176,7 @@ async fn a_membership_change_survives_a_leader_crash() {
         assert_eq!(
             members.iter().filter(|member| member.voter).count(),
             3,
-            "round {round}: {members:?}"
+            "pass {pass}: {members:?}"
         );
         // Removal is permanent: it can only rejoin with a new directory.
         halted(&cluster.nodes[fourth], &Halt::Removed).await;
@@ -198,13 +195,13 @@ async fn a_leader_whose_host_vanishes_is_replaced() {
     cluster.form(3).await;
     cluster.write(b"warm").await;
     let mut times = Vec::new();
-    for round in 0..5 {
+    for pass in 0..5 {
         let leader = cluster.leader().await;
         let id = cluster.nodes[leader].id();
         let start = Instant::now();
         // Packets are dropped without a reset, as when a host loses power.
         cluster.links().isolate(id, true);
-        let entry = format!("after {round}").into_bytes();
+        let entry = format!("after {pass}").into_bytes();
         cluster.write_except(Some(leader), &entry).await;
         times.push(start.elapsed());
         cluster.links().isolate(id, false);
@@ -400,8 +397,8 @@ async fn leadership_is_handed_over() {
 async fn entries_survive_a_restart_of_all_members() {
     let mut cluster = Cluster::new();
     cluster.form(3).await;
-    for round in 0..3 {
-        let entry = format!("round {round}").into_bytes();
+    for pass in 0..3 {
+        let entry = format!("pass {pass}").into_bytes();
         cluster.write(&entry).await;
         cluster
             .nodes

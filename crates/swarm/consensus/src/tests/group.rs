@@ -167,7 +167,7 @@ async fn three_members_agree() {
         Err(ProposeError::TooLarge { size: reported, .. }) => assert_eq!(reported, size),
         other => panic!("{other:?}"),
     }
-    // Many readers share few rounds and finish together.
+    // Many readers share few passes and finish together.
     let start = Instant::now();
     let reads = (0..500).map(|_| cluster.nodes[0].raft().read_barrier());
     let reads = futures_util::future::try_join_all(reads)

@@ -76,18 +76,18 @@ async fn wrapping_replaces_the_key_and_removes_all_that_it_sealed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_is_killed_while_it_replaces_its_key_loses_nothing() {
     let (mut cluster, wrapping) = group(1).await;
-    for round in 0..12_u8 {
-        cluster.write(&[round]).await;
-        let key = (round % 2 == 0).then_some(WRAPPING);
+    for pass in 0..12_u8 {
+        cluster.write(&[pass]).await;
+        let key = (pass % 2 == 0).then_some(WRAPPING);
         cluster.nodes[0].raft().wrap_key(key.clone()).await.unwrap();
         // The delay selects the step that is interrupted. Any step must do.
-        tokio::time::sleep(std::time::Duration::from_millis(round.into())).await;
+        tokio::time::sleep(std::time::Duration::from_millis(pass.into())).await;
         cluster.nodes[0].kill();
         *wrapping.lock().unwrap() = key;
         cluster.start(0).await;
     }
     cluster.write(b"last").await;
-    assert!((0..12).all(|round| cluster.nodes[0].machine().contains(&[round])));
+    assert!((0..12).all(|pass| cluster.nodes[0].machine().contains(&[pass])));
     let file = cluster.nodes[0].dir.join(key_file::NAME);
     eventually("the file has the first format again", || {
         std::fs::read_to_string(&file).is_ok_and(|text| text.starts_with("starling-raft-key-1 "))

@@ -414,12 +414,12 @@ fn lose_power(dir: &Path, fatal: u64, random: u64) -> Wal {
 
 #[tokio::test]
 async fn a_power_loss_at_any_sync_loses_nothing_acknowledged() {
-    for round in 0..120_u64 {
+    for pass in 0..120_u64 {
         let dir = tempfile::tempdir().expect("tempdir");
         let wal = lose_power(
             dir.path(),
-            1 + round % 40,
-            round.wrapping_mul(0x9e37_79b9_7f4a_7c15) + 1,
+            1 + pass % 40,
+            pass.wrapping_mul(0x9e37_79b9_7f4a_7c15) + 1,
         );
         let mut acknowledged = 0;
         // Batches of one to five entries, from one to several sectors.
@@ -438,7 +438,7 @@ async fn a_power_loss_at_any_sync_loses_nothing_acknowledged() {
         let found = terms(&again).await;
         assert!(
             found.len() as u64 >= acknowledged,
-            "round {round}: {} of {acknowledged}",
+            "pass {pass}: {} of {acknowledged}",
             found.len()
         );
         append(&again, 2, found.len() as u64..found.len() as u64 + 3);
@@ -446,7 +446,7 @@ async fn a_power_loss_at_any_sync_loses_nothing_acknowledged() {
         assert_eq!(
             terms(&open(dir.path())).await.len(),
             found.len() + 3,
-            "round {round}"
+            "pass {pass}"
         );
     }
 }

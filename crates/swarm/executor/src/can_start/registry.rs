@@ -16,7 +16,7 @@ const REFUSAL_AGE: Duration = Duration::from_secs(300);
 const OUTAGE_AGE: Duration = Duration::from_secs(30);
 /// When a registry that has not replied counts as out. The request outlasts its question, and answers the next.
 const SILENCE: Duration = Duration::from_secs(10);
-/// The requests at a time, and the replies that are kept: more than one round has questions.
+/// The requests at a time, and the replies that are kept: more than one pass has questions.
 const MAX_REQUESTS: usize = 16;
 const MAX_KEPT: usize = 4096;
 

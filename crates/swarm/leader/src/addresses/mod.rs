@@ -20,7 +20,7 @@ pub use rank::choose;
 pub(crate) use rank::{is_known, may_hold};
 
 use super::liveness::{self, Liveness};
-use super::{Leader, Output, ProbeTarget, ProposalToken, SessionId, Step};
+use super::{Leader, Output, ProbeKind, ProposalToken, SessionId, Step};
 use model::address::FloatingAddress;
 use model::node::Away;
 use model::{Change, Feature, Node, NodeId, NodeState, Proposal, Timestamp};
@@ -149,8 +149,8 @@ impl Leader {
             // The end of a holder's absence limit is noticed at these times too.
             self.addresses.reconsider();
             if let Some(addr) = view.node(&node).and_then(|it| Liveness::kernel_of(it)) {
-                let target = ProbeTarget::Kernel;
-                step.out.push(Output::ProbeHost { node, addr, target });
+                let kind = ProbeKind::Kernel;
+                step.out.push(Output::ProbeHost { node, addr, kind });
             }
         }
         self.addresses.is_settled &= !self.addresses.holders.find_lost(now);

@@ -109,7 +109,7 @@ impl Addresses {
         if memory.serving.generation != address.generation {
             memory.serving = Serving {
                 generation: address.generation,
-                // Without a job, the checks keep their target, so a new holder that gives no answer is at fault.
+                // Without a job, the checks keep their address, so a new holder that gives no answer is at fault.
                 has_answered: memory.serving.has_answered && address.spec.is_on_link(),
                 ..Serving::default()
             };
@@ -195,18 +195,18 @@ impl Leader {
             has_holders = true;
             let is_heard = self.hears(&node.id);
             absent.extend((!is_heard).then(|| node.id.clone()));
-            let target = self.target_of_check(view, address, node);
+            let router = self.addr_of_check(view, address, node);
             let serving = self.addresses.serving(address);
             serving.is_behind &= !is_heard;
             serving.unheard_since = (!is_heard).then(|| serving.unheard_since.unwrap_or(now));
-            match target {
+            match router {
                 None => serving.failures = 0,
-                Some(target) if is_due && serving.sent_at.is_none() => {
+                Some(router) if is_due && serving.sent_at.is_none() => {
                     serving.sent_at = Some(now);
                     step.out.push(Output::CheckRouter(RouterCheck {
                         address: address.spec.address.addr(),
                         generation: address.generation,
-                        target,
+                        router,
                     }));
                 }
                 Some(_) => {}
@@ -220,7 +220,7 @@ impl Leader {
     }
 
     /// Where the holder's router is checked, if it is. A request to this host itself would not cross its link.
-    fn target_of_check(
+    fn addr_of_check(
         &self,
         view: &Store,
         address: &FloatingAddress,

@@ -4,7 +4,7 @@
 //! firewall, any response from the kernel means that containers may still be running.
 
 use super::slow::LATE;
-use crate::ProbeTarget;
+use crate::ProbeKind;
 use crate::agenda::{Agenda, Timed};
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
@@ -20,10 +20,10 @@ const PORT: u16 = 2377;
 /// probes and reads their answers late.
 const FAILURES: u32 = 2;
 
-/// The most probes in one round, and its duration. When thousands of nodes are overdue, the leader is probably
+/// The most probes in one pass, and its duration. When thousands of nodes are overdue, the leader is probably
 /// overloaded, and a connection to each of them twice a second would keep it so.
-const PROBES_PER_ROUND: usize = 100;
-const ROUND: Duration = Duration::from_millis(100);
+const PROBES_PER_PASS: usize = 100;
+const PASS: Duration = Duration::from_millis(100);
 
 /// The probe state of each host.
 #[derive(Default)]
@@ -33,9 +33,9 @@ pub(super) struct Hosts {
     asked: Agenda<NodeId, ProbedHost>,
     /// When each of the `asked` hosts is probed next.
     probes: Agenda<NodeId, Timestamp>,
-    round_ends: Timestamp,
-    probes_in_round: usize,
-    /// When probes were last delayed, by a full round or by unread messages.
+    pass_ends: Timestamp,
+    probes_in_pass: usize,
+    /// When probes were last delayed, by a full pass or by unread messages.
     last_delay: Option<Timestamp>,
 }
 
@@ -61,15 +61,15 @@ pub(super) fn kernel(node: &Node, addr: &str) -> Option<SocketAddr> {
     }
 }
 
-/// The address and target of the probe that shows whether tasks may be running on the host.
-pub(super) fn target(node: &Node) -> Option<(SocketAddr, ProbeTarget)> {
+/// The address and kind of the probe that shows whether tasks may be running on the host.
+pub(super) fn probe_of(node: &Node) -> Option<(SocketAddr, ProbeKind)> {
     let kernel = kernel(node, &node.status.addr)?;
     Some(match node.status.presence_port {
         Some(port) => (
             SocketAddr::new(kernel.ip(), port),
-            ProbeTarget::Presence(port),
+            ProbeKind::Presence(port),
         ),
-        None => (kernel, ProbeTarget::Kernel),
+        None => (kernel, ProbeKind::Kernel),
     })
 }
 
@@ -134,8 +134,8 @@ impl Hosts {
     }
 
     pub(super) fn due(&self) -> Option<Timestamp> {
-        let probe = self.probes.first().map(|at| match self.probes_in_round {
-            PROBES_PER_ROUND => at.max(self.round_ends),
+        let probe = self.probes.first().map(|at| match self.probes_in_pass {
+            PROBES_PER_PASS => at.max(self.pass_ends),
             _ => at,
         });
         probe.into_iter().chain(self.asked.first()).min()
@@ -146,17 +146,17 @@ impl Hosts {
         self.asked.first().is_some_and(|at| at <= now)
     }
 
-    /// Returns the hosts whose next probe is due by `read`, as far as the round has room. The longest wait comes first.
+    /// Returns the hosts whose next probe is due by `read`, as far as the pass has room. The longest wait comes first.
     pub(super) fn due_probes(&mut self, read: Timestamp, now: Timestamp) -> Vec<NodeId> {
-        if self.round_ends <= now {
-            (self.round_ends, self.probes_in_round) = (now + ROUND, 0);
+        if self.pass_ends <= now {
+            (self.pass_ends, self.probes_in_pass) = (now + PASS, 0);
         }
-        let room = PROBES_PER_ROUND - self.probes_in_round;
+        let room = PROBES_PER_PASS - self.probes_in_pass;
         let due = Vec::from_iter(self.probes.due_by(read).take(room));
-        self.probes_in_round += due.len();
+        self.probes_in_pass += due.len();
         // A leader that catches up may reach a deadline before these probes are answered.
         let are_late = !due.is_empty() && now.since(read) >= LATE;
-        if are_late || self.probes_in_round == PROBES_PER_ROUND {
+        if are_late || self.probes_in_pass == PROBES_PER_PASS {
             self.last_delay = Some(now);
         }
         let next = due.iter().map(|node| (node.clone(), now + PERIOD));
@@ -190,7 +190,7 @@ mod tests {
     const START: Timestamp = Timestamp(1 << 40);
 
     #[test]
-    fn a_host_whose_probe_had_to_wait_for_a_round_is_not_taken_for_silent() {
+    fn a_host_whose_probe_had_to_wait_for_a_pass_is_not_taken_for_silent() {
         let mut hosts = Hosts::default();
         let ids = Vec::from_iter((0..150).map(|n| NodeId::from(n.to_string())));
         ids.iter().for_each(|id| hosts.start_probing_at(id, START));
@@ -198,13 +198,13 @@ mod tests {
         assert_eq!(hosts.due_probes(START, START).len(), 100);
         assert_eq!(
             (hosts.due(), hosts.due_probes(START, START).len()),
-            (Some(START + ROUND), 0)
+            (Some(START + PASS), 0)
         );
         assert!(hosts.may_have_answered_since(&ids[0], START));
-        assert!(!hosts.may_have_answered_since(&ids[0], START + ROUND));
+        assert!(!hosts.may_have_answered_since(&ids[0], START + PASS));
         (0..FAILURES).for_each(|_| hosts.probe_failed(&ids[0]));
         assert!(!hosts.may_have_answered_since(&ids[0], START));
-        assert_eq!(hosts.due_probes(START + ROUND, START + ROUND).len(), 50);
+        assert_eq!(hosts.due_probes(START + PASS, START + PASS).len(), 50);
         ids.iter().for_each(|id| hosts.rest(id));
         assert_eq!(hosts.due(), None);
     }
@@ -221,7 +221,7 @@ mod tests {
             "the probe comes before the verdict"
         );
         let is_due_at =
-            |hosts: &Hosts, at| hosts.may_be_silent(at) && !hosts.may_be_silent(at - ROUND);
+            |hosts: &Hosts, at| hosts.may_be_silent(at) && !hosts.may_be_silent(at - PASS);
         let mut now = START + timeout;
         // Whether this is excused, the hosts that are then silent, and the time until the next verdict.
         for (is_excused, silent, next) in

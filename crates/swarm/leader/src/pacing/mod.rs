@@ -17,7 +17,7 @@ use model::assignment::Assignments;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// The pause between rounds of facts per open session, and its maximum. A change affects all hosts, and this limits the
+/// The pause between passes of facts per open session, and its maximum. A change affects all hosts, and this limits the
 /// leader to 500 such messages a second. Changes during a pause are merged; an isolated change is sent immediately.
 const FACTS_PAUSE: Duration = Duration::from_millis(2);
 const MAX_FACTS_PAUSE: Duration = Duration::from_millis(250);
@@ -38,7 +38,7 @@ pub enum Input<'a> {
     Inform(Update),
     /// Send all that waits for a session, whatever the budget is.
     Flush(SessionId),
-    /// Serve the next session of a round of facts, if one is due. The function tells whether an agent has read all of its
+    /// Serve the next session of a pass of facts, if one is due. The function tells whether an agent has read all of its
     /// messages.
     SendFacts(&'a dyn Fn(SessionId) -> bool),
     /// Serve the next session with held assignments, if the budget allows it.
@@ -65,10 +65,10 @@ pub enum Output {
 pub struct Pacer {
     open: BTreeMap<SessionId, Open>,
     feed: Feed,
-    /// The earliest start of the next round of facts.
-    next_round: Duration,
-    /// The sessions that the current round has not reached yet.
-    round: Vec<SessionId>,
+    /// The earliest start of the next pass of facts.
+    next_pass: Duration,
+    /// The sessions that the current pass has not reached yet.
+    pass: Vec<SessionId>,
     facts_budget: FactsBudget,
     budget: held::Budget,
     /// The sessions with held messages, in the order of their turns. A session may have been served out of turn.
@@ -121,9 +121,9 @@ impl Pacer {
         out
     }
 
-    /// Whether a round of facts is unfinished.
+    /// Whether a pass of facts is unfinished.
     pub fn are_facts_queued(&self) -> bool {
-        !self.round.is_empty()
+        !self.pass.is_empty()
     }
 
     fn follow(&mut self, swarm: Swarm, out: &mut Vec<Output>) {
@@ -151,7 +151,7 @@ impl Pacer {
     }
 
     fn send_held(&mut self, now: Duration, out: &mut Vec<Output>) -> Option<Duration> {
-        // Assignments whose facts must wait are left to the round that sends those.
+        // Assignments whose facts must wait are left to the pass that sends those.
         let may_send_facts = self.facts_budget.used_up(now).is_none();
         while let Some(session) = self.holding.pop_front() {
             let is_held = self.open.get(&session).is_some_and(|it| it.held.is_some());
@@ -175,30 +175,30 @@ impl Pacer {
         out: &mut Vec<Output>,
     ) -> Option<Duration> {
         if self.feed.due().is_empty() {
-            self.round.clear();
+            self.pass.clear();
             return None;
-        } else if now < self.next_round {
-            return Some(self.next_round);
+        } else if now < self.next_pass {
+            return Some(self.next_pass);
         }
-        if self.round.is_empty() {
-            // An agent that is behind gets one message once it has caught up, not one per round.
+        if self.pass.is_empty() {
+            // An agent that is behind gets one message once it has caught up, not one per pass.
             let waiting = self.feed.due().iter().rev().copied();
-            self.round = waiting.filter(|id| has_read(*id)).collect();
+            self.pass = waiting.filter(|id| has_read(*id)).collect();
         }
-        if let Some(&session) = self.round.last() {
+        if let Some(&session) = self.pass.last() {
             if let Some(later) = self.facts_budget.used_up(now) {
                 return Some(later);
             }
-            self.round.pop();
+            self.pass.pop();
             // Its assignments may have been waiting for these facts.
             self.flush(session, out);
         }
-        if !self.round.is_empty() {
+        if !self.pass.is_empty() {
             return Some(now);
         }
         let pause = FACTS_PAUSE * u32::try_from(self.open.len()).unwrap_or(u32::MAX);
-        self.next_round = now + pause.min(MAX_FACTS_PAUSE);
-        (!self.feed.due().is_empty()).then_some(self.next_round)
+        self.next_pass = now + pause.min(MAX_FACTS_PAUSE);
+        (!self.feed.due().is_empty()).then_some(self.next_pass)
     }
 
     /// The facts come first, because a task needs its networks.

@@ -5,7 +5,7 @@ mod agents;
 pub(super) mod compare;
 mod simulation;
 
-pub use simulation::{MAX_NEW_SLOTS, MAX_ROUNDS};
+pub use simulation::{MAX_NEW_SLOTS, MAX_PASSES};
 pub(crate) use simulation::{SequentialIds, Simulation};
 
 use super::Limits;
@@ -110,9 +110,9 @@ pub fn plan_as(
     let service = own.and_then(|name| state.service_by_name(name));
     plan.notes
         .extend(service.and_then(|it| next_runs(&it.spec, now)));
-    if let Some(rounds) = ended_after {
+    if let Some(passes) = ended_after {
         plan.notes.push(format!(
-            "only the first {rounds} steps are shown: there would be more"
+            "only the first {passes} steps are shown: there would be more"
         ));
     }
     if !has_all_slots {
@@ -188,8 +188,8 @@ impl Subject {
             | Write::VolumeBackups(_)
             | Write::Routing(_)
             | Write::ClaimVolume { .. }
-            | Write::ReleaseClaim(_)
-            | Write::ReleaseUnused { .. }
+            | Write::GiveUpClaim(_)
+            | Write::GiveUpUnused { .. }
             | Write::CancelMove(_) | Write::FailOver { .. }
             | Write::RemoveSecretOrConfig { .. }
             | Write::RemoveNetwork(_)

@@ -11,7 +11,7 @@ use store::{Changed, Dirty, Event, Store};
 
 /// The maximum number of decisions in a plan. A service update takes about four per batch of its parallelism; the
 /// limit only stops plans that never converge.
-pub const MAX_ROUNDS: usize = 20_000;
+pub const MAX_PASSES: usize = 20_000;
 
 /// The maximum number of new slots in a plan, which takes about 30 MiB.
 pub const MAX_NEW_SLOTS: u64 = 10_000;
@@ -78,7 +78,7 @@ impl Simulation<'_> {
         }
     }
 
-    /// Runs until the state converges. If that is too much work, returns the rounds after which it stopped.
+    /// Runs until the state converges. If that is too much work, returns the passes after which it stopped.
     pub(crate) fn run(&mut self) -> Option<usize> {
         self.run_to(None)
     }
@@ -92,9 +92,9 @@ impl Simulation<'_> {
 
     fn run_to(&mut self, end: Option<Timestamp>) -> Option<usize> {
         let mut idle = 0;
-        for round in 0..MAX_ROUNDS {
+        for pass in 0..MAX_PASSES {
             if self.visits > MAX_TASK_VISITS || self.state.is_out_of_budget() {
-                return Some(round);
+                return Some(pass);
             }
             let decided = self.decide();
             let changed_tasks = std::mem::take(&mut self.changed_tasks);
@@ -115,7 +115,7 @@ impl Simulation<'_> {
             }
             self.now = self.now.max(next);
         }
-        Some(MAX_ROUNDS)
+        Some(MAX_PASSES)
     }
 
     /// Runs the loops once. Returns whether anything changed.

@@ -2,9 +2,9 @@
 
 use super::Facts;
 use super::health::{self, has_standby};
+use super::receivers::{IsLater, begin_move, better_standby, in_order};
 use super::services::{Departure, pauses_for_move};
 use super::steps::set_availability;
-use super::targets::{IsLater, begin_move, better_standby, in_order};
 use model::feature::Outdated;
 use model::reboot::{Forecast, Selection};
 use model::start::Verdict;
@@ -20,7 +20,7 @@ pub(super) struct Prediction {
     pub(super) forecast: Forecast,
     /// The answers that hosts still owe. A run waits for them.
     pub(super) doubts: Vec<String>,
-    /// Each volume that moves, with its target.
+    /// Each volume that moves, with its receiver.
     moves: Vec<(String, NodeId)>,
 }
 
@@ -69,8 +69,8 @@ pub fn forecasts(
     let forecast = |(position, node): (usize, &Node)| {
         let is_later = |id: &NodeId| positions.get(id).is_some_and(|at| *at > position);
         let mut prediction = predict(view, facts, node, position < simulated, &is_later, ids);
-        for (volume, target) in std::mem::take(&mut prediction.moves) {
-            arrivals.entry(target).or_default().push(volume);
+        for (volume, receiver) in std::mem::take(&mut prediction.moves) {
+            arrivals.entry(receiver).or_default().push(volume);
         }
         let mut forecast = prediction.into_forecast();
         add_second_moves(
@@ -235,7 +235,7 @@ fn add_manager(forecast: &mut Forecast, view: &Store, facts: &Facts, node: &Node
 }
 
 /// The host that gets the volume, and its verdict on the services that follow.
-fn target<'a>(
+fn receiver<'a>(
     view: &'a Store,
     facts: &Facts,
     claim: &Claim,
@@ -271,7 +271,7 @@ fn add_volumes(
     }
     let moved = scheduler::tied_volumes(view, &protected);
     // The volumes of a group move together, and planning a move examines all slots.
-    let mut targets = BTreeMap::new();
+    let mut receivers = BTreeMap::new();
     for claim in protected {
         if view.is_out_of_budget() {
             prediction.forecast.actions.push(later.into());
@@ -279,17 +279,17 @@ fn add_volumes(
         }
         let volume = &claim.volume;
         let group = claim.standbys.as_ref().map(|it| &it.members[0].id);
-        let is_first = !targets.contains_key(&group);
-        match targets
+        let is_first = !receivers.contains_key(&group);
+        match receivers
             .entry(group)
-            .or_insert_with(|| target(view, facts, claim, is_later, ids))
+            .or_insert_with(|| receiver(view, facts, claim, is_later, ids))
         {
-            Ok((target, verdict)) => {
+            Ok((receiver, verdict)) => {
                 prediction
                     .forecast
                     .actions
-                    .push(format!("volume {volume} moves to {}", target.hostname()));
-                prediction.moves.push((volume.clone(), target.id.clone()));
+                    .push(format!("volume {volume} moves to {}", receiver.hostname()));
+                prediction.moves.push((volume.clone(), receiver.id.clone()));
                 prediction.add_verdict(std::mem::replace(verdict, Verdict::Yes));
             }
             // The run waits for the end of that operation.

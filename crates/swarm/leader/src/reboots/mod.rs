@@ -5,14 +5,14 @@
 
 mod forecast;
 mod health;
+mod receivers;
 mod services;
 mod steps;
 pub mod survey;
-mod targets;
 pub(crate) mod window;
 
 pub use forecast::forecasts;
-pub(crate) use targets::is_in_the_way;
+pub(crate) use receivers::is_in_the_way;
 
 use crate::Limits;
 use model::reboot::{Host, HostStatus, Options, Order, Reboots, Run};

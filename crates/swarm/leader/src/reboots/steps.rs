@@ -2,7 +2,7 @@
 
 mod departed;
 
-use super::{Action, Facts, forecast, health, replace_run, targets};
+use super::{Action, Facts, forecast, health, receivers, replace_run};
 use crate::requests::decide_own;
 use model::address::FloatingAddress;
 use model::control::Write;
@@ -197,8 +197,8 @@ impl Turn<'_> {
         let claims = || view.claims().filter(|claim| claim.node == node.id);
         if let Some(claim) = claims().find(|claim| health::has_standby(claim)) {
             let is_later = |id: &NodeId| run.is_later(id);
-            let gets_another = targets::has_time(view, claim, facts.now)
-                && targets::better_standby(view, claim, &is_later).is_some();
+            let gets_another = receivers::has_time(view, claim, facts.now)
+                && receivers::better_standby(view, claim, &is_later).is_some();
             wait_if(gets_another.then(|| {
                 format!(
                     "volume {} gets a standby on a host that needs no reboot",
@@ -206,7 +206,7 @@ impl Turn<'_> {
                 )
             }))?;
             let (_, changes) =
-                targets::begin_move(view, facts, claim, &is_later, ids).map_err(Halt::Waits)?;
+                receivers::begin_move(view, facts, claim, &is_later, ids).map_err(Halt::Waits)?;
             let moving = changes.iter().find_map(|change| match change {
                 Change::Move(MoveChange::Begin { id, .. }) => Some(id.clone()),
                 _ => None,

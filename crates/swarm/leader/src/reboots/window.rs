@@ -51,7 +51,7 @@ pub(super) fn decide(view: &Store, facts: &Facts, ids: &mut dyn IdSource) -> Act
             && done.iter().all(|host| host.node != node.id)
     };
     let asking =
-        super::targets::in_order(view, facts, view.nodes().map(AsRef::as_ref).filter(asks));
+        super::receivers::in_order(view, facts, view.nodes().map(AsRef::as_ref).filter(asks));
     // A refusal ends the run, so it must not come before the hosts that can be rebooted.
     let fit = asking.iter().find(|node| {
         let forecast = forecast::of_node(view, facts, node, false, ids);

@@ -4,7 +4,7 @@
 use super::{Planned, RequestContext, ensure_managers_have};
 use model::audit::{AuditRecord, object_name};
 use model::control::{WriteRequest, Written};
-use model::describe::Target;
+use model::describe::Object;
 use model::{Change, Feature, ServiceId};
 use std::sync::Arc;
 use store::Store;
@@ -19,7 +19,7 @@ pub(super) fn record(context: &RequestContext<'_>, request: &WriteRequest) -> Op
         at: context.now,
         user: request.actor.name.clone(),
         action: described.action?,
-        object: object_name(&name(context.view, described.target)),
+        object: object_name(&name(context.view, described.object)),
     })))
 }
 
@@ -43,30 +43,30 @@ pub(super) fn record_only(context: &RequestContext<'_>) -> Planned {
 }
 
 /// The names of the objects of a write.
-fn name(view: &Store, target: Target<'_>) -> String {
-    match target {
-        Target::Name(name) => name.to_owned(),
-        Target::Address(address) => address.to_string(),
-        Target::Services(ids) => {
+fn name(view: &Store, object: Object<'_>) -> String {
+    match object {
+        Object::Name(name) => name.to_owned(),
+        Object::Address(address) => address.to_string(),
+        Object::Services(ids) => {
             let name = |id: &ServiceId| {
                 let found = view.service(id);
                 found.map_or_else(|| id.to_string(), |it| it.spec.name.clone())
             };
             Vec::from_iter(ids.iter().map(name)).join(",")
         }
-        Target::Tasks(ids) => {
+        Object::Tasks(ids) => {
             let names = ids.iter().filter_map(|id| Some(view.task(id)?.name()));
             Vec::from_iter(names).join(",")
         }
-        Target::SecretOrConfig(id) => {
+        Object::SecretOrConfig(id) => {
             let found = view.secret_or_config(id);
             found.map_or_else(|| id.to_string(), |it| it.spec.name.clone())
         }
-        Target::Network(id) => {
+        Object::Network(id) => {
             let name = view.network(id).map(|it| it.spec.name.clone());
             name.unwrap_or_default()
         }
-        Target::Node(id) => {
+        Object::Node(id) => {
             let found = view.node(id);
             found.map_or(id.as_str(), |it| it.hostname()).to_owned()
         }

@@ -1,4 +1,4 @@
-//! Volume claims: turning them on, and making or releasing one.
+//! Volume claims: turning them on, and making one or giving it up.
 
 use super::{Planned, Rejected, not_found, precondition};
 use crate::recovery::dismiss;
@@ -124,7 +124,7 @@ fn remove(view: &Store, claim: &Claim, stays: bool) -> Result<Vec<Change>, Rejec
     if stays && is_idle {
         // A service that keeps failing always has such a task, and an import has replaced the files by now.
         changes.extend(tasks.into_iter().map(dismiss));
-    } else if let Some(why) = view.why_not_releasable(&ended) {
+    } else if let Some(why) = view.why_claim_must_stay(&ended) {
         return precondition(why);
     }
     let volume = ended.volume;
@@ -133,7 +133,7 @@ fn remove(view: &Store, claim: &Claim, stays: bool) -> Result<Vec<Change>, Rejec
 }
 
 /// Gives up the claim and all copies, so that the next task may start anywhere.
-pub(super) fn release(view: &Store, volume: String) -> Planned {
+pub(super) fn give_up(view: &Store, volume: String) -> Planned {
     let mut changes = Vec::from_iter(settle_all(view, &volume));
     match view.claim(&volume) {
         None if changes.is_empty() => return not_found("claim of volume", &volume),
@@ -143,8 +143,8 @@ pub(super) fn release(view: &Store, volume: String) -> Planned {
     Ok((changes, Written::Done))
 }
 
-/// Releases the claim of a volume that `node` is about to remove. An unsettled copy elsewhere keeps its standing.
-pub(super) fn release_unused(view: &Store, volume: String, node: &NodeId, force: bool) -> Planned {
+/// Gives up the claim of a volume that `node` is about to remove. An unsettled copy elsewhere keeps its standing.
+pub(super) fn give_up_unused(view: &Store, volume: String, node: &NodeId, force: bool) -> Planned {
     let Some(claim) = view.claim(&volume).filter(|claim| claim.node == *node) else {
         return Ok((Vec::new(), Written::Done));
     };
@@ -163,7 +163,7 @@ pub(super) fn release_unused(view: &Store, volume: String, node: &NodeId, force:
             "service {name} mounts the volume: remove the service first, or use --force, after which it starts with an empty volume"
         ));
     }
-    match view.why_not_releasable(claim) {
+    match view.why_claim_must_stay(claim) {
         Some(why) => precondition(why),
         None => Ok((vec![Change::RemoveClaim { volume }], Written::Done)),
     }
@@ -175,7 +175,7 @@ pub(super) fn ensure_none_on(view: &Store, node: &NodeId) -> Result<(), Rejected
     let volumes: Vec<&str> = claims.map(|claim| claim.volume.as_str()).collect();
     if !volumes.is_empty() {
         return precondition(format!(
-            "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', {}, or use --force, after which their tasks wait until you restore or release them",
+            "node {node} has claimed volumes ({}): bring it back and run 'starling volume move', {}, or use --force, after which their tasks wait until you restore them or give them up",
             volumes.join(", "),
             model::volume::restore::advice("VOLUME")
         ));

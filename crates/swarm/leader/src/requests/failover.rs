@@ -1,4 +1,4 @@
-//! An operator's request to promote a standby.
+//! An operator's request for a failover.
 
 use super::moves::{known_claim, refuse_if};
 use super::{Planned, RequestContext, precondition};
@@ -10,17 +10,17 @@ use model::{Change, Intent, MoveId, NodeId, NodeState};
 pub(super) fn begin(
     context: &mut RequestContext<'_>,
     volume: &str,
-    target: &NodeId,
+    to: &NodeId,
     force: bool,
     is_impaired: bool,
 ) -> Planned {
     let view = context.view;
     let claim = known_claim(view, volume, "failed over")?;
-    if claim.failing_over().is_some_and(|it| it.to.node == *target) {
+    if claim.failing_over().is_some_and(|it| it.to.node == *to) {
         return Ok((Vec::new(), Written::Done));
     }
     let (Some(state), Some(member), Some(node)) =
-        (&claim.standbys, claim.standby_on(target), view.node(target))
+        (&claim.standbys, claim.standby_on(to), view.node(to))
     else {
         return precondition(format!(
             "volume {volume} has no standby on that node: 'starling volume ls' lists those that the label {STANDBY_LABEL} has made"

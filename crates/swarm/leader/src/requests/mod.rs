@@ -52,19 +52,19 @@ struct Waiting {
 #[derive(Default)]
 pub(super) struct Pending {
     waiting: BTreeMap<ProposalToken, Waiting>,
-    /// Those that release a claim. Every step asks for them.
-    releases: BTreeSet<ProposalToken>,
+    /// Those that give up a claim. Every step asks for them.
+    giving_up: BTreeSet<ProposalToken>,
     /// The networks that they create. Further ones avoid their subnets and VNIs, or only one per entry would succeed.
     networks: Vec<(ProposalToken, Network)>,
 }
 
 impl Pending {
-    pub(super) fn releases_claim(&self) -> bool {
-        !self.releases.is_empty()
+    pub(super) fn gives_up_claim(&self) -> bool {
+        !self.giving_up.is_empty()
     }
 
     pub(super) fn abandon(&mut self, out: &mut Vec<Output>) {
-        self.releases.clear();
+        self.giving_up.clear();
         self.networks.clear();
         for waiting in std::mem::take(&mut self.waiting).into_values() {
             let text = "node lost leader status: the request may or may not have been applied";
@@ -244,10 +244,10 @@ impl Leader {
             check_key: self.check_key,
         };
         let again = names_no_version(&asked.write).then(|| asked.clone());
-        let releases_claim = matches!(
+        let gives_up_claim = matches!(
             asked.write,
-            Write::ReleaseClaim(_)
-                | Write::ReleaseUnused { .. }
+            Write::GiveUpClaim(_)
+                | Write::GiveUpUnused { .. }
                 | Write::ClaimVolume { replace: true, .. }
         );
         let decided = self.isolated(|| {
@@ -279,8 +279,8 @@ impl Leader {
                     again,
                     decisions,
                 };
-                if releases_claim {
-                    self.requests.releases.insert(proposed);
+                if gives_up_claim {
+                    self.requests.giving_up.insert(proposed);
                 }
                 self.requests.waiting.insert(proposed, waiting);
             }
@@ -296,7 +296,7 @@ impl Leader {
         let Some(waiting) = self.requests.waiting.remove(&token) else {
             return;
         };
-        self.requests.releases.remove(&token);
+        self.requests.giving_up.remove(&token);
         self.requests.networks.retain(|it| it.0 != token);
         match (outcome, waiting.again) {
             (Err(_), Some(request)) if waiting.decisions < MAX_DECISIONS => {
@@ -437,26 +437,26 @@ pub(crate) fn decide(context: &mut RequestContext<'_>, write: Write) -> Planned 
             mark,
             replace,
         } => claims::create(context.view, volume, &node, mark, replace),
-        Write::ReleaseUnused {
+        Write::GiveUpUnused {
             volume,
             node,
             force,
-        } => claims::release_unused(context.view, volume, &node, force),
+        } => claims::give_up_unused(context.view, volume, &node, force),
         Write::RemoveToken { name } => tokens::remove(context, &name),
         Write::Receivers(change) => notify::write(context, change),
         Write::Reboots(write) => reboots::write(context, write),
-        Write::ReleaseClaim(volume) => claims::release(context.view, volume),
+        Write::GiveUpClaim(volume) => claims::give_up(context.view, volume),
         Write::MoveVolume {
             volume,
-            target,
+            receiver,
             avoid,
-        } => moves::begin(context, &volume, target.as_ref(), &avoid),
+        } => moves::begin(context, &volume, receiver.as_ref(), &avoid),
         Write::FailOver {
             volume,
-            target,
+            to,
             force,
             is_impaired,
-        } => failover::begin(context, &volume, &target, force, is_impaired),
+        } => failover::begin(context, &volume, &to, force, is_impaired),
         Write::CancelMove(volume) => moves::cancel(context, &volume),
         Write::Routing(write) => routing::write(context, *write),
         Write::VolumeBackups(change) => volume_backups::write(context, change),

@@ -33,13 +33,15 @@ pub(super) fn refuse_if(why: Option<String>) -> Result<(), Rejected> {
 pub(super) fn begin(
     context: &mut RequestContext<'_>,
     volume: &str,
-    target: Option<&NodeId>,
+    receiver: Option<&NodeId>,
     avoid: &[NodeId],
 ) -> Planned {
     let view = context.view;
     let claim = known_claim(view, volume, "moved")?;
     if let Some(it) = claim.moving()
-        && target.map_or(!avoid.contains(&it.target), |target| *target == it.target)
+        && receiver.map_or(!avoid.contains(&it.receiver), |receiver| {
+            *receiver == it.receiver
+        })
     {
         return Ok((Vec::new(), Written::Done));
     }
@@ -67,7 +69,7 @@ pub(super) fn begin(
     refuse_if(absence(source).or_else(|| must_keep_running(view, &volumes, source, IF_FAILED)))?;
     let mounters = scheduler::mounters(view, &volumes);
     let cannot_start = |node: &Node| crate::starts::of_mounters(view, &mounters, node).refusal();
-    let target = match target {
+    let receiver = match receiver {
         Some(id) if *id == source.id => {
             return precondition(format!(
                 "volume {volume} is already on {}",
@@ -95,8 +97,9 @@ pub(super) fn begin(
                 .iter()
                 .copied()
                 .filter(|it| claim.standby_on(&it.id).is_some());
-            let chosen = scheduler::choose_target(view, &volumes, standbys);
-            match chosen.or_else(|_| scheduler::choose_target(view, &volumes, nodes.into_iter())) {
+            let chosen = scheduler::choose_receiver(view, &volumes, standbys);
+            match chosen.or_else(|_| scheduler::choose_receiver(view, &volumes, nodes.into_iter()))
+            {
                 Ok(node) => node.id.clone(),
                 Err(why) => return precondition(refusal.unwrap_or(why)),
             }
@@ -106,7 +109,7 @@ pub(super) fn begin(
     let begin = MoveChange::Begin {
         id,
         volumes,
-        target,
+        receiver,
     };
     Ok((vec![Change::Move(begin)], Written::Done))
 }

@@ -6,7 +6,7 @@ use crate::volumes::backups::{check_obstacle, images, refusal};
 use model::actor::UserRole;
 use model::backup::{BackupChange, S3Access, Schedule};
 use model::control::Written;
-use model::volume::backup::{IMAGES_REPOSITORY, Target, VolumeBackupChange};
+use model::volume::backup::{Destination, IMAGES_REPOSITORY, VolumeBackupChange};
 use model::volume::labels::is_volume_label;
 use model::{Change, Feature, ServiceSpec, validate};
 use std::sync::Arc;
@@ -67,11 +67,14 @@ fn check_endpoint(context: &RequestContext<'_>, s3: Option<&S3Access>) -> Result
     }
 }
 
-fn check_target(context: &RequestContext<'_>, target: &Target) -> Result<(), Rejected> {
-    if !target.wrapping_key.0.is_empty() {
+fn check_destination(
+    context: &RequestContext<'_>,
+    destination: &Destination,
+) -> Result<(), Rejected> {
+    if !destination.wrapping_key.0.is_empty() {
         ensure_managers_have(context.view, Feature::NewPassphrase)?;
     }
-    check_endpoint(context, target.location.s3.as_ref())
+    check_endpoint(context, destination.location.s3.as_ref())
 }
 
 /// A change to the backups of the swarm itself.
@@ -79,14 +82,14 @@ pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange)
     match &change {
         BackupChange::SetSchedule(schedule) => check_endpoint(context, schedule.s3.as_ref())?,
         BackupChange::SetUp(setup) => {
-            ensure_managers_have(context.view, Feature::StateInTarget)?;
-            check_target(context, &setup.target)?;
+            ensure_managers_have(context.view, Feature::StateInDestination)?;
+            check_destination(context, &setup.destination)?;
             let schedule = context
                 .view
                 .cluster()
                 .and_then(|it| it.backups.schedule.as_ref());
             // A paused one is that of a clone's original.
-            if schedule.is_some_and(|it| !it.uses_target() && !it.paused) {
+            if schedule.is_some_and(|it| !it.uses_destination() && !it.paused) {
                 return precondition(
                     "the swarm's state has a schedule with keys of age: remove it with 'starling swarm backup schedule rm', or keep it and use 'starling volume backup target set'",
                 );
@@ -97,16 +100,16 @@ pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange)
     Ok((vec![Change::Backup(change)], Written::Done))
 }
 
-/// Whether the change makes a scheduled backup of the swarm due. A restore takes the target and its credentials from that.
+/// Whether the change makes a scheduled backup of the swarm due. A restore takes the destination and its credentials from that.
 fn outdates_backups(view: &Store, change: &VolumeBackupChange) -> bool {
     let new = match change {
-        VolumeBackupChange::SetTarget(target) => Some(&**target),
-        VolumeBackupChange::RemoveTarget => None,
+        VolumeBackupChange::SetDestination(destination) => Some(&**destination),
+        VolumeBackupChange::RemoveDestination => None,
         _ => return false,
     };
     view.cluster().is_some_and(|it| {
-        let goes_on = |schedule: &Schedule| !schedule.paused && !schedule.uses_target();
-        it.volume_backups.target.as_ref() != new && it.backups.schedule.iter().any(goes_on)
+        let goes_on = |schedule: &Schedule| !schedule.paused && !schedule.uses_destination();
+        it.volume_backups.destination.as_ref() != new && it.backups.schedule.iter().any(goes_on)
     })
 }
 
@@ -133,7 +136,7 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
                 return precondition(format!("volume {volume} is not being backed up"));
             }
         }
-        VolumeBackupChange::SetTarget(it) => check_target(context, it)?,
+        VolumeBackupChange::SetDestination(it) => check_destination(context, it)?,
         VolumeBackupChange::Checked { volume, damage } if volume == IMAGES_REPOSITORY => {
             // A failure also makes the next attempt due, which stores again what is lost.
             let images = view.cluster().map(|it| it.volume_backups.images.clone());

@@ -6,9 +6,9 @@
 mod routers;
 mod servers;
 mod table;
-pub(crate) mod targets;
+pub(crate) mod upstreams;
 
-pub use targets::ready_tasks;
+pub use upstreams::ready_tasks;
 
 use super::{Leader, Output, SessionId, Step};
 use model::address::{HeldAddress, MAX_ADDRESSES, MAX_CHECKED_SERVICES};

@@ -1,6 +1,6 @@
 //! The items that all routers get. A certificate or a secret is among them only while a route in force uses it.
 
-use super::targets;
+use super::upstreams;
 use model::routing::{
     RoutedService, RouterSettings, RoutingItem, RoutingKey, RoutingUpdate, ServedCertificate,
 };
@@ -59,8 +59,8 @@ impl Table {
                         is_canary(service, task).then(|| service.id.clone())
                     };
                     services.extend(listed(old).xor(listed(new)).map(RoutingKey::Service));
-                    let with_targets = targets::changed(view, old.as_deref(), new.as_deref());
-                    services.extend(with_targets.map(|it| RoutingKey::Service(it.id.clone())));
+                    let with_upstreams = upstreams::changed(view, old.as_deref(), new.as_deref());
+                    services.extend(with_upstreams.map(|it| RoutingKey::Service(it.id.clone())));
                 }
                 Event::Cluster(_) => _ = others.insert(RoutingKey::Router),
                 Event::SecretOrConfig(Changed { id, .. }) => {
@@ -173,7 +173,7 @@ fn find(view: &Store, key: &RoutingKey) -> Option<RoutingItem> {
                 stack: model::stack::of(&service.spec.labels)
                     .unwrap_or_default()
                     .into(),
-                targets: targets::of_service(view, service, &routes),
+                upstreams: upstreams::of_service(view, service, &routes),
                 routes: routes.into_owned(),
                 canaries: canaries.map(|task| task.id.clone()).collect(),
             }))

@@ -1,6 +1,6 @@
 //! Checks the placements of a dry run with the hosts.
 
-use super::inquiries::{FRESH, Inquiry, MAX_EXAMPLES, MAX_ROUTINE_BYTES, MAX_ROUTINE_NODES, Round};
+use super::inquiries::{FRESH, Inquiry, MAX_EXAMPLES, MAX_ROUTINE_BYTES, MAX_ROUTINE_NODES, Pass};
 use super::{data_left, is_live};
 use model::actor::{Grant, UserRole};
 use model::control::Write;
@@ -22,7 +22,7 @@ fn is_move(write: &Write) -> bool {
     )
 }
 
-/// The services that move with a volume, and its target.
+/// The services that move with a volume, and its receiver.
 fn of_volume<'a>(after: &'a Store, write: &Write) -> Option<(Vec<&'a Service>, &'a NodeId)> {
     let Write::MoveVolume { volume, .. } = write else {
         return None;
@@ -34,7 +34,7 @@ fn of_volume<'a>(after: &'a Store, write: &Write) -> Option<(Vec<&'a Service>, &
         .map(|it| it.service)
         .filter(|it| is_live(it));
     let services = BTreeMap::from_iter(services.map(|it| (&it.id, it)));
-    Some((services.into_values().collect(), &claim.moving()?.target))
+    Some((services.into_values().collect(), &claim.moving()?.receiver))
 }
 
 /// The hosts that would get a new task, by its service and spec version.
@@ -57,14 +57,14 @@ fn placements<'a>(
                 .insert(node);
         }
     }
-    if let Some((services, target)) = of_volume(after, write) {
+    if let Some((services, receiver)) = of_volume(after, write) {
         for (service, (_, version)) in services
             .into_iter()
             .filter_map(|it| Some((it, it.stable()?)))
         {
             all.entry((&service.id, version))
                 .or_default()
-                .insert(target);
+                .insert(receiver);
         }
     }
     all
@@ -77,7 +77,7 @@ pub fn inquiries_of_plan(
     write: &Write,
     plan: &WritePlan,
 ) -> Vec<Inquiry> {
-    let mut round = Round::new(after, own, MAX_ROUTINE_BYTES);
+    let mut pass = Pass::new(after, own, MAX_ROUTINE_BYTES);
     for ((id, version), hosts) in placements(after, write, plan) {
         let Some((service, spec)) = after
             .service(id)
@@ -92,9 +92,9 @@ pub fn inquiries_of_plan(
         // A deploy has just resolved the digest, and should not wait for its registry again.
         let age =
             Some(FRESH).filter(|_| is_move(write) || !spec.task.container.image.contains('@'));
-        round.add(service, (spec, version), hosts, age);
+        pass.add(service, (spec, version), hosts, age);
     }
-    round.inquiries
+    pass.inquiries
 }
 
 /// The state before a move, with the answers that name an empty directory, if any do. The hosts that have tasks show

@@ -7,12 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::{Store, Survey, hashed_size};
 
-/// The bytes of all copies of all questions in one round: about 65,000 usual ones, or 8,000 if no user waits for it.
-const MAX_ROUND_BYTES: u64 = 32 << 20;
+/// The bytes of all copies of all questions in one pass: about 65,000 usual ones, or 8,000 if no user waits for it.
+const MAX_PASS_BYTES: u64 = 32 << 20;
 pub(super) const MAX_ROUTINE_BYTES: u64 = 4 << 20;
 /// The bytes of the questions to one host, which share a connection with its heartbeats.
 const MAX_HOST_BYTES: u64 = 1 << 20;
-/// The bytes of one question, so that no service uses up a round.
+/// The bytes of one question, so that no service uses up a pass.
 const MAX_QUESTION_BYTES: u64 = 64 << 10;
 /// What a question counts for at least, for the host's work and its answer.
 const MIN_QUESTION_BYTES: u64 = 512;
@@ -83,8 +83,8 @@ impl Inquiry {
     }
 }
 
-/// The questions of one round, within its limits.
-pub(super) struct Round<'a> {
+/// The questions of one pass, within its limits.
+pub(super) struct Pass<'a> {
     view: &'a Store,
     own: &'a NodeId,
     managers: Vec<&'a NodeId>,
@@ -93,10 +93,10 @@ pub(super) struct Round<'a> {
     pub(super) inquiries: Vec<Inquiry>,
 }
 
-impl<'a> Round<'a> {
-    pub(super) fn new(view: &'a Store, own: &'a NodeId, bytes: u64) -> Round<'a> {
+impl<'a> Pass<'a> {
+    pub(super) fn new(view: &'a Store, own: &'a NodeId, bytes: u64) -> Pass<'a> {
         let managers = view.nodes().filter(|it| it.manager.is_some());
-        Round {
+        Pass {
             view,
             own,
             managers: managers.map(|it| &it.id).collect(),
@@ -205,13 +205,13 @@ pub fn inquiries(view: &Store, own: &NodeId, scope: &Scope) -> Vec<Inquiry> {
             it.spec.task.container.mounts.is_empty(),
         )
     });
-    let mut round = Round::new(
+    let mut pass = Pass::new(
         view,
         own,
         if is_routine {
             MAX_ROUTINE_BYTES
         } else {
-            MAX_ROUND_BYTES
+            MAX_PASS_BYTES
         },
     );
     for service in services {
@@ -223,7 +223,7 @@ pub fn inquiries(view: &Store, own: &NodeId, scope: &Scope) -> Vec<Inquiry> {
                 .flat_map(|it| &it.members);
             let mut hosts = BTreeSet::from_iter(standbys.map(|it| &it.node));
             if asks_all {
-                hosts.extend(round.suitable_hosts(spec));
+                hosts.extend(pass.suitable_hosts(spec));
             }
             if hosts.is_empty() || is_settled(view, scope, (&service.id, version), &hosts) {
                 continue;
@@ -233,10 +233,10 @@ pub fn inquiries(view: &Store, own: &NodeId, scope: &Scope) -> Vec<Inquiry> {
                 true => Some(ROUTINE).filter(|_| !spec.task.container.image.contains('@')),
                 false => Some(FRESH),
             };
-            round.add(service, (spec, version), hosts, age);
+            pass.add(service, (spec, version), hosts, age);
         }
     }
-    round.inquiries
+    pass.inquiries
 }
 
 /// Whether the answers so far make the question needless for `scope`.

@@ -130,11 +130,11 @@ fn addresses_are_spread_and_only_their_holders_are_told() {
 fn it_moves_two_seconds_after_a_power_cut_and_never_back() {
     let mut h = held();
     // From its third loss on, a node is declared down much later.
-    for round in 0..6 {
+    for pass in 0..6 {
         let lost = holder(&h);
         cut_power(&mut h, &lost);
         moves_after(&mut h, 2 * SECOND);
-        assert_eq!(address(&h).generation, round + 2);
+        assert_eq!(address(&h).generation, pass + 2);
         let next = holder(&h);
         h.advance(10 * SECOND);
         come_back(&mut h, &lost);

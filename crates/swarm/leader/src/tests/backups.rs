@@ -14,8 +14,8 @@ use crate::volumes::backups::{
 };
 use model::Feature;
 use model::volume::backup::{
-    BACKUP_LABEL, BEFORE_LABEL, ClaimBackups, Location, News, Order, Phase, Policy, Progress,
-    Report, Retention, SNAPSHOT_LABEL, Saved, Target, VolumeBackupChange,
+    BACKUP_LABEL, BEFORE_LABEL, ClaimBackups, Destination, Location, News, Order, Phase, Policy,
+    Progress, Report, Retention, SNAPSHOT_LABEL, Saved, VolumeBackupChange,
 };
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -35,15 +35,15 @@ fn writer(name: &str, volumes: &[&str], labels: &[(&str, &str)]) -> ServiceSpec 
     labeled(spec, labels)
 }
 
-fn target(destination: &str, paused: bool) -> VolumeBackupChange {
+fn destination(path: &str, paused: bool) -> VolumeBackupChange {
     let location = Location {
-        destination: destination.into(),
+        destination: path.into(),
         s3: None,
     };
-    VolumeBackupChange::SetTarget(Box::new(Target {
+    VolumeBackupChange::SetDestination(Box::new(Destination {
         location,
         paused,
-        ..Target::default()
+        ..Destination::default()
     }))
 }
 
@@ -69,7 +69,7 @@ fn failed() -> News {
     News::Ended { saved, error }
 }
 
-/// Nodes `a` and `b`, the older node `c`, claims and a target.
+/// Nodes `a` and `b`, the older node `c`, claims and a destination.
 fn harness() -> Harness {
     let mut h = Harness::new(&["a", "b", "c"]);
     let format = Feature::VolumeBackups.format();
@@ -79,7 +79,7 @@ fn harness() -> Harness {
         h.connect(&node.into());
     }
     h.set_volume_claims(true).unwrap();
-    assert_eq!(h.ask_backups(target("/backups", false)), "");
+    assert_eq!(h.ask_backups(destination("/backups", false)), "");
     h
 }
 
@@ -228,7 +228,7 @@ fn a_schedule_runs_at_its_times_and_ends_with_its_label_or_service() {
 #[test]
 fn of_several_writers_the_safest_options_count_and_readers_have_no_say() {
     let mut h = harness();
-    h.ask_backups(VolumeBackupChange::RemoveTarget);
+    h.ask_backups(VolumeBackupChange::RemoveDestination);
     let second = [
         (BACKUP_LABEL, "every=2h,keep-last=1,keep-daily=7"),
         (SNAPSHOT_LABEL, "max-pause=9s"),
@@ -257,7 +257,7 @@ fn of_several_writers_the_safest_options_count_and_readers_have_no_say() {
 #[test]
 fn the_frequent_backups_of_a_stack_share_a_run_unless_one_would_impose_on_another() {
     let mut h = harness();
-    h.ask_backups(VolumeBackupChange::RemoveTarget);
+    h.ask_backups(VolumeBackupChange::RemoveDestination);
     let (often, shop) = ((BACKUP_LABEL, "every=1m"), (STACK, "shop"));
     h.start(writer("db", &["db"], &[often, shop]));
     h.start(writer("web", &["web"], &[often, shop]));
@@ -273,7 +273,7 @@ fn the_frequent_backups_of_a_stack_share_a_run_unless_one_would_impose_on_anothe
         &["runs"],
         &[often, shop, (BEFORE_LABEL, "dump")],
     ));
-    h.ask_backups(target("/backups", false));
+    h.ask_backups(destination("/backups", false));
     let run = |h: &Harness, volume: &str| h.backups(volume).run.map(|it| it.id);
     let with_db = |h: &Harness| {
         let all = ["db", "web", "rarer", "other", "own", "runs"].into_iter();
@@ -322,10 +322,10 @@ fn a_request_that_cannot_be_served_is_refused_with_the_reason() {
     assert_ne!(h.ask_backups(step), "");
     h.cut_off("a");
     assert!(h.ask_backup("data").contains("node host-a is down"));
-    h.ask_backups(target("/backups", true));
+    h.ask_backups(destination("/backups", true));
     assert!(h.ask_backup("data").contains("is a clone"));
-    h.ask_backups(VolumeBackupChange::RemoveTarget);
-    assert!(h.ask_backup("data").contains("no target"));
+    h.ask_backups(VolumeBackupChange::RemoveDestination);
+    assert!(h.ask_backup("data").contains("no destination"));
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn a_clone_orders_nothing() {
     let mut h = harness();
     h.start(writer("db", &["data"], &[HOURLY]));
     let prune = h.backup_report("data", at(Phase::Pruning, 0));
-    h.ask_backups(target("/backups", true));
+    h.ask_backups(destination("/backups", true));
     h.skip(HOUR * 3);
     assert!(orders(&h.store).is_empty() && h.backups("data").run.is_none());
     assert_eq!(report(&h.store, h.now, &"a".into(), prune), Err(NotOrdered));

@@ -104,8 +104,8 @@ impl Harness {
         self.settle();
     }
 
-    pub(super) fn release(&mut self) -> Result<Written, ControlError> {
-        let answer = self.execute(Write::ReleaseClaim("data".into()));
+    pub(super) fn give_up(&mut self) -> Result<Written, ControlError> {
+        let answer = self.execute(Write::GiveUpClaim("data".into()));
         self.settle();
         answer
     }
@@ -237,9 +237,9 @@ fn slots_have_their_own_claims_and_the_last_replica_gets_one() {
 }
 
 #[test]
-fn a_claimed_task_moves_only_after_a_release() {
+fn a_claimed_task_moves_only_after_its_claim_is_given_up() {
     let (mut harness, id) = harness_with_db();
-    let refusal = harness.release().unwrap_err().to_string();
+    let refusal = harness.give_up().unwrap_err().to_string();
     assert!(refusal.contains("stop or remove the service"), "{refusal}");
     harness.cut_off("a");
     let remove = |force| Write::RemoveNode {
@@ -255,13 +255,13 @@ fn a_claimed_task_moves_only_after_a_release() {
         "{}",
         harness.reason(&id)
     );
-    harness.release().unwrap();
+    harness.give_up().unwrap();
     assert_eq!(harness.placements(&id), "b:1");
     assert_eq!(harness.store.claim("data").unwrap().node.as_str(), "b");
 }
 
 #[test]
-fn a_claim_is_not_released_between_the_assignment_and_the_start() {
+fn a_claim_is_not_given_up_between_the_assignment_and_the_start() {
     let (mut harness, old) = harness_with_db();
     harness.execute(Write::RemoveService(old)).unwrap();
     harness.settle();
@@ -273,9 +273,9 @@ fn a_claim_is_not_released_between_the_assignment_and_the_start() {
     while !harness.queue.iter().any(assigns) {
         assert!(harness.commit());
     }
-    // The store refuses the first release, which follows the assignment in the log, and the leader the second.
+    // The store refuses the first request, which follows the assignment in the log, and the leader the second.
     for _ in 0..2 {
-        let refusal = harness.execute(Write::ReleaseClaim("data".into()));
+        let refusal = harness.execute(Write::GiveUpClaim("data".into()));
         let refusal = refusal.unwrap_err().to_string();
         assert!(refusal.contains("service db has a task"), "{refusal}");
         let task = harness.store.tasks_of_service(&id).next().unwrap();
@@ -421,7 +421,7 @@ fn a_start_first_update_starts_nothing_beside_a_task_on_a_silent_host() {
 }
 
 #[test]
-fn a_task_that_is_placed_during_a_release_gets_a_new_claim() {
+fn a_task_that_is_placed_while_its_claim_is_given_up_gets_a_new_claim() {
     let (mut harness, id) = harness_with_db();
     harness.set_availability("a", Availability::Drain);
     let node = harness.store.node(&"a".into()).unwrap().clone();
@@ -430,11 +430,11 @@ fn a_task_that_is_placed_during_a_release_gets_a_new_claim() {
         version: node.meta.version,
         spec: NodeSpec::default(),
     });
-    harness.send(Write::ReleaseClaim("data".into()));
-    // The node accepts tasks again while the release is in flight.
-    let release = harness.queue.pop().unwrap();
+    harness.send(Write::GiveUpClaim("data".into()));
+    // The node accepts tasks again while the request is in flight.
+    let give_up = harness.queue.pop().unwrap();
     harness.commit();
-    harness.queue.insert(0, release);
+    harness.queue.insert(0, give_up);
     while harness.commit() {}
     let task = harness.store.tasks_of_service(&id).find(|t| t.is_wanted());
     let claim = harness.store.claim("data").expect("a claim");

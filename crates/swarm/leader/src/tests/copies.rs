@@ -114,7 +114,7 @@ fn an_import_takes_the_place_of_a_lost_hosts_volume_in_one_step() {
 }
 
 #[test]
-fn the_copy_of_a_down_host_is_known_after_a_release_and_to_the_next_leader() {
+fn the_copy_of_a_down_host_is_known_after_its_claim_is_given_up_and_to_the_next_leader() {
     for has_reported in [false, true] {
         let (mut h, id) = harness_with_db();
         h.enable_copies();
@@ -123,7 +123,7 @@ fn the_copy_of_a_down_host_is_known_after_a_release_and_to_the_next_leader() {
             h.has("a", std::slice::from_ref(&first));
         }
         h.cut_off("a");
-        h.release().unwrap();
+        h.give_up().unwrap();
         h.advance(Duration::from_secs(10));
         assert_eq!(h.placements(&id), "b:1");
         assert_eq!(h.data().follows, std::slice::from_ref(&first.mark));
@@ -140,12 +140,12 @@ fn the_copy_of_a_down_host_is_known_after_a_release_and_to_the_next_leader() {
 }
 
 #[test]
-fn a_restored_claim_follows_a_release_and_an_import() {
+fn a_restored_claim_follows_a_volume_that_was_given_up_and_imported() {
     for replicas in [0, 1] {
         let (mut h, id, first) = reported();
         let backup = h.store.snapshot();
         h.scale(&id, 0);
-        h.release().unwrap();
+        h.give_up().unwrap();
         h.choose("c", "import").unwrap();
         h.scale(&id, replicas);
         let second = h.claimed_copy();
@@ -231,7 +231,7 @@ fn only_a_nodes_first_report_can_hold_up_or_claim_a_volume() {
 }
 
 #[test]
-fn a_release_permits_an_empty_start_beside_unsettled_copies() {
+fn giving_up_a_claim_permits_an_empty_start_beside_unsettled_copies() {
     let mut h = unreported();
     let retired = VolumeCopy {
         name: "data.retired-1".into(),
@@ -243,12 +243,12 @@ fn a_release_permits_an_empty_start_beside_unsettled_copies() {
     assert_eq!(h.placements(&id) + &h.placements(&reader), "");
     let remedy = h.store.doubt("data").unwrap().remedy;
     assert!(remedy.contains("volume release data"), "{remedy}");
-    h.release().unwrap();
+    h.give_up().unwrap();
     assert_eq!((&*h.placements(&id), &*h.data().follows[0]), ("a:1", "x"));
 }
 
 #[test]
-fn a_copy_that_was_released_before_the_upgrade_stays_released() {
+fn a_copy_that_was_given_up_before_the_upgrade_stays_released() {
     let mut h = unreported();
     let old = VolumeCopy {
         is_settled: true,
@@ -288,7 +288,7 @@ fn a_move_extends_the_chain() {
 fn a_node_may_remove_only_a_volume_of_its_own_that_no_service_needs() {
     let remove = |h: &mut Harness, node: &str, force| {
         let (volume, node) = ("data".into(), node.into());
-        let answer = h.execute(Write::ReleaseUnused {
+        let answer = h.execute(Write::GiveUpUnused {
             volume,
             node,
             force,
@@ -383,7 +383,7 @@ fn an_update_during_the_wait_of_a_restore_prevents_the_freeze() {
     let (mut h, id, first) = reported();
     let backup = h.store.snapshot();
     h.scale(&id, 0);
-    h.release().unwrap();
+    h.give_up().unwrap();
     h.choose("c", "import").unwrap();
     let second = h.claimed_copy();
     let lost = h.restore(backup);

@@ -208,7 +208,7 @@ fn a_leader_that_reads_late_loses_only_the_node_that_is_dead() {
     h.advance(Duration::from_millis(100));
     h.supervised.remove("n0");
     let mut arrived = h.now;
-    // Each round of heartbeats takes longer to read than any timeout. The answers to probes wait in the same
+    // Each batch of heartbeats takes longer to read than any timeout. The answers to probes wait in the same
     // queue, so only the longest silence decides.
     let end = arrived + Duration::from_secs(32);
     while arrived < end {

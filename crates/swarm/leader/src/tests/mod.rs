@@ -37,11 +37,11 @@ mod slow;
 mod stacks;
 mod standbys;
 mod successors;
-mod targets;
+mod upstreams;
 mod users;
 mod work;
 
-use super::{Input, Leader, Limits, Output, ProbeTarget, ProposalToken, RequestToken, SessionId};
+use super::{Input, Leader, Limits, Output, ProbeKind, ProposalToken, RequestToken, SessionId};
 use model::assignment::{AssignedTask, AssignmentChange, Assignments, HeldAssignments, digest};
 use model::change::RequestId;
 use model::cluster::{JoinSecret, RootCa};
@@ -63,7 +63,7 @@ use std::time::Duration;
 use store::Store;
 
 /// The number of entries after which a test that has not converged fails.
-const MAX_SETTLE_ROUNDS: usize = 5_000;
+const MAX_SETTLE_PASSES: usize = 5_000;
 
 #[derive(Clone, Default)]
 struct CountingIds(u64);
@@ -549,14 +549,14 @@ impl Harness {
                         agent.session = None;
                     }
                 }
-                Output::ProbeHost { node, target, .. } => {
-                    let responding = match target {
-                        ProbeTarget::Kernel => &self.answering,
-                        ProbeTarget::Presence(_) => &self.supervised,
+                Output::ProbeHost { node, kind, .. } => {
+                    let responding = match kind {
+                        ProbeKind::Kernel => &self.answering,
+                        ProbeKind::Presence(_) => &self.supervised,
                     };
                     let outcome = match responding.contains(&node) {
-                        true => Input::HostAnswers { node, target },
-                        false => Input::ProbeFailed { node, target },
+                        true => Input::HostAnswers { node, kind },
+                        false => Input::ProbeFailed { node, kind },
                     };
                     answers.extend(Some(outcome).filter(|_| !self.probes_hang));
                 }
@@ -644,7 +644,7 @@ impl Harness {
 
     /// Runs until nothing changes, without advancing the time.
     fn settle(&mut self) {
-        for _ in 0..MAX_SETTLE_ROUNDS {
+        for _ in 0..MAX_SETTLE_PASSES {
             let committed = self.commit();
             if !(self.work() || committed) {
                 return;

@@ -19,11 +19,11 @@ pub(super) fn copied(pass: Pass) -> News {
 }
 
 impl Harness {
-    /// Without a target, the scheduler chooses one other than `b`. Returns the refusal, or an empty text.
-    pub(super) fn ask_move(&mut self, volume: &str, target: Option<&str>) -> String {
+    /// Without a receiver, the scheduler chooses one other than `b`. Returns the refusal, or an empty text.
+    pub(super) fn ask_move(&mut self, volume: &str, receiver: Option<&str>) -> String {
         let answer = self.execute(Write::MoveVolume {
             volume: volume.into(),
-            target: target.map(NodeId::from),
+            receiver: receiver.map(NodeId::from),
             avoid: vec!["b".into()],
         });
         self.settle();
@@ -56,13 +56,13 @@ impl Harness {
         store.apply(self.store.index() + 1, &[proposal]).outcomes[0].is_err()
     }
 
-    fn move_until(&mut self, phase: Phase, target: &str) {
-        assert_eq!(self.ask_move("data", Some(target)), "");
+    fn move_until(&mut self, phase: Phase, receiver: &str) {
+        assert_eq!(self.ask_move("data", Some(receiver)), "");
         if phase > Phase::Copying {
-            self.tell(target, "data", copied(Pass::First));
+            self.tell(receiver, "data", copied(Pass::First));
         }
         if phase > Phase::Finishing {
-            self.tell(target, "data", copied(Pass::Last));
+            self.tell(receiver, "data", copied(Pass::Last));
         }
         assert_eq!(self.moved("data").phase, phase);
     }
@@ -72,13 +72,13 @@ impl Harness {
         all.remove(node).unwrap_or_default()
     }
 
-    pub(super) fn move_data_to(&mut self, target: &str) {
-        self.move_until(Phase::Done, target);
+    pub(super) fn move_data_to(&mut self, receiver: &str) {
+        self.move_until(Phase::Done, receiver);
     }
 }
 
 #[test]
-fn the_task_runs_during_the_first_copy_and_starts_on_the_target_after_the_switch() {
+fn the_task_runs_during_the_first_copy_and_starts_on_the_receiver_after_the_switch() {
     let (mut h, id) = harness_with_db();
     let (before, mark) = (
         h.running(&id),
@@ -328,7 +328,7 @@ fn the_stop_is_neither_a_restart_nor_a_failed_update() {
 }
 
 #[test]
-fn an_unsuitable_target_is_refused_before_anything_changes() {
+fn an_unsuitable_receiver_is_refused_before_anything_changes() {
     let (mut h, id) = harness_with_db();
     let reserving = |spec: &ServiceSpec| {
         changed(spec, |task| {
@@ -342,8 +342,8 @@ fn an_unsuitable_target_is_refused_before_anything_changes() {
             });
         })
     };
-    let refuses = |h: &mut Harness, volume, target, words: &str| {
-        let refusal = h.ask_move(volume, target);
+    let refuses = |h: &mut Harness, volume, receiver, words: &str| {
+        let refusal = h.ask_move(volume, receiver);
         assert!(refusal.contains(words), "{refusal}");
         assert_eq!(h.store.claim("data").unwrap().moved, None);
     };
@@ -411,7 +411,7 @@ fn volumes_that_share_a_task_switch_together() {
 }
 
 #[test]
-fn an_update_that_the_target_cannot_follow_fails_the_move() {
+fn an_update_that_the_receiver_cannot_follow_fails_the_move() {
     let tied = mounting(&db(1), "wal", false);
     for (spec, reason) in [
         (tied, "volume wal too"),
@@ -444,7 +444,7 @@ fn a_moving_volume_keeps_its_claim_and_moves_on_without_its_service() {
     h.execute(Write::RemoveService(id)).unwrap();
     let refusals = [
         h.ask_move("data", Some("c")),
-        h.release().unwrap_err().to_string(),
+        h.give_up().unwrap_err().to_string(),
         h.set_volume_claims(false).unwrap_err().to_string(),
     ];
     assert!(
@@ -460,7 +460,7 @@ fn a_moving_volume_keeps_its_claim_and_moves_on_without_its_service() {
 }
 
 #[test]
-fn a_node_takes_part_in_few_moves_at_once_and_chosen_targets_are_spread() {
+fn a_node_takes_part_in_few_moves_at_once_and_chosen_receivers_are_spread() {
     let mut h = Harness::new(&["a", "b", "c", "d"]);
     h.set_volume_claims(true).unwrap();
     let queue = mounting(&replicated("queue", 4), "q{{.Task.Slot}}", false);
@@ -475,9 +475,9 @@ fn a_node_takes_part_in_few_moves_at_once_and_chosen_targets_are_spread() {
             .iter()
             .filter(|it| h.moved(it).phase == Phase::Copying);
         assert_eq!(copying.count(), MOVES_PER_NODE.min(volumes.len() - ended));
-        let target = h.moved(volume).target;
-        h.tell(target.as_str(), volume, copied(Pass::First));
-        h.tell(target.as_str(), volume, copied(Pass::Last));
+        let receiver = h.moved(volume).receiver;
+        h.tell(receiver.as_str(), volume, copied(Pass::First));
+        h.tell(receiver.as_str(), volume, copied(Pass::Last));
     }
     assert_eq!(h.placements(&id), "c:2 d:2");
 }
@@ -496,7 +496,7 @@ fn a_restored_claim_ends_its_move_and_deletes_no_copy() {
 }
 
 #[test]
-fn another_target_is_tried_because_of_the_recorded_fault_and_not_of_a_text() {
+fn another_receiver_is_tried_because_of_the_recorded_fault_and_not_of_a_text() {
     for (node, may_succeed) in [("a", false), ("b", true)] {
         let (mut h, _) = harness_with_db();
         let format = model::Feature::MoveFaults.format();

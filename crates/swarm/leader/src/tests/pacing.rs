@@ -128,7 +128,7 @@ fn after_a_burst_assignments_leave_at_five_hundred_a_second() {
 }
 
 #[test]
-fn facts_leave_in_rounds_with_pauses_and_skip_agents_that_are_behind() {
+fn facts_leave_in_passes_with_pauses_and_skip_agents_that_are_behind() {
     let mut case = Case::new(3);
     assert_eq!(case.at(10, SEND_FACTS), "");
     (0..3).for_each(|session| drop(case.at(10, inform(session, 1))));

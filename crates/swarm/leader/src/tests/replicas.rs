@@ -248,12 +248,12 @@ fn a_first_task_waits_until_an_operator_chooses_or_one_host_is_left_and_up() {
 }
 
 #[test]
-fn released_data_holds_no_task() {
+fn data_that_was_given_up_holds_no_task() {
     let mut h = harness();
     let id = h.start(db(1));
     h.has_volumes("a", &[("data", "", false)]);
     h.cut_off("a");
-    h.release().unwrap();
+    h.give_up().unwrap();
     h.advance(Duration::from_secs(30));
     assert_eq!(h.placements(&id), "b:1");
 }

@@ -320,7 +320,7 @@ fn requests_that_cannot_have_an_effect_say_why() {
     for (write, why) in [
         (Write::RestartTasks(vec![completed]), "cannot be restarted"),
         (
-            Write::ReleaseClaim("data".into()),
+            Write::GiveUpClaim("data".into()),
             "claim of volume data not found",
         ),
         (

@@ -184,8 +184,8 @@ fn a_presence_port_is_probed_again_after_a_failure() {
     harness.settle();
     harness.probes_hang = false;
     harness.supervised.insert("a".into());
-    let (node, target) = ("a".into(), ProbeTarget::Presence(7946));
-    harness.step(Input::ProbeFailed { node, target });
+    let (node, kind) = ("a".into(), ProbeKind::Presence(7946));
+    harness.step(Input::ProbeFailed { node, kind });
     harness.settle();
     let status = &harness.store.node(&"a".into()).expect("it exists").status;
     assert_eq!(status.presence_port, Some(7946));

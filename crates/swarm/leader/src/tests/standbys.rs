@@ -192,13 +192,13 @@ impl Swarm {
     }
 
     /// Returns the refusal, or an empty text.
-    fn fail_over(&mut self, target: &str, force: bool) -> String {
+    fn fail_over(&mut self, to: &str, force: bool) -> String {
         let status = self.status();
         let write = Write::FailOver {
             is_impaired: !status.obstacle.is_empty()
                 || status.copies.iter().any(|it| it.is_overdue),
             volume: "data".into(),
-            target: target.into(),
+            to: to.into(),
             force,
         };
         self.h
@@ -253,7 +253,7 @@ fn a_standby_takes_over_after_the_lease_and_the_old_copy_is_retired() {
 }
 
 #[test]
-fn a_primary_that_returns_before_the_promotion_keeps_its_volume_and_its_task() {
+fn a_primary_that_returns_before_the_takeover_keeps_its_volume_and_its_task() {
     let mut s = Swarm::with(AUTO);
     let tasks = s.h.running(&s.db);
     s.lose("a", 17);
@@ -263,7 +263,7 @@ fn a_primary_that_returns_before_the_promotion_keeps_its_volume_and_its_task() {
     }));
     s.h.reconnect("a");
     s.h.settle();
-    assert!(s.h.is_refused(Change::Standbys(StandbyChange::Promote {
+    assert!(s.h.is_refused(Change::Standbys(StandbyChange::TakeOver {
         id,
         age: SECOND,
         may_lack_writes: false
@@ -275,7 +275,7 @@ fn a_primary_that_returns_before_the_promotion_keeps_its_volume_and_its_task() {
 }
 
 #[test]
-fn only_an_operator_promotes_a_copy_that_is_older_than_max_loss() {
+fn only_an_operator_fails_over_to_a_copy_that_is_older_than_max_loss() {
     let mut s = Swarm::with(AUTO);
     s.age = Some(SECOND * 100);
     s.lose("a", 30);

@@ -13,18 +13,18 @@ use model::dependency::{Condition, Dependency};
 use model::secret_or_config::ConfigRef;
 use model::service::{UpdateConfig, UpdateOrder};
 use model::task::{NetworkAttachment, Placement};
-use model::volume::backup::{BACKUP_LABEL, Target, VolumeBackupChange};
+use model::volume::backup::{BACKUP_LABEL, Destination, VolumeBackupChange};
 use model::volume::standby::STANDBY_LABEL;
 use model::what_if::WhatIf;
 use store::Budget;
 
-/// Nodes of this version, with claims and a target for backups.
+/// Nodes of this version, with claims and a destination for backups.
 fn swarm(nodes: usize) -> Harness {
     let mut h = Harness::with(Vec::from_iter((0..nodes).map(|n| node(&format!("n{n}")))));
     let format = model::Feature::FailoverOptions.format();
-    let target = VolumeBackupChange::SetTarget(Box::<Target>::default());
+    let destination = VolumeBackupChange::SetDestination(Box::<Destination>::default());
     h.write(vec![Change::RaiseFormat { format }]);
-    h.write(vec![Change::VolumeBackups(target)]);
+    h.write(vec![Change::VolumeBackups(destination)]);
     h.upgraded.extend(h.agents.keys().cloned());
     h.reconnect_all();
     h.set_volume_claims(true).unwrap();

@@ -1,7 +1,7 @@
 //! The volumes of disposable stacks that were removed; see [`model::stack::disposable`].
 //!
 //! Everything follows from the stamps in the state and in the nodes' reports, so a new leader and a node that returns
-//! simply go on. A claim is released before its volume is deleted, so no claim ever names a missing volume. The scheduler
+//! simply go on. A claim is given up before its volume is deleted, so no claim ever names a missing volume. The scheduler
 //! assigns no task with such a name meanwhile (`Store::awaited_deletion`).
 
 use model::container::MountKind;
@@ -46,18 +46,18 @@ fn is_needed(view: &Store, users: &Users<'_>, due: &DueVolume<'_>) -> bool {
     stacks.any(|it| *it != Some(due.stack)) || view.claim(due.name).is_some_and(|it| has_moved(it))
 }
 
-/// The claims to release, each in a proposal of its own.
-pub(crate) fn releases(view: &Store) -> Vec<Change> {
+/// The claims to give up, each in a proposal of its own.
+pub(crate) fn claims_to_give_up(view: &Store) -> Vec<Change> {
     let users = LazyCell::new(|| users(view));
     let goes = |due: &DueVolume<'_>| {
         due.claim
-            .is_some_and(|it| view.why_not_releasable(it).is_none())
+            .is_some_and(|it| view.why_claim_must_stay(it).is_none())
             && !is_needed(view, &users, due)
     };
-    let release = |due: DueVolume<'_>| Change::RemoveClaim {
+    let give_up = |due: DueVolume<'_>| Change::RemoveClaim {
         volume: due.name.into(),
     };
-    view.due_volumes().filter(goes).map(release).collect()
+    view.due_volumes().filter(goes).map(give_up).collect()
 }
 
 /// The orders, each with its node.

@@ -3,10 +3,10 @@
 
 use crate::images::Directory;
 use crate::volumes::backups::images::{ImageBackups, Next};
-use crate::volumes::backups::{self, NotOrdered, active_target};
+use crate::volumes::backups::{self, NotOrdered, active_destination};
 use crate::volumes::standbys::{self, Coordinator, Decided};
 use crate::{volumes::copies, volumes::moves};
-use model::volume::backup::{self as volume_backup, Access, IMAGES_REPOSITORY, Order, Target};
+use model::volume::backup::{self as volume_backup, Access, Destination, IMAGES_REPOSITORY, Order};
 use model::volume::copies::Copies;
 use model::volume::orders::{Answer, Orders, Part};
 use model::volume::standby::Status;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use store::Store;
 
 /// Derives the keys of one repository. The leader has no cryptography of its own.
-pub type DeriveAccess = fn(&Target, &str) -> Access;
+pub type DeriveAccess = fn(&Destination, &str) -> Access;
 
 /// What a leader has heard and granted in one term of Raft. The next leader needs none of it.
 #[derive(Debug, Default)]
@@ -124,15 +124,16 @@ impl Planner {
         for (node, order) in super::disposable::orders(view) {
             all.entry(node).disposals.push(order);
         }
-        let Some(target) = active_target(view) else {
+        let Some(destination) = active_destination(view) else {
             return all;
         };
-        let of_images = self.images.order(target);
+        let of_images = self.images.order(destination);
         let of_images = of_images.map(|(node, order)| (node, vec![order]));
         for (node, orders) in backups::orders(view).into_iter().chain(of_images) {
             let own = all.entry(node);
             for name in orders.iter().flat_map(repositories) {
-                own.repositories.insert(name.into(), derive(target, name));
+                own.repositories
+                    .insert(name.into(), derive(destination, name));
             }
             own.backups.extend(orders);
         }

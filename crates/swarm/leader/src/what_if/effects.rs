@@ -105,7 +105,7 @@ impl Loss<'_> {
         )
     }
 
-    fn is_frozen(&self, task: &Task) -> bool {
+    fn is_paused_by_lease(&self, task: &Task) -> bool {
         let loses_lease = |name: &str| {
             self.after
                 .claim(name)
@@ -118,13 +118,14 @@ impl Loss<'_> {
     fn of_tasks(&self, service: &Service) -> Vec<Effect> {
         let (name, mut all) = (&service.spec.name, Vec::new());
         let is_lost =
-            |task: &&Task| task.placed_on() == Some(&self.node.id) || self.is_frozen(task);
+            |task: &&Task| task.placed_on() == Some(&self.node.id) || self.is_paused_by_lease(task);
         let (lost, left): (Vec<_>, Vec<_>) = serving(self.before.view, service).partition(is_lost);
         let Some(first) = lost.first() else {
             return Vec::from_iter(left.iter().find_map(|task| self.pause_of(task)));
         };
-        let is_sure =
-            |task: &&Task| !self.is_frozen(task) && self.doubt_about(service, task).is_none();
+        let is_sure = |task: &&Task| {
+            !self.is_paused_by_lease(task) && self.doubt_about(service, task).is_none()
+        };
         let then = Vec::from_iter(serving(&self.after, service).filter(is_sure));
         let filled = BTreeSet::from_iter(then.iter().map(|task| task.slot_key()));
         let missing = lost.iter().find(|task| !filled.contains(&task.slot_key()));
@@ -219,7 +220,7 @@ impl Loss<'_> {
     /// Returns the remedy too.
     fn why_not_replaced(&self, service: &Service, task: &Task) -> (String, String) {
         let name = &service.spec.name;
-        if self.has_quorum && self.is_frozen(task) {
+        if self.has_quorum && self.is_paused_by_lease(task) {
             let remedy = format!("give service {name} copies=2, or remove alone=wait");
             return (
                 "its writes wait until a new standby is in step".into(),
@@ -252,7 +253,7 @@ impl Loss<'_> {
         );
         if let Some(volume) = stranded {
             (format!("it waits for volume {volume}"), String::new())
-        } else if self.is_frozen(task) {
+        } else if self.is_paused_by_lease(task) {
             (
                 "neither the managers nor its standby can renew its lease".into(),
                 String::new(),

@@ -205,7 +205,7 @@ impl Loss<'_> {
     /// The same for the last backup, unless there is reason to doubt it.
     fn backup_lag(&self, claim: &Claim) -> Option<Duration> {
         let (backups, now) = (claim.backups.as_ref()?, self.before.facts.now);
-        crate::volumes::backups::active_target(self.before.view)?;
+        crate::volumes::backups::active_destination(self.before.view)?;
         if self.before.is_ideal {
             return backups.policy.every;
         }
@@ -216,7 +216,7 @@ impl Loss<'_> {
         Some(now.since(saved.at)).max(backups.policy.every)
     }
 
-    /// Whether the writers of a volume freeze, because neither a leader nor all its standbys renew their lease, or wait
+    /// Whether the writers of a volume are paused, because neither a leader nor all its standbys renew their lease, or wait
     /// for a synchronous standby.
     pub(super) fn loses_lease(&self, claim: &Claim) -> bool {
         let is_down = |member: &Member| {

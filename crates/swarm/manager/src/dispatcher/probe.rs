@@ -1,6 +1,6 @@
 //! Probes whether a host is alive while its daemon is unreachable.
 
-use leader::{Input, ProbeTarget};
+use leader::{Input, ProbeKind};
 use model::NodeId;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -17,20 +17,20 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(450);
 pub(crate) fn probe_host(
     node: NodeId,
     addr: SocketAddr,
-    target: ProbeTarget,
+    kind: ProbeKind,
     answers: mpsc::Sender<Input>,
 ) {
     isolation::plain::spawn(async move {
         let there = match timeout(PROBE_TIMEOUT, TcpStream::connect(addr)).await {
             Ok(Ok(_)) => true,
             Ok(Err(error)) => {
-                target == ProbeTarget::Kernel && error.kind() == ErrorKind::ConnectionRefused
+                kind == ProbeKind::Kernel && error.kind() == ErrorKind::ConnectionRefused
             }
             Err(_) => false,
         };
         let outcome = match there {
-            true => Input::HostAnswers { node, target },
-            false => Input::ProbeFailed { node, target },
+            true => Input::HostAnswers { node, kind },
+            false => Input::ProbeFailed { node, kind },
         };
         // The manager may be shutting down.
         let _ = answers.send(outcome).await;
@@ -41,9 +41,9 @@ pub(crate) fn probe_host(
 mod tests {
     use super::*;
 
-    async fn answers(addr: SocketAddr, target: ProbeTarget) -> bool {
+    async fn answers(addr: SocketAddr, kind: ProbeKind) -> bool {
         let (sender, mut outcomes) = mpsc::channel(1);
-        probe_host("a".into(), addr, target, sender);
+        probe_host("a".into(), addr, kind, sender);
         matches!(outcomes.recv().await.unwrap(), Input::HostAnswers { .. })
     }
 
@@ -51,13 +51,13 @@ mod tests {
     async fn only_a_kernel_response_counts_as_a_refusal() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();
-        assert!(answers(addr, ProbeTarget::Kernel).await);
-        assert!(answers(addr, ProbeTarget::Presence(addr.port())).await);
+        assert!(answers(addr, ProbeKind::Kernel).await);
+        assert!(answers(addr, ProbeKind::Presence(addr.port())).await);
         // Bind without listening, so that no other process can take the port.
         let silent = tokio::net::TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let addr = silent.local_addr().unwrap();
-        assert!(answers(addr, ProbeTarget::Kernel).await);
-        assert!(!answers(addr, ProbeTarget::Presence(addr.port())).await);
+        assert!(answers(addr, ProbeKind::Kernel).await);
+        assert!(!answers(addr, ProbeKind::Presence(addr.port())).await);
     }
 }

@@ -27,12 +27,12 @@ use wire::pb::dispatcher::{
 /// The capacity of an agent's outbound queue. An agent that falls further behind is disconnected. On reconnecting it
 /// gets the complete set, which is smaller than the messages it missed.
 const OUTBOUND_QUEUE: usize = 256;
-/// The pause between rounds of updates of routes. An isolated update is sent immediately.
+/// The pause between passes of updates of routes. An isolated update is sent immediately.
 const ROUTING_PAUSE: Duration = Duration::from_millis(20);
-/// The items and the sessions after which a round ends. No heartbeat is answered during a round, and an item with a
+/// The items and the sessions after which a pass ends. No heartbeat is answered during a pass, and an item with a
 /// certificate has some kilobytes.
-const ROUTING_ROUND_ITEMS: usize = 1000;
-const ROUTING_ROUND_SESSIONS: usize = 100;
+const ROUTING_PASS_ITEMS: usize = 1000;
+const ROUTING_PASS_SESSIONS: usize = 100;
 /// The characters of each text in a host's answer about reboots, which may get into the log.
 const MAX_REBOOT_TEXT: usize = 200;
 
@@ -54,7 +54,7 @@ struct Inner {
     origin: Instant,
     /// The sessions with unsent routes, in the order of their turns. A session may have been served out of turn.
     routing_turns: VecDeque<SessionId>,
-    next_routing_round: Option<Instant>,
+    next_routing_pass: Option<Instant>,
 }
 
 impl Default for Inner {
@@ -66,7 +66,7 @@ impl Default for Inner {
             pacer: Pacer::default(),
             origin: Instant::now(),
             routing_turns: VecDeque::new(),
-            next_routing_round: None,
+            next_routing_pass: None,
         }
     }
 }
@@ -199,7 +199,7 @@ impl Sessions {
         self.lock().step(Input::Inform(update));
     }
 
-    /// Sends pending facts if a round is due. Returns when to call again if some are still pending.
+    /// Sends pending facts if a pass is due. Returns when to call again if some are still pending.
     pub(crate) fn send_facts(&self, now: Instant) -> Option<Instant> {
         self.lock().repeat(now, |inner, now| {
             let open = &inner.open;
@@ -221,15 +221,15 @@ impl Sessions {
         }
     }
 
-    /// Sends pending routes if a round is due. Returns when to call again if some are still pending.
+    /// Sends pending routes if a pass is due. Returns when to call again if some are still pending.
     pub(crate) fn send_routes(&self, now: Instant) -> Option<Instant> {
         let mut inner = self.lock();
-        if !inner.routing_turns.is_empty() && inner.next_routing_round.is_none_or(|at| at <= now) {
-            inner.next_routing_round = Some(now + ROUTING_PAUSE);
-            inner.routing_round();
+        if !inner.routing_turns.is_empty() && inner.next_routing_pass.is_none_or(|at| at <= now) {
+            inner.next_routing_pass = Some(now + ROUTING_PAUSE);
+            inner.routing_pass();
         }
         let is_pending = !inner.routing_turns.is_empty();
-        inner.next_routing_round.filter(|_| is_pending)
+        inner.next_routing_pass.filter(|_| is_pending)
     }
 
     /// Whether the last [`Sessions::send_facts`] ran out of its budget.
@@ -419,7 +419,7 @@ impl Inner {
                 Output::Facts(session, facts) => {
                     self.send_facts(session, &facts);
                     // The facts may list a task as ready that the routes mark as a canary. A full set waits for its
-                    // round, because all sessions need one after an election.
+                    // pass, because all sessions need one after an election.
                     let unsent = self.open.get(&session).and_then(|it| it.routing.as_ref());
                     if unsent.is_some_and(|it| !it.is_complete()) {
                         self.send_routing(session);
@@ -455,10 +455,10 @@ impl Inner {
         self.send(session, facts);
     }
 
-    fn routing_round(&mut self) {
+    fn routing_pass(&mut self) {
         let (mut items, mut sessions) = (0, 0);
         for _ in 0..self.routing_turns.len() {
-            if items >= ROUTING_ROUND_ITEMS || sessions >= ROUTING_ROUND_SESSIONS {
+            if items >= ROUTING_PASS_ITEMS || sessions >= ROUTING_PASS_SESSIONS {
                 return;
             }
             let Some(session) = self.routing_turns.pop_front() else {
@@ -671,7 +671,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_set_of_routes_waits_for_its_round() {
+    fn a_full_set_of_routes_waits_for_its_pass() {
         let sessions = Sessions::default();
         let agent = sessions.open_for_test(Swarm::default());
         let update = RoutingUpdate {
@@ -687,10 +687,10 @@ mod tests {
     }
 
     #[test]
-    fn routes_for_many_agents_are_sent_in_rounds() {
+    fn routes_for_many_agents_are_sent_in_passes() {
         let sessions = Sessions::default();
         let agents =
-            [(); ROUTING_ROUND_SESSIONS + 1].map(|()| sessions.open_for_test(Swarm::default()));
+            [(); ROUTING_PASS_SESSIONS + 1].map(|()| sessions.open_for_test(Swarm::default()));
         for agent in &agents {
             sessions.route(agent.id, RoutingUpdate::default());
         }
@@ -698,7 +698,7 @@ mod tests {
         let now = Instant::now();
         let later = sessions.send_routes(now).unwrap();
         assert_eq!(sessions.send_routes(now), Some(later));
-        assert_eq!(served(), ROUTING_ROUND_SESSIONS);
+        assert_eq!(served(), ROUTING_PASS_SESSIONS);
         assert_eq!(sessions.send_routes(later), None);
         assert_eq!(served(), agents.len());
     }

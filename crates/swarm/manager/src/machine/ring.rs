@@ -247,7 +247,7 @@ mod tests {
             ring.push(&removal);
             Arc::downgrade(&config)
         };
-        // The second round shows that a snapshot resets the sum.
+        // The second pass shows that a snapshot resets the sum.
         for first in [1_u64, 21] {
             let configs = Vec::from_iter((first..first + 10).map(remove));
             let kept = configs.iter().filter(|it| it.strong_count() > 0);

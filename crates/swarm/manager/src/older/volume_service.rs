@@ -1,6 +1,6 @@
 //! Serves the calls of an older node. It repeats each report until the call succeeds.
 
-use crate::volume_orders::{VolumeService, release};
+use crate::volume_orders::{VolumeService, give_up};
 use futures_util::stream::{BoxStream, StreamExt};
 use model::volume::orders::{Answer, Orders, Part};
 use std::future::ready;
@@ -115,7 +115,7 @@ impl pb::volume_moves_server::VolumeMoves for VolumeService {
     /// Nodes of this release make this call too.
     async fn release(&self, request: Request<pb::Removal>) -> Result<Response<pb::Told>, Status> {
         let node = self.caller(&request)?;
-        release::serve(&self.here, node, request.into_inner()).await?;
+        give_up::serve(&self.here, node, request.into_inner()).await?;
         Ok(Response::new(pb::Told {}))
     }
 }

@@ -3,12 +3,12 @@
 
 pub(crate) mod answers;
 mod client;
-pub(crate) mod release;
-mod rounds;
+pub(crate) mod give_up;
+mod passes;
 mod service;
 
 pub use client::LeaderMessages;
-pub(crate) use rounds::run;
+pub(crate) use passes::run;
 pub(crate) use service::VolumeService;
 
 use crate::clock::wall;
@@ -79,7 +79,7 @@ impl LocalControl {
             .unwrap_or_default()
     }
 
-    /// The node's orders, from the next round on. `port` is the one on which it serves volumes. Returns `None` on a
+    /// The node's orders, from the next pass on. `port` is the one on which it serves volumes. Returns `None` on a
     /// follower.
     pub(crate) fn follow_orders(
         &self,

@@ -2,7 +2,7 @@
 //!
 //! Each image is one backup in the repository of images: the archive of `image save`, with the image's ID as its lineage.
 //! A swarm also stores the list of its pins whenever that changes. The lists say when an image was last needed, and
-//! they keep swarms that share a target from deleting each other's images.
+//! they keep swarms that share a destination from deleting each other's images.
 
 use super::Backups;
 use engine::Engine;

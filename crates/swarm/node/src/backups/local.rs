@@ -1,4 +1,4 @@
-//! Backups without a swarm: this host's own target, and the schedule that its standalone containers' labels ask for.
+//! Backups without a swarm: this host's own destination, and the schedule that its standalone containers' labels ask for.
 //!
 //! A host that joins a swarm keeps both, for the volumes that the swarm has not claimed. One run goes on at a time.
 
@@ -20,7 +20,7 @@ use futures_util::future::BoxFuture;
 use http::StatusCode;
 use isolation::lock;
 use model::doctor::Problem;
-use model::volume::backup::{ClaimBackups, Report, Target, VolumeBackupChange};
+use model::volume::backup::{ClaimBackups, Destination, Report, VolumeBackupChange};
 use model::volume::labels::is_volume_label;
 use model::{BackupRunId, Timestamp};
 use plan::BackupPlan;
@@ -34,7 +34,7 @@ use tokio::sync::{Notify, watch};
 /// The longest wait for a time of the schedule, since a timer notices neither a step of the clock nor a suspension.
 const LONGEST_SLEEP: Duration = Duration::from_secs(60);
 
-/// The target and the results of this host's own backups. Cheap to clone.
+/// The destination and the results of this host's own backups. Cheap to clone.
 #[derive(Clone)]
 pub struct LocalBackups(Arc<Shared>);
 
@@ -75,10 +75,10 @@ impl LocalBackups {
         lock(&self.0.state).problems(now())
     }
 
-    pub(super) fn target(&self) -> Result<Option<Target>, Error> {
+    pub(super) fn destination(&self) -> Result<Option<Destination>, Error> {
         let state = lock(&self.0.state);
         state.check_readable()?;
-        Ok(state.target.clone())
+        Ok(state.destination.clone())
     }
 
     pub(super) fn states(&self) -> BTreeMap<String, ClaimBackups> {
@@ -94,11 +94,13 @@ impl LocalBackups {
         lock(&self.0.state).follow(plan, now());
     }
 
-    /// A target changes only once that is on disk. Requests are saved later, so a full disk does not prevent a cancel.
+    /// A destination changes only once that is on disk. Requests are saved later, so a full disk does not prevent a cancel.
     /// Blocks.
     fn apply(&self, change: VolumeBackupChange) -> Result<(), Error> {
         let (mut written, now) = (lock(&self.0.written), now());
-        if let VolumeBackupChange::SetTarget(_) | VolumeBackupChange::RemoveTarget = change {
+        if let VolumeBackupChange::SetDestination(_) | VolumeBackupChange::RemoveDestination =
+            change
+        {
             let mut next = lock(&self.0.state).clone();
             next.apply(change.clone(), now)?;
             let saved = file::write(&self.0.path, file::encode(&next), &mut written);
@@ -223,10 +225,10 @@ impl Backups {
         *job = None;
         let id = BackupRunId::generate(&mut pki::random::OsIds);
         if let Some((volumes, policy)) = state.begin_check(&id, now)
-            && let Some(target) = &state.target
+            && let Some(destination) = &state.destination
         {
             let volumes = volumes.into_iter().map(|volume| {
-                let access = backup::repository_access(target, &volume.name);
+                let access = backup::repository_access(destination, &volume.name);
                 (volume, access)
             });
             let check = Check {
@@ -239,10 +241,10 @@ impl Backups {
                 watch::Sender::default(),
             ));
         } else if let Some((volumes, snapshot)) = state.begin(&id, now)
-            && let Some(target) = &state.target
+            && let Some(destination) = &state.destination
         {
             let volumes = volumes.into_iter().map(|(name, created_at)| {
-                let access = backup::repository_access(target, &name);
+                let access = backup::repository_access(destination, &name);
                 (Identity::Local(created_at), access)
             });
             let (known, terms) = watch::channel(terms(&state));

@@ -1,7 +1,7 @@
 //! Finds backups that stay on their volume's own host.
 //!
-//! On other hosts, a backup to a directory that is not shared fails for want of the target's salt. The manager that set
-//! the target has written that file itself, so managers look at the file system instead.
+//! On other hosts, a backup to a directory that is not shared fails for want of the destination's salt. The manager that set
+//! the destination has written that file itself, so managers look at the file system instead.
 
 use crate::Swarm;
 use model::NodeId;
@@ -36,13 +36,17 @@ pub(crate) async fn problem(swarm: &Swarm, node: Option<&NodeId>) -> Option<Prob
     let text = format!(
         "{directory} is on a disk of this host, so the backups of its volumes are lost with it"
     );
-    let remedy = "run 'starling volume backup target set' with a bucket, or with a share that every host mounts from elsewhere";
+    let remedy = "run 'starling backup set' with a bucket, or with a share that every host mounts from elsewhere";
     (is_local(directory).await).then(|| Problem::warning(CHECK, text, remedy))
 }
 
 /// A single node is exempt, since it does not claim to outlast its host.
 fn directory_used_by(view: &Store, node: &NodeId) -> Option<String> {
-    let location = &view.cluster()?.volume_backups.active_target()?.location;
+    let location = &view
+        .cluster()?
+        .volume_backups
+        .active_destination()?
+        .location;
     let own = view.claims().filter(|it| it.node == *node);
     let mut backups = own.filter_map(|it| it.backups.as_ref());
     let is_used = backups.any(|it| it.last_good.is_some());

@@ -43,7 +43,7 @@ impl LastBackups {
         all.extend(backup.map(|it| (name.to_owned(), it)));
     }
 
-    /// The volume's last backup, if it is the same as a new one would be, and the target still has all of it.
+    /// The volume's last backup, if it is the same as a new one would be, and the destination still has all of it.
     pub(super) async fn if_current(
         &self,
         engine: &Engine,

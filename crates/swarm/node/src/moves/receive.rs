@@ -1,4 +1,4 @@
-//! The target of a move: it pulls rounds of the volume from the source, and reports how far it is.
+//! The receiver of a move: it pulls rounds of the volume from the source, and reports how far it is.
 
 use super::send::socket_pair;
 use super::{CONNECT_LIMIT, Key, Moves, Resumption, unreachable, with_engine};

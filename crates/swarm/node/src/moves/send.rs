@@ -16,21 +16,21 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
-/// How long a request waits for its order, which may reach the target first. It is below the target's stall limit.
+/// How long a request waits for its order, which may reach the receiver first. It is below the receiver's stall limit.
 pub(crate) const ORDER_WAIT: Duration = Duration::from_secs(5);
 
 struct Grant {
-    target: NodeId,
+    receiver: NodeId,
     /// Its receivers see the end of the grant as the channel's closing.
     pass: watch::Sender<Pass>,
     turn: Arc<Turn>,
 }
 
-/// Admits one connection, so that the target cannot occupy more than one thread.
+/// Admits one connection, so that the receiver cannot occupy more than one thread.
 #[derive(Default)]
 struct Turn {
     source: Arc<Mutex<MoveSource>>,
-    /// Tells that connection of a later one. The target may notice a broken connection long before this node does.
+    /// Tells that connection of a later one. The receiver may notice a broken connection long before this node does.
     superseded: watch::Sender<()>,
 }
 
@@ -70,12 +70,12 @@ impl Grants {
             .map(drop)
     }
 
-    /// Checks the volume, and then lets `target` ask for passes up to `pass`.
+    /// Checks the volume, and then lets `receiver` ask for passes up to `pass`.
     pub(super) async fn grant(
         &self,
         key: &Key,
         claim: Arc<Claim>,
-        target: NodeId,
+        receiver: NodeId,
         pass: Pass,
     ) -> io::Result<()> {
         let granted = self.granted.borrow().get(key).map(|it| *it.pass.borrow());
@@ -90,7 +90,7 @@ impl Grants {
         with_engine(&self.engine, prepare).await?;
         self.granted.send_modify(|all| {
             let grant = all.entry(key.clone()).or_insert_with(|| Grant {
-                target,
+                receiver,
                 pass: watch::Sender::new(pass),
                 turn: Arc::default(),
             });
@@ -106,7 +106,8 @@ async fn admit(
     node: &NodeId,
     key: &Key,
 ) -> Option<(watch::Receiver<Pass>, Arc<Turn>)> {
-    let is_granted = |all: &BTreeMap<Key, Grant>| all.get(key).is_some_and(|it| it.target == *node);
+    let is_granted =
+        |all: &BTreeMap<Key, Grant>| all.get(key).is_some_and(|it| it.receiver == *node);
     let all = granted.wait_for(is_granted).await.ok()?;
     let grant = all.get(key)?;
     Some((grant.pass.subscribe(), Arc::clone(&grant.turn)))
@@ -177,10 +178,10 @@ mod tests {
     use futures_util::FutureExt;
 
     #[test]
-    fn a_volume_is_served_only_to_the_target_of_its_move() {
+    fn a_volume_is_served_only_to_the_receiver_of_its_move() {
         let key = |id: &str, volume: &str| -> Key { (id.to_owned().into(), volume.into()) };
         let grant = Grant {
-            target: "target".into(),
+            receiver: "receiver".into(),
             pass: watch::Sender::new(Pass::First),
             turn: Arc::default(),
         };
@@ -192,9 +193,9 @@ mod tests {
                 .flatten()
         };
         assert!(ask("other", "move1", "data").is_none());
-        assert!(ask("target", "move2", "data").is_none());
-        assert!(ask("target", "move1", "logs").is_none());
-        let (pass, turn) = ask("target", "move1", "data").unwrap();
+        assert!(ask("receiver", "move2", "data").is_none());
+        assert!(ask("receiver", "move1", "logs").is_none());
+        let (pass, turn) = ask("receiver", "move1", "data").unwrap();
         let (first, superseded) = turn.take().now_or_never().unwrap();
         assert!(!superseded.has_changed().unwrap());
         assert!(turn.take().now_or_never().is_none(), "one at a time");
@@ -206,6 +207,6 @@ mod tests {
         assert!(turn.take().now_or_never().is_some());
         granted.send_modify(BTreeMap::clear);
         assert!(pass.has_changed().is_err(), "the transfer sees the end");
-        assert!(ask("target", "move1", "data").is_none());
+        assert!(ask("receiver", "move1", "data").is_none());
     }
 }

@@ -61,7 +61,7 @@ impl Holder {
 pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
     let (dir, mut asked) = (shared.exec_root.join(DIR), shared.asked.subscribe());
     // `shared` has the sender.
-    drop(asked.wait_for(|asked| asked.round > 0).await);
+    drop(asked.wait_for(|asked| asked.pass > 0).await);
     // The addresses of an earlier daemon are renewed even without a leader.
     let mut is_needed = dir.try_exists().unwrap_or(true);
     let mut holder: Option<Holder> = None;

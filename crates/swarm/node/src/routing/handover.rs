@@ -60,8 +60,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
         if !addresses.is_empty() {
             // No connection may begin before the address is gone.
-            let round = shared.asked.borrow().round;
-            (shared.wait(LEADER_LIMIT, |it| it.addresses.round >= round)).await;
+            let pass = shared.asked.borrow().pass;
+            (shared.wait(LEADER_LIMIT, |it| it.addresses.pass >= pass)).await;
             shared.progress.send_modify(|it| it.finished.clear());
             resume(&shared, &addresses);
         }

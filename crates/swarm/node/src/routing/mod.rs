@@ -136,7 +136,7 @@ impl Routing {
         self.0
             .progress
             .send_modify(|it| (it.reach, it.encryption) = Default::default());
-        let round = {
+        let pass = {
             let mut known = lock(&self.0.known);
             *known = Known::default();
             known.table.take_items(RoutingUpdate {
@@ -145,14 +145,14 @@ impl Routing {
             });
             self.0.ask(|_| {})
         };
-        let is_released = |it: &Progress| it.addresses.round >= round && !it.health.listens;
+        let is_released = |it: &Progress| it.addresses.pass >= pass && !it.health.listens;
         self.0.wait(RELEASE_LIMIT, is_released).await;
     }
 
     /// Waits until no router runs and its rules are removed, after [`Routing::release`].
     pub(crate) async fn ended(&self) {
-        let round = self.0.asked.borrow().round;
-        let has_ended = |it: &Progress| it.routers.round >= round && !it.health.has_processes;
+        let pass = self.0.asked.borrow().pass;
+        let has_ended = |it: &Progress| it.routers.pass >= pass && !it.health.has_processes;
         self.0.wait(EXIT_LIMIT, has_ended).await;
     }
 
@@ -170,7 +170,7 @@ impl Routing {
 
     /// Takes facts that were given to the data plane, and waits until routers have them.
     pub(crate) async fn inform(&self, news: Vec<Facts>, egress: Option<Egress>) {
-        let round = {
+        let pass = {
             let mut known = lock(&self.0.known);
             if !known.is_member {
                 return;
@@ -182,7 +182,7 @@ impl Routing {
             }
             self.0.ask(|_| {})
         };
-        let has_them = |it: &Progress| it.forwarded >= round;
+        let has_them = |it: &Progress| it.forwarded >= pass;
         self.0.wait(CONFIRM_LIMIT, has_them).await;
     }
 
@@ -271,13 +271,13 @@ impl Shared {
         }
     }
 
-    /// Begins a new round of the tasks, and returns its number.
+    /// Begins a new pass of the tasks, and returns its number.
     fn ask(&self, change: impl FnOnce(&mut Asked)) -> u64 {
         self.asked.send_modify(|asked| {
-            asked.round += 1;
+            asked.pass += 1;
             change(asked);
         });
-        self.asked.borrow().round
+        self.asked.borrow().pass
     }
 
     async fn wait(&self, limit: Duration, is_done: impl FnMut(&Progress) -> bool) {

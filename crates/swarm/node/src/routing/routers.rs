@@ -37,12 +37,12 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
     let source = NodeSource { shared, engine };
     let shared = &source.shared;
     // `shared` has the sender.
-    drop(asked.wait_for(|asked| asked.round > 0).await);
+    drop(asked.wait_for(|asked| asked.pass > 0).await);
     loop {
         let now = *asked.borrow_and_update();
         routers.forward(&source).await;
         shared.progress.send_modify(|progress| {
-            progress.forwarded = now.round;
+            progress.forwarded = now.pass;
             let has_processes = progress.health.has_processes;
             progress.health = routers.health();
             // The last router is gone only once its rules are.

@@ -18,7 +18,7 @@ const FAILING_AFTER: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Asked {
     /// The number of changes of any kind.
-    pub(super) round: u64,
+    pub(super) pass: u64,
     /// The number of the leader's updates among them.
     pub(super) updates: u64,
     /// The log index of the last of those.
@@ -28,12 +28,12 @@ pub(super) struct Asked {
 /// What the tasks have done.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The last round whose changes the running routers have.
+    /// The last pass whose changes the running routers have.
     pub(super) forwarded: u64,
-    /// The last round for which routers were also started or stopped.
+    /// The last pass for which routers were also started or stopped.
     pub(super) routers: Asked,
     pub(super) health: Health,
-    /// The last round whose addresses are held.
+    /// The last pass whose addresses are held.
     pub(super) addresses: Asked,
     /// The addresses that cannot be held, with the causes.
     pub(super) refused: BTreeMap<IpAddr, String>,

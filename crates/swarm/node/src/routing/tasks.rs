@@ -16,24 +16,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The interval of rounds, and that while a service is missed.
+/// The interval of passes, and that while a service is missed.
 const PERIOD: Duration = Duration::from_secs(2);
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
 /// The tasks of a service that are tried, and the pause before each further one.
 const TASKS: usize = 3;
 const STAGGER: Duration = Duration::from_millis(150);
-/// The rounds in a row that make a service unreached. Every other node has missed it by then, if its tasks are the cause.
+/// The passes in a row that make a service unreached. Every other node has missed it by then, if its tasks are the cause.
 const FAILURES: u32 = 4;
-/// The rounds for which it counts as missed afterwards. An overloaded task answers some connections.
+/// The passes for which it counts as missed afterwards. An overloaded task answers some connections.
 const MEMORY: u32 = 10;
 
-/// For each service that is missed, the rounds in a row that have failed, and those that have succeeded.
+/// For each service that is missed, the passes in a row that have failed, and those that have succeeded.
 #[derive(Default)]
 struct Streaks(BTreeMap<ServiceId, (u32, u32)>);
 
 impl Streaks {
-    fn take(&mut self, round: Vec<(ServiceId, bool)>) -> TaskChecks {
-        let streaks = round.into_iter().filter_map(|(id, has_answered)| {
+    fn take(&mut self, pass: Vec<(ServiceId, bool)>) -> TaskChecks {
+        let streaks = pass.into_iter().filter_map(|(id, has_answered)| {
             let streak = match (self.0.get(&id), has_answered) {
                 (known, false) => (known.map_or(0, |it| it.0).saturating_add(1), 0),
                 (known, true) => (0, known.filter(|it| it.1 < MEMORY)?.1 + 1),

@@ -60,7 +60,7 @@ fn items(services: &[&str]) -> RoutingUpdate {
             name: (*name).into(),
             routes: Vec::new(),
             canaries: Vec::new(),
-            targets: Vec::new(),
+            upstreams: Vec::new(),
         }))
     };
     let address = RoutingItem::Address(HeldAddress::default());
@@ -188,9 +188,9 @@ fn an_index_is_reported_once_a_router_listens_or_fails() {
         let status = reporter.next(progress, start + Duration::from_secs(seconds));
         status.map(|it| (it.index, it.failing))
     };
-    let asked = |round| Asked {
-        round,
-        updates: round,
+    let asked = |pass| Asked {
+        pass,
+        updates: pass,
         index: 7,
     };
     (progress.routers, progress.addresses) = (asked(1), asked(1));

@@ -274,7 +274,7 @@ impl StandbyState {
             },
             term: group.term.clone(),
             is_last: request.is_last,
-            // Another standby in step could be promoted without this round, so the retired copy must stay.
+            // Another standby in step could take over without this round, so the retired copy must stay.
             has_stopped: has_stopped && !(group.is_sync && group.standbys.len() > 1),
         };
         let (socket, relayed) = socket_pair()?;

@@ -1,4 +1,4 @@
-//! A move to a standby whose rounds fail. Live rounds need no snapshot, so neither room for one nor a freeze. The
+//! A move to a standby whose rounds fail. Live rounds need no snapshot, so neither room for one nor a pause. The
 //! source serves them under the same order, and the standby's copy stays as it is.
 
 use crate::moves::{Moves, with_engine};
@@ -8,7 +8,7 @@ use model::volume::standby::{Job, Standby};
 use tokio::sync::watch;
 
 /// Added to the error of a full disk.
-const IF_FULL: &str = ". The target also has a standby copy, which is deleted if you remove the label starling.standby";
+const IF_FULL: &str = ". The new host also has a standby copy, which is deleted if you remove the label starling.standby";
 
 /// Whether an earlier daemon has completed the move's last pass for one of the volumes.
 pub(super) async fn is_sealed(moves: &Moves, order: &Standby, id: &MoveId) -> bool {

@@ -8,7 +8,7 @@ pub(crate) use deploys::specs_digest;
 
 use super::Swarm;
 use crate::host::unix_nanos;
-use backup::{Archive, Destination, DestinationError, Header, Lock, S3Settings};
+use backup::{Archive, DestinationClient, DestinationError, Header, Lock, S3Settings};
 use manager::{EventBatch, Manager};
 use model::backup::{BackupChange, Run, Schedule};
 use model::change::RequestId;
@@ -57,9 +57,9 @@ impl Swarm {
         let manager = self.control()?;
         let cluster = manager.local(|view| view.cluster().map(|it| it.id.to_string()));
         let checked = async {
-            let (_, destination) = open(schedule)?;
+            let (_, client) = open(schedule)?;
             let cluster = cluster.unwrap_or_default();
-            let probed = timeout(PROBE_LIMIT, destination.probe(&cluster)).await;
+            let probed = timeout(PROBE_LIMIT, client.probe(&cluster)).await;
             probed.map_err(|_| too_slow(PROBE_LIMIT))?.map_err(text)
         };
         checked.await.map_err(ControlError::InvalidArgument)
@@ -74,7 +74,7 @@ fn too_slow(limit: Duration) -> String {
     format!("the destination took more than {} s", limit.as_secs())
 }
 
-fn open(schedule: &Schedule) -> Result<(Lock, Destination), String> {
+fn open(schedule: &Schedule) -> Result<(Lock, DestinationClient), String> {
     let s3 = schedule.s3.as_ref().map(|s3| S3Settings {
         endpoint: &s3.endpoint,
         region: &s3.region,
@@ -84,7 +84,7 @@ fn open(schedule: &Schedule) -> Result<(Lock, Destination), String> {
     });
     Ok((
         Lock::recipients(&schedule.recipients).map_err(text)?,
-        Destination::new(&schedule.destination, s3).map_err(text)?,
+        DestinationClient::new(&schedule.destination, s3).map_err(text)?,
     ))
 }
 
@@ -200,8 +200,8 @@ async fn run(manager: &Manager, cluster: &Cluster, schedule: &Schedule) -> Run {
         ..Run::default()
     };
     let work = async {
-        match schedule.uses_target() {
-            true => save_in_target(manager, cluster, schedule, &mut run).await,
+        match schedule.uses_destination() {
+            true => save_in_destination(manager, cluster, schedule, &mut run).await,
             false => save_with_age(manager, cluster, schedule, &mut run).await,
         }
     };
@@ -233,35 +233,37 @@ async fn save_with_age(
 ) -> Result<(), String> {
     let swarm = cluster.id.as_str();
     let name = backup::file_name(swarm, run.due.0 / NANOS_PER_SECOND);
-    let (lock, destination) = open(schedule)?;
-    let destination = destination.patient();
+    let (lock, client) = open(schedule)?;
+    let client = client.patient();
     let archive = archive(manager, false).await.map_err(text)?;
-    let stored = destination.store(&name, lock, archive.bytes).await;
+    let stored = client.store(&name, lock, archive.bytes).await;
     stored.map_err(text)?;
     run.file = name;
-    let pruned = destination.prune(swarm, &run.file, schedule.keep as usize);
+    let pruned = client.prune(swarm, &run.file, schedule.keep as usize);
     pruned.await.map_err(not_pruned)
 }
 
-async fn save_in_target(
+async fn save_in_destination(
     manager: &Manager,
     cluster: &Cluster,
     schedule: &Schedule,
     run: &mut Run,
 ) -> Result<(), String> {
-    let target = cluster.volume_backups.active_target();
-    let target = target.ok_or("there is no destination: run 'starling backup set'")?;
-    let destination = Destination::at(&target.location).map_err(text)?.patient();
+    let destination = cluster.volume_backups.active_destination();
+    let destination = destination.ok_or("there is no destination: run 'starling backup set'")?;
+    let client = DestinationClient::at(&destination.location)
+        .map_err(text)?
+        .patient();
     let archive = archive(manager, false).await.map_err(text)?;
     // `swarm restore --at` goes by the name, so that has the state's own time, however late the run is. It must not
     // sort before the state of an earlier leader whose clock is a little ahead.
     let earlier = cluster.backups.last_run.as_ref().map(|last| last.at);
     let earlier = earlier.filter(|at| !at.is_future(archive.at));
     let seconds = archive.at.max(earlier.unwrap_or_default()).0 / NANOS_PER_SECOND;
-    let (swarm, keys) = (cluster.id.as_str(), (target, &schedule.state_key));
-    let stored = destination.store_state(keys, (swarm, seconds), archive.bytes);
+    let (swarm, keys) = (cluster.id.as_str(), (destination, &schedule.state_key));
+    let stored = client.store_state(keys, (swarm, seconds), archive.bytes);
     (run.file, run.specs) = (stored.await.map_err(text)?, archive.specs);
-    let pruned = destination.prune_states(swarm, seconds).await;
+    let pruned = client.prune_states(swarm, seconds).await;
     pruned.map_err(not_pruned)
 }
 

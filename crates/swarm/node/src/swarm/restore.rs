@@ -22,7 +22,7 @@ use model::volume::backup::Location;
 use model::{Availability, Cluster, NodeId, Timestamp};
 use pki::Identity;
 use pki::random::{self, OsIds};
-use rewrite::Target;
+use rewrite::NewSwarm;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,14 +115,14 @@ impl Swarm {
             node_id: local_node.node().to_string(),
             cluster_id: state.cluster.iter().map(|it| it.id.as_str()).collect(),
             notes: Vec::from_iter(
-                repositories::note_of_target(&state)
+                repositories::note_of_destination(&state)
                     .into_iter()
                     .chain(images.note),
             ),
             without_rollback: images.without_rollback,
             hosts_lost: true,
             continued: true,
-            has_target: repositories::target(&state).is_some(),
+            has_target: repositories::destination(&state).is_some(),
             volumes: lost::volumes(&state, &lost::open_claims(&state), &newest, &here),
             obstacles,
             ..Restored::default()
@@ -166,7 +166,7 @@ impl Swarm {
             raft_id,
             addr: addr.clone(),
         };
-        let target = Target {
+        let new_swarm = NewSwarm {
             clone: request.clone,
             cluster: founder.identity.cluster().clone(),
             node: founder.node(request.availability, manager),
@@ -179,24 +179,27 @@ impl Swarm {
         let mut restored = Restored {
             advertise_addr: addr,
             hosts_lost,
-            has_target: repositories::target(&saved).is_some(),
+            has_target: repositories::destination(&saved).is_some(),
             without_rollback: images.without_rollback,
             ..Restored::default()
         };
         if !(request.dry_run && request.clone) {
-            restored.cluster_id = target.cluster.to_string();
+            restored.cluster_id = new_swarm.cluster.to_string();
         }
-        let (me, here) = (target.node.id.clone(), (request.advertise.ip(), target.now));
-        let mut snapshot = rewrite::rewrite(saved, &cluster, target, &mut OsIds);
+        let (me, here) = (
+            new_swarm.node.id.clone(),
+            (request.advertise.ip(), new_swarm.now),
+        );
+        let mut snapshot = rewrite::rewrite(saved, &cluster, new_swarm, &mut OsIds);
         if hosts_lost {
             snapshot = lost::end_tasks(snapshot, here.1).map_err(SwarmError::Refused)?;
         }
         let own_volumes = request.host.volumes.clone();
         let (snapshot, note) = own_host::add(snapshot, &me, request.host, here);
         restored.notes = rewrite::notes(&snapshot, &cluster, hosts_lost);
-        let of_target = repositories::note_of_target(&snapshot);
+        let of_destination = repositories::note_of_destination(&snapshot);
         restored.notes.extend(
-            [note, of_target, relocated, images.note]
+            [note, of_destination, relocated, images.note]
                 .into_iter()
                 .flatten(),
         );

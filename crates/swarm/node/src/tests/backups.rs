@@ -48,9 +48,9 @@ async fn a_new_schedule_cancels_a_backup_that_hangs() {
 
 /// The number of services in each saved state, oldest first.
 async fn saved_services(location: &Location) -> Vec<usize> {
-    let (destination, mut counts) = (backup::Destination::at(location).unwrap(), Vec::new());
-    for state in destination.states().await.unwrap() {
-        let file = destination.read(&state.name, backup::MAX_BYTES).await;
+    let (client, mut counts) = (backup::DestinationClient::at(location).unwrap(), Vec::new());
+    for state in client.states().await.unwrap() {
+        let file = client.read(&state.name, backup::MAX_BYTES).await;
         let archive = backup::open_state(&state.name, &file.unwrap().unwrap(), PASSPHRASE).unwrap();
         counts.push(backup::Archive::decode(&archive).unwrap().header.services);
     }
@@ -77,12 +77,12 @@ async fn deploys_are_saved_also_by_the_next_leader() {
         destination: dir.path().display().to_string(),
         s3: None,
     };
-    let target = backup::open_target(location.clone(), PASSPHRASE)
+    let destination = backup::open_destination(location.clone(), PASSPHRASE)
         .await
         .unwrap();
     let setup = Setup {
-        state_key: backup::state_key(&target, PASSPHRASE).await.unwrap(),
-        target,
+        state_key: backup::state_key(&destination, PASSPHRASE).await.unwrap(),
+        destination,
         every: Duration::from_secs(3600),
     };
     let set_up = Write::Backup(BackupChange::SetUp(Box::new(setup)));

@@ -202,7 +202,7 @@ fn a_move_stops_the_task_and_its_pause_does_not_count_towards_a_deadline() {
         Change::Move(MoveChange::Begin {
             id: "m".into(),
             volumes: vec!["data".into()],
-            target: "n2".into(),
+            receiver: "n2".into(),
         }),
         enter(Phase::Copying),
         Change::Move(MoveChange::Progress {

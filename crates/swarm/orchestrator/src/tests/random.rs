@@ -72,7 +72,7 @@ impl Run {
         }
     }
 
-    /// Runs a few rounds of the control loops, in which only some agents act.
+    /// Runs a few passes of the control loops, in which only some agents act.
     fn churn(&mut self) {
         for _ in 0..self.rng.below(6) {
             if self.always_new_leader || self.rng.one_in(10) {

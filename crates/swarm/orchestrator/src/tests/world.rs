@@ -22,8 +22,8 @@ use store::{Dirty, Store};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 
-/// The maximum rounds of decisions and agent steps at one point in time: far more than any scenario needs.
-const ROUNDS: usize = 500;
+/// The maximum passes of decisions and agent steps at one point in time: far more than any scenario needs.
+const PASSES: usize = 500;
 
 struct Ids(u64);
 impl IdSource for Ids {
@@ -325,7 +325,7 @@ impl World {
     /// Runs until nothing changes at this point in time. A full pass must then find nothing more.
     #[track_caller]
     pub(super) fn settle(&mut self) {
-        for _ in 0..ROUNDS {
+        for _ in 0..PASSES {
             let decided = self.decide();
             let agents_acted = self.run_agents();
             if !decided && !agents_acted {

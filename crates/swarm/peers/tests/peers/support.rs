@@ -21,7 +21,7 @@ use wire::pb::image_directory::{Source, Sources};
 
 /// The bytes of each layer that do not compress, which are half of it.
 pub(crate) const LAYER: usize = 400_000;
-/// Nothing times out on a busy machine, and a fetch ends after one round without a source.
+/// Nothing times out on a busy machine, and a fetch ends after one pass without a source.
 pub(crate) const LIMITS: Limits = Limits {
     stall: DEADLINE,
     retry: Duration::ZERO,

@@ -14,7 +14,7 @@ use wire::pb::peers::{Reply, Request, Signal, VolumeRequest, reply, request};
 /// More than all buffers on the way hold.
 const SIZE: usize = 5 << 20;
 
-/// Answers the target's first byte with many of them, and closes. It notes the streams that it serves.
+/// Answers the receiver's first byte with many of them, and closes. It notes the streams that it serves.
 #[derive(Default)]
 struct Source(Mutex<Vec<MoveStream>>);
 
@@ -27,7 +27,7 @@ impl VolumeSource for Source {
         volume: &str,
         stream: MoveStream,
     ) -> Result<UnixStream, String> {
-        if (node.as_str(), id, volume) != ("target", "move1", "data") {
+        if (node.as_str(), id, volume) != ("receiver", "move1", "data") {
             return Err(format!("not for {node}"));
         }
         self.0.lock().unwrap().push(stream);
@@ -50,12 +50,12 @@ async fn a_volume_reaches_the_node_of_the_certificate_completely() {
         .peers
         .with_volumes(Arc::new(Source::default()));
     tokio::spawn(source.serve(listener));
-    let (from, other, target) = ("source".into(), swarm.node("other"), swarm.node("target"));
+    let (from, other, receiver) = ("source".into(), swarm.node("other"), swarm.node("receiver"));
 
     let refused = other.peers.open_volume(&from, &addr, "move1", "data").await;
     assert_eq!(refused.err().unwrap().to_string(), "not for other");
 
-    let opened = target
+    let opened = receiver
         .peers
         .open_volume(&from, &addr, "move1", "data")
         .await;
@@ -69,22 +69,22 @@ async fn a_volume_reaches_the_node_of_the_certificate_completely() {
 }
 
 #[tokio::test]
-async fn a_source_serves_rounds_unless_the_target_is_older() {
+async fn a_source_serves_rounds_unless_the_receiver_is_older() {
     let swarm = Swarm::new();
     let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let (served, target) = (Arc::new(Source::default()), swarm.node("target"));
+    let (served, receiver) = (Arc::new(Source::default()), swarm.node("receiver"));
     let source = swarm.node("source").peers.with_volumes(served.clone());
     tokio::spawn(source.serve(listener));
 
     let from = "source".into();
-    let opened = target
+    let opened = receiver
         .peers
         .open_volume(&from, &addr, "move1", "data")
         .await;
     assert_eq!(opened.unwrap().stream(), MoveStream::Rounds);
 
-    let older = Connection::open(&target.credentials, "source", &addr, LIMITS.stall).await;
+    let older = Connection::open(&receiver.credentials, "source", &addr, LIMITS.stall).await;
     let mut older = older.unwrap();
     let kind = Some(request::Kind::Volume(VolumeRequest {
         move_id: "move1".into(),
@@ -101,11 +101,15 @@ async fn a_source_serves_rounds_unless_the_target_is_older() {
 }
 
 #[tokio::test]
-async fn a_target_recognizes_an_older_source_by_its_answer() {
+async fn a_receiver_recognizes_an_older_source_by_its_answer() {
     let swarm = Swarm::new();
     let listener = peers::channel::listen(([127, 0, 0, 1], 0).into()).unwrap();
     let addr = listener.local_addr().unwrap().to_string();
-    let (source, target, from) = (swarm.node("source"), swarm.node("target"), "source".into());
+    let (source, receiver, from) = (
+        swarm.node("source"),
+        swarm.node("receiver"),
+        "source".into(),
+    );
     let older = async {
         let (tcp, _) = listener.accept().await.unwrap();
         let mut connection = Connection::accept(&source.credentials, tcp, LIMITS.stall)
@@ -117,7 +121,7 @@ async fn a_target_recognizes_an_older_source_by_its_answer() {
         connection
     };
     let (opened, _connection) = tokio::join!(
-        target.peers.open_volume(&from, &addr, "move1", "data"),
+        receiver.peers.open_volume(&from, &addr, "move1", "data"),
         older
     );
     assert_eq!(opened.unwrap().stream(), MoveStream::Older);

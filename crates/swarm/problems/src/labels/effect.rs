@@ -2,7 +2,7 @@
 
 use super::{about, names, split};
 use crate::Kind;
-use crate::volumes::{SET_TARGET, TURN_ON};
+use crate::volumes::{SET_DESTINATION, TURN_ON};
 use model::container::{Mount, MountKind};
 use model::problem::Problem;
 use model::volume::backup::BACKUP_LABEL;
@@ -32,16 +32,17 @@ fn gap(why: impl Into<String>, remedy: impl Into<String>) -> Gap {
 pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
     let (name, labels) = (&service.spec.name, service.spec.labels.volumes());
     let invalid = |why: &String| gap("its label is invalid", why);
-    let has_target = view
+    let has_destination = view
         .cluster()
-        .is_some_and(|it| it.volume_backups.target.is_some());
+        .is_some_and(|it| it.volume_backups.destination.is_some());
     let of_backups = match &labels.backups {
         Err(why) => Some(invalid(why)),
         Ok(_) if !labels.has_backup => None,
         Ok(_) => {
-            let target = (!has_target).then(|| gap("the swarm has no target for them", SET_TARGET));
+            let destination = (!has_destination)
+                .then(|| gap("the swarm has no destination for them", SET_DESTINATION));
             of_swarm(view, Feature::VolumeBackups)
-                .or(target)
+                .or(destination)
                 .or_else(|| of_mounts(view, service, false))
         }
     };

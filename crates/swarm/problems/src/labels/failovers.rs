@@ -140,7 +140,7 @@ fn too_few_managers(
             let is_automatic = chosen.map_or(policy.is_automatic, |it| it.policy.is_automatic);
             let host = standby.filter(|_| is_automatic)?.hostname();
             format!(
-                "the writers of volume {volume} freeze if {host} is lost, which is also its standby"
+                "the writers of volume {volume} are paused if {host} is lost, which is also its standby"
             )
         }
     };

@@ -79,7 +79,7 @@ pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
     let mut all = of_swarm(view);
     all.extend(
         view.cluster()
-            .and_then(|it| crate::volumes::of_target(view, &it.volume_backups)),
+            .and_then(|it| crate::volumes::of_destination(view, &it.volume_backups)),
     );
     let deployed = Vec::from_iter(services.iter().map(|it| concerns(&it.id, &it.spec)));
     all.retain(|problem| deployed.iter().any(|concerns| concerns(problem)));

@@ -61,7 +61,7 @@ fn placed(mut spec: ServiceSpec, max_replicas: u64, constraint: &str) -> Service
     spec
 }
 
-/// The nodes `n`, `b` and `c`, a target for backups, and the volume `data` on `n`.
+/// The nodes `n`, `b` and `c`, a destination for backups, and the volume `data` on `n`.
 struct World(Store);
 
 impl World {
@@ -71,7 +71,7 @@ impl World {
         let format = Feature::NamedVolumes.format();
         let mut changes = vec![
             Change::RaiseFormat { format },
-            Change::VolumeBackups(VolumeBackupChange::SetTarget(Box::default())),
+            Change::VolumeBackups(VolumeBackupChange::SetDestination(Box::default())),
         ];
         let node = |id: &str| Node {
             id: id.into(),
@@ -279,8 +279,8 @@ fn a_failover_that_one_lost_manager_rules_out_is_a_problem() {
             "c",
             "two managers, so volume data does not fail over",
         ),
-        ("b", AUTO, "b", "freeze if b is lost"),
-        ("b c", AUTO, "", "freeze if b is lost"),
+        ("b", AUTO, "b", "are paused if b is lost"),
+        ("b c", AUTO, "", "are paused if b is lost"),
         ("b", "copies=1", "b", ""),
         ("b", AUTO, "c", ""),
         ("b", AUTO, "", ""),

@@ -124,11 +124,14 @@ fn a_restore_names_its_nodes_until_the_leader_has_ended_the_wait() {
 }
 
 #[test]
-fn a_backup_of_the_swarm_that_names_a_former_target_is_a_problem() {
-    let (mut store, format) = (swarm(), Feature::FormerTargets.format());
+fn a_backup_of_the_swarm_that_names_a_former_destination_is_a_problem() {
+    let (mut store, format) = (swarm(), Feature::FormerDestinations.format());
     let saved = || Change::Backup(model::backup::BackupChange::Saved);
     apply(&mut store, vec![Change::RaiseFormat { format }, saved()]);
-    change(&mut store, VolumeBackupChange::SetTarget(Box::default()));
+    change(
+        &mut store,
+        VolumeBackupChange::SetDestination(Box::default()),
+    );
     let listed = |store: &Store| ids(list(store, &Facts::default(), HOUR));
     assert_eq!(listed(&store), "backup-predates-target/swarm");
     apply(&mut store, vec![saved()]);

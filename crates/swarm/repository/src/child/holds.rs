@@ -17,7 +17,7 @@ const PASSED: &str = ".passed";
 /// 0.5.0 does not know [`PASSED`], so such a backup also has a file without an ending. This content tells it from a manual hold.
 const STAND_IN: &str = "passed over by a restore\n";
 
-/// Of several holds of one backup, this has the one that the next release ends.
+/// Of several holds of one backup, this has the one that is lifted next.
 pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Hold>> {
     let (files, mut all) = (session.list(FOLDER)?, BTreeMap::new());
     for (ending, hold) in [
@@ -74,7 +74,7 @@ fn write(session: &Session, id: &str, ending: &str) -> Result<()> {
 pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> Result<()> {
     check_key(session)?;
     lock::acquire(session, Purpose::BackUp)?;
-    // A hold can be released although its snapshot file is damaged.
+    // A hold can be lifted although its snapshot file is damaged.
     for id in ids.iter().filter(|id| is_held || !is_id(id)) {
         snapshots::get(session, id)?;
     }
@@ -83,7 +83,7 @@ pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> R
         if is_held {
             write(session, id, "")?;
         }
-        // A release ends one hold, so a manual one from before a shrink or a restore stays.
+        // A request lifts one hold, so a manual one from before a shrink or a restore stays.
         let ended: &[&str] = match held.get(id) {
             _ if is_held => &[SHRUNK, PASSED],
             Some(Hold::Shrunk) => &[SHRUNK],
@@ -123,7 +123,7 @@ pub(super) fn guard(
     if let Some(last) = last.filter(|last| retention::has_shrunk(last.bytes, bytes, max_shrink)) {
         write(session, &last.id, SHRUNK)?;
     }
-    // Someone may have released one during the backup.
+    // Someone may have lifted one during the backup.
     let held = all(session)?;
     Ok(own
         .iter()

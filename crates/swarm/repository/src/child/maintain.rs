@@ -7,7 +7,7 @@ use super::packs::{self, Index};
 use super::session::{Session, is_id, parse_id};
 use super::{both_kinds, damage, holds};
 use crate::{Error, ErrorKind, Result};
-use backup::Destination;
+use backup::DestinationClient;
 use model::volume::backup::Share;
 use rustic_core::{CheckOptions, CheckResults, FileType, Id, PruneOptions};
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
     for folder in ["snapshots", "index", "data"] {
         let files = session.list(folder)?;
         let files = files.iter().map(|(file, _)| file);
-        for unfinished in files.filter(|file| file.contains(Destination::UNFINISHED)) {
+        for unfinished in files.filter(|file| file.contains(DestinationClient::UNFINISHED)) {
             lock::remove(session, unfinished)?;
         }
     }

@@ -90,7 +90,7 @@ pub(super) fn check_key(session: &Session) -> Result<()> {
 
 fn wrong_key(session: &Session) -> Error {
     let text = format!(
-        "the repository {} was created with another key, or under another name: set the target with its passphrase, or move it away",
+        "the repository {} was created with another key, or under another name: set the destination with its passphrase, or move it away",
         session.place()
     );
     Error::new(ErrorKind::WrongKey, text)

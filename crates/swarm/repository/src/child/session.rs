@@ -7,7 +7,7 @@ use super::lock::{self, Held};
 use super::{damage, spawn_thread};
 use crate::protocol::{self, GRACE, MESSAGE, Message};
 use crate::{Error, ErrorKind, Inventory, Result};
-use backup::{Destination, RepositoryKey, file_id};
+use backup::{DestinationClient, RepositoryKey, file_id};
 use model::volume::backup::{Access, Progress};
 use rustic_core::Id;
 use rustix::event::{PollFd, PollFlags, poll};
@@ -37,7 +37,7 @@ const COMPRESSED: u8 = 2;
 pub(super) struct Session {
     pub(super) access: Access,
     pub(super) key: RepositoryKey,
-    pub(super) destination: Destination,
+    pub(super) destination: DestinationClient,
     pub(super) runtime: Runtime,
     pub(super) socket: UnixStream,
     /// The fields of [`Progress`].
@@ -80,7 +80,7 @@ impl Session {
         };
         let session: &'static Session = Box::leak(Box::new(Session {
             key: key.ok_or_else(|| Error::other("the key of the repository is invalid"))?,
-            destination: Destination::at(&access.location)?.patient(),
+            destination: DestinationClient::at(&access.location)?.patient(),
             access,
             runtime,
             socket: socket.try_clone().map_err(Error::other)?,
@@ -198,7 +198,7 @@ impl Session {
 
     pub(super) fn damaged(&self, what: &str) -> Error {
         let text = format!(
-            "the repository {} is damaged: {what}; run 'starling volume backup repair {}'",
+            "the repository {} is damaged: {what}; run 'starling volume backup verify --repair {}'",
             self.place(),
             self.access.name
         );

@@ -159,8 +159,8 @@ async fn a_repair_with_another_key_changes_nothing() {
     it.back_up().await.unwrap();
     harm(&it.stored("config")[0], Harm::Missing);
     let before = it.stored("");
-    it.target.key.0.fill(3);
-    it.access = backup::repository_access(&it.target, "data");
+    it.destination.key.0.fill(3);
+    it.access = backup::repository_access(&it.destination, "data");
     assert_eq!(kind(it.repair(true).await), Some(ErrorKind::WrongKey));
     assert_eq!(it.stored(""), before);
 }

@@ -85,9 +85,9 @@ async fn racing_creators_leave_a_valid_repository() {
     it.check().await.unwrap();
 
     let (one, mut other) = (Fixture::new(), Fixture::new());
-    other.target.location = one.target.location.clone();
-    other.target.key.0.fill(3);
-    other.access = backup::repository_access(&other.target, "data");
+    other.destination.location = one.destination.location.clone();
+    other.destination.key.0.fill(3);
+    other.access = backup::repository_access(&other.destination, "data");
     let (first, second) = tokio::join!(one.back_up(), other.back_up());
     assert!(first.is_err() || second.is_err());
     for (made, it) in [(first, one), (second, other)].iter() {
@@ -229,7 +229,7 @@ async fn a_full_disk_fails_the_backup_and_keeps_the_others() {
     {
         it.access.location.destination = format!("/proc/{}/root{}", holder.id(), small.display());
         let salt = Path::new(&it.access.location.destination).join(".salt");
-        fs::write(salt, &it.target.salt).unwrap();
+        fs::write(salt, &it.destination.salt).unwrap();
         it.write("one", "content");
         let good = it.back_up().await.unwrap();
         it.write("large", noise(1, 400_000));

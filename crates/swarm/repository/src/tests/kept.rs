@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn the_last_backup_before_a_shrink_is_held_until_someone_releases_it() {
+async fn the_last_backup_before_a_shrink_is_held_until_someone_lifts_the_hold() {
     let it = Fixture::new();
     it.write("rows", "many");
     let large = it.back_up().await.unwrap();
@@ -50,7 +50,7 @@ async fn the_last_backup_before_a_shrink_is_held_until_someone_releases_it() {
 }
 
 #[tokio::test]
-async fn what_a_restore_passes_over_stays_until_it_is_released_and_displaces_nothing() {
+async fn what_a_restore_passes_over_stays_until_its_hold_is_lifted_and_displaces_nothing() {
     let it = Fixture::new();
     let mut ids = Vec::new();
     for content in ["", "b", "c"] {

@@ -128,9 +128,9 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
     if !fill(&it) {
         return;
     }
-    let location = it.target.location.clone();
-    let target = backup::open_target(location, "right").await.unwrap();
-    it.access = backup::repository_access(&target, "data");
+    let location = it.destination.location.clone();
+    let destination = backup::open_destination(location, "right").await.unwrap();
+    it.access = backup::repository_access(&destination, "data");
     let holes = File::create(it.volume.join("dir/holes")).unwrap();
     holes.write_all_at(b"end", 33 << 20).unwrap();
     let old = it.back_up().await.unwrap();
@@ -174,10 +174,10 @@ async fn restic_needs_only_the_passphrase_and_shares_our_locks() {
             .success()
     );
 
-    let change = backup::NewPassphrase::begin(target, KeyBytes::default(), "new")
+    let change = backup::NewPassphrase::begin(destination, KeyBytes::default(), "new")
         .await
         .unwrap();
-    it.access = backup::repository_access(&change.target, "data");
+    it.access = backup::repository_access(&change.destination, "data");
     assert!(change.finish().await.unwrap().is_empty());
     assert!(
         !restic("right", &["snapshots"])

@@ -191,7 +191,7 @@ impl<'a> Placer<'a> {
         Ok(expected)
     }
 
-    /// The synchronous volumes that the task would claim. One that its slot has run with is not new, even after a release.
+    /// The synchronous volumes that the task would claim. One that its slot has run with is not new, even if its claim was given up.
     fn new_sync_volumes(&self, PlacementTies { task, volumes, .. }: &PlacementTies<'_>) -> usize {
         let view = self.view;
         if !view

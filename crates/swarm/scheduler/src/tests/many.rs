@@ -48,20 +48,20 @@ fn spread_and_follow(spec: &str) {
         1,
         "the ranking is cached"
     );
-    for round in 0..12u64 {
-        let first = 91 + round * 4;
+    for pass in 0..12u64 {
+        let first = 91 + pass * 4;
         fixture.tasks("web", first..=first + 3);
-        match round % 6 {
-            0 => fixture.set_node(&format!("n{:03} mem=100 zone=0 disk=0 down", round)),
+        match pass % 6 {
+            0 => fixture.set_node(&format!("n{:03} mem=100 zone=0 disk=0 down", pass)),
             1 => end(
                 &mut fixture,
                 &format!("web{}", first - 30),
                 TaskState::Complete,
             ),
-            2 => fixture.tasks("few", 21 + round..=22 + round),
-            3 => fixture.set_node(&format!("n{:03} mem=100 zone=1 disk=1", 50 + round)),
+            2 => fixture.tasks("few", 21 + pass..=22 + pass),
+            3 => fixture.set_node(&format!("n{:03} mem=100 zone=1 disk=1", 50 + pass)),
             4 => fixture.apply(vec![Change::CreateNode(Box::new(node(&format!(
-                "m{round} mem=100 zone=2 disk=0"
+                "m{pass} mem=100 zone=2 disk=0"
             ))))]),
             _ => {
                 // Five failures on one node, the last of which is the newest.

@@ -1,7 +1,7 @@
 //! Whether the tasks that mount a volume can follow it to another node.
 
 use super::lab::{Fixture, task_spec};
-use crate::{choose_target, incoming_volumes, misfit, mounters, tied_volumes};
+use crate::{choose_receiver, incoming_volumes, misfit, mounters, tied_volumes};
 use model::{DesiredState, Mode, TaskState};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,27 +16,27 @@ impl Fixture {
         misfit(&self.store, &set(&["data"]), node).unwrap_or_default()
     }
 
-    fn target_of(&self, volume: &str) -> String {
+    fn receiver_of(&self, volume: &str) -> String {
         let others = self
             .store
             .nodes()
             .map(AsRef::as_ref)
             .filter(|it| it.id.as_str() != "a");
-        choose_target(&self.store, &set(&[volume]), others)
+        choose_receiver(&self.store, &set(&[volume]), others)
             .map_or_else(|why| why, |it| it.id.to_string())
     }
 }
 
 #[test]
-fn the_target_needs_room_for_all_placed_tasks_together() {
-    for (spec, target, why) in [
+fn the_receiver_needs_room_for_all_placed_tasks_together() {
+    for (spec, receiver, why) in [
         ("cpu=3 mem=3 gpu=1", "cpu=6 mem=6 gpu=x,y", ""),
         ("cpu=3", "cpu=5", "insufficient resources"),
         ("mem=3", "mem=5", "insufficient resources"),
         ("gpu=1", "gpu=x", "insufficient resources"),
         ("constraint=node.id==a", "", "scheduling constraints"),
     ] {
-        let mut f = Fixture::with_claims(&format!("a cpu=9 mem=9 gpu=x,y\nb {target}"));
+        let mut f = Fixture::with_claims(&format!("a cpu=9 mem=9 gpu=x,y\nb {receiver}"));
         f.claim("data", "a");
         f.service("db", &format!("reads=data {spec}"), 1..=2);
         f.schedule();
@@ -46,7 +46,7 @@ fn the_target_needs_room_for_all_placed_tasks_together() {
             !why.is_empty(),
             "{said}"
         );
-        assert_eq!(f.target_of("data") == "b", why.is_empty());
+        assert_eq!(f.receiver_of("data") == "b", why.is_empty());
     }
 }
 
@@ -126,7 +126,7 @@ fn a_slot_mounts_the_volumes_of_its_spec_and_of_its_live_tasks() {
 }
 
 #[test]
-fn only_a_canary_must_fit_the_target_with_the_new_spec() {
+fn only_a_canary_must_fit_the_receiver_with_the_new_spec() {
     let mut f = Fixture::with_claims("a\nb");
     f.service("db", "reads=data", 1..=1);
     f.update("db", |spec| {
@@ -138,7 +138,7 @@ fn only_a_canary_must_fit_the_target_with_the_new_spec() {
 }
 
 #[test]
-fn a_chosen_target_has_the_fewest_tasks_and_incoming_volumes_and_room_for_both() {
+fn a_chosen_receiver_has_the_fewest_tasks_and_incoming_volumes_and_room_for_both() {
     let mut f = Fixture::with_claims("a mem=9\nb mem=3\nc mem=9");
     for name in ["one", "two"] {
         f.claim(name, "a");
@@ -146,24 +146,24 @@ fn a_chosen_target_has_the_fewest_tasks_and_incoming_volumes_and_room_for_both()
     }
     f.claim("idle", "a");
     f.schedule();
-    assert_eq!(f.target_of("two"), "b");
+    assert_eq!(f.receiver_of("two"), "b");
     f.stop_for_move("one", "b");
     assert_eq!(incoming_volumes(&f.store, &"b".into()), set(&["one"]));
-    assert_eq!(f.target_of("idle"), "c");
+    assert_eq!(f.receiver_of("idle"), "c");
     f.set_node("c mem=1");
     assert_eq!(
-        f.target_of("two"),
+        f.receiver_of("two"),
         "no suitable node (insufficient resources on 2 nodes): needs 2B of memory"
     );
 }
 
 #[test]
-fn a_target_without_tasks_of_the_service_comes_before_an_idle_one() {
+fn a_receiver_without_tasks_of_the_service_comes_before_an_idle_one() {
     let mut f = Fixture::with_claims("a\nb\nc");
     f.service("db", "writes=data#", 1..=2);
     f.service("web", "constraint=node.id==c", 1..=3);
     f.schedule();
-    assert_eq!(f.target_of("data1"), "c");
+    assert_eq!(f.receiver_of("data1"), "c");
 }
 
 #[test]

@@ -181,13 +181,13 @@ fn failing_on_a() -> Fixture {
     let mut fixture = Fixture::new("a\nb x=y");
     fixture.service("other", "constraint=node.id==b", 1..=3);
     fixture.schedule();
-    for round in 1..=MAX_FAILURES as u64 {
-        match round {
+    for attempt in 1..=MAX_FAILURES as u64 {
+        match attempt {
             1 => fixture.service("web", "", 1..=1),
-            _ => fixture.tasks("web", round..=round),
+            _ => fixture.tasks("web", attempt..=attempt),
         }
         fixture.schedule();
-        let id = format!("web{round}");
+        let id = format!("web{attempt}");
         let task = fixture.store.task(&id.as_str().into()).expect("task");
         assert_eq!(task.node, Some("a".into()));
         let failed = fixture.state(&id, TaskState::Failed);

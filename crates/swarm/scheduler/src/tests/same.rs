@@ -220,9 +220,9 @@ fn check_moves(fixture: &mut Fixture) {
         let fewer = rebalance(&fixture.store, &services, limit, fixture.now);
         assert_eq!(fewer, moves[..limit], "a limit only truncates the list");
     }
-    for round in 0..ROUNDS {
+    for pass in 0..PASSES {
         let moves = rebalance(&fixture.store, &services, 1000, fixture.now);
-        if round > 0 {
+        if pass > 0 {
             // Only capacity freed by a move can make another move possible.
             for (id, _, _) in &moves {
                 let asks = &fixture.store.task(id).expect("task").spec;
@@ -234,16 +234,16 @@ fn check_moves(fixture: &mut Fixture) {
         if moves.is_empty() {
             return;
         }
-        move_all(fixture, &moves, round);
+        move_all(fixture, &moves, pass);
     }
     panic!("rebalancing does not terminate; first moves: {text}");
 }
 
-/// More rounds of moves than any cluster of the test needs.
-const ROUNDS: usize = 20;
+/// More passes of moves than any cluster of the test needs.
+const PASSES: usize = 20;
 
 /// Stops each task, and starts a replacement on the move's destination.
-fn move_all(fixture: &mut Fixture, moves: &[(TaskId, NodeId, NodeId)], round: usize) {
+fn move_all(fixture: &mut Fixture, moves: &[(TaskId, NodeId, NodeId)], pass: usize) {
     let stops = moves.iter().flat_map(|(id, _, _)| {
         let over = fixture.state(id.as_str(), TaskState::Complete);
         let stop = Change::SetDesired {
@@ -256,7 +256,7 @@ fn move_all(fixture: &mut Fixture, moves: &[(TaskId, NodeId, NodeId)], round: us
     fixture.apply(stops);
     for (id, _, to) in moves {
         let task = fixture.store.task(id).expect("task").clone();
-        let new = format!("m{round}{id}");
+        let new = format!("m{pass}{id}");
         let service = fixture.store.service(&task.service).expect("service");
         let node = fixture.store.node(to).expect("node");
         let in_use = fixture.store.generic_use(to).cloned().unwrap_or_default();

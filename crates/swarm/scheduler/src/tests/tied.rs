@@ -31,7 +31,7 @@ impl Fixture {
     }
 
     /// Takes a move of the volume as far as the stop of its tasks.
-    pub(super) fn stop_for_move(&mut self, volume: &str, target: &str) {
+    pub(super) fn stop_for_move(&mut self, volume: &str, receiver: &str) {
         let id = || volume.into();
         let enter = |phase| MoveChange::Enter {
             id: id(),
@@ -42,7 +42,7 @@ impl Fixture {
             MoveChange::Begin {
                 id: id(),
                 volumes: vec![volume.into()],
-                target: target.into(),
+                receiver: receiver.into(),
             },
             enter(Phase::Copying),
             MoveChange::Progress {

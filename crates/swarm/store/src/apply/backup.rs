@@ -23,7 +23,7 @@ impl Store {
 impl Run<'_> {
     pub(super) fn change_backups(&mut self, change: &BackupChange) -> Result<(), Refusal> {
         if let BackupChange::SetUp(setup) = change {
-            self.set_target(Some(&setup.target))?;
+            self.set_destination(Some(&setup.destination))?;
         }
         let old = self.tables.known_cluster()?;
         let mut cluster = Cluster::clone(&old);

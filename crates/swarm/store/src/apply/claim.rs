@@ -35,14 +35,14 @@ impl Run<'_> {
                 let mut new = self.known_claim(volume)?;
                 ensure(
                     new.mark == *mark,
-                    "the volume was marked for a claim that has since been released",
+                    "the volume was marked for a claim that has since been given up",
                 )?;
                 new.state = ClaimState::Marked;
                 self.put(new);
             }
             Change::RemoveClaim { volume } => {
                 let claim = self.known_claim(volume)?;
-                if let Some(why) = self.tables.why_not_releasable(&claim) {
+                if let Some(why) = self.tables.why_claim_must_stay(&claim) {
                     return Err(Refusal::NotNow(why));
                 }
                 self.remember_copy(&claim)?;

@@ -6,7 +6,7 @@ use model::volume::copies::VolumeCopy;
 use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Undone};
 use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
-/// The failed moves of one volume whose targets are still told to delete their copies. A target that is away for more
+/// The failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away for more
 /// failures keeps its copy.
 const MAX_DISCARDED: usize = 8;
 
@@ -16,12 +16,12 @@ impl Run<'_> {
             MoveChange::Begin {
                 id,
                 volumes,
-                target,
-            } => self.begin_move(id, volumes, target, None),
+                receiver,
+            } => self.begin_move(id, volumes, receiver, None),
             MoveChange::Undo {
                 id,
                 volumes,
-                target,
+                receiver,
                 undone,
             } => {
                 let mut last = volumes
@@ -31,7 +31,7 @@ impl Run<'_> {
                     last.any(|it| it.id == undone.id),
                     "the volume has moved again",
                 )?;
-                self.begin_move(id, volumes, target, Some(undone))
+                self.begin_move(id, volumes, receiver, Some(undone))
             }
             MoveChange::Progress {
                 id,
@@ -84,10 +84,10 @@ impl Run<'_> {
         &mut self,
         id: &MoveId,
         volumes: &[String],
-        target: &NodeId,
+        receiver: &NodeId,
         undoes: Option<&Undone>,
     ) -> Result<(), Refusal> {
-        let target = self.tables.known_node(target)?;
+        let receiver = self.tables.known_node(receiver)?;
         let mut first = None;
         for volume in volumes {
             let mut claim = self.known_claim(volume)?;
@@ -101,14 +101,14 @@ impl Run<'_> {
                 "the volume has not been created",
             )?;
             ensure(
-                source.id != target.id && *first.get_or_insert(source.id.clone()) == source.id,
-                "a move needs one source and another target",
+                source.id != receiver.id && *first.get_or_insert(source.id.clone()) == source.id,
+                "a move needs one source and another host as its receiver",
             )?;
             claim.moved = Some(Box::new(Move {
                 id: id.clone(),
-                target: target.id.clone(),
+                receiver: receiver.id.clone(),
                 from: source.hostname().into(),
-                to: target.hostname().into(),
+                to: receiver.hostname().into(),
                 phase: Phase::Waiting,
                 progress: Progress::default(),
                 copied: false,
@@ -152,11 +152,11 @@ impl Run<'_> {
                 &mut claim,
                 &moving.id,
                 &moving.from,
-                (&moving.target, &moving.to),
+                (&moving.receiver, &moving.to),
                 true,
             )?,
             Phase::Failed if moving.phase != Phase::Waiting => {
-                let discarded = leftover(&claim, &moving.id, &moving.target, &moving.to);
+                let discarded = leftover(&claim, &moving.id, &moving.receiver, &moving.to);
                 claim.discarded.insert(0, discarded);
                 claim.discarded.truncate(MAX_DISCARDED);
             }

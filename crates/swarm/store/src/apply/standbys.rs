@@ -33,10 +33,7 @@ impl Run<'_> {
             }
             StandbyChange::List { volume, request } => {
                 let mut claim = self.known_claim(volume)?;
-                ensure(
-                    claim.failing_over().is_none(),
-                    "a standby is being promoted",
-                )?;
+                ensure(claim.failing_over().is_none(), "a standby is taking over")?;
                 let state = claim.standbys.get_or_insert_default();
                 ensure(
                     state.takes(request),
@@ -54,11 +51,11 @@ impl Run<'_> {
                 standby,
                 is_forced,
             } => self.begin_failover(id, standby, *is_forced),
-            StandbyChange::Promote {
+            StandbyChange::TakeOver {
                 id,
                 age,
                 may_lack_writes,
-            } => self.promote(id, *age, age.is_zero() && !may_lack_writes),
+            } => self.take_over(id, *age, age.is_zero() && !may_lack_writes),
             StandbyChange::Fail { id, error } => {
                 for (claim, mut failover) in self.failing_over(id)? {
                     failover.error.clone_from(error);
@@ -111,7 +108,12 @@ impl Run<'_> {
         Ok(claims)
     }
 
-    fn promote(&mut self, id: &MoveId, age: Duration, has_all_writes: bool) -> Result<(), Refusal> {
+    fn take_over(
+        &mut self,
+        id: &MoveId,
+        age: Duration,
+        has_all_writes: bool,
+    ) -> Result<(), Refusal> {
         for (mut claim, mut failover) in self.failing_over(id)? {
             let primary = self.tables.nodes.get(&claim.node);
             let is_down = primary.is_none_or(|it| it.status.state == NodeState::Down);

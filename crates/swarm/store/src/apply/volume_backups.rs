@@ -1,15 +1,15 @@
 //! The backups of volumes. The conditions here keep a stale decision or report from starting a second writer of a
 //! repository, or from recording a backup that was not made.
 //!
-//! A run ends with its claim, when a move of the claim stops waiting, when its node is removed, and when its target is
-//! gone. So a run always has the claim's present node and an active target. No change here alters a version.
+//! A run ends with its claim, when a move of the claim stops waiting, when its node is removed, and when its destination is
+//! gone. So a run always has the claim's present node and an active destination. No change here alters a version.
 
 use super::Run;
 use crate::guard::ensure;
 use crate::object::Stored;
 use model::volume::backup::{
-    self as volume_backup, ClaimBackups, Failure, Phase, Policy, Progress, RunError, Saved, Target,
-    VolumeBackupChange,
+    self as volume_backup, ClaimBackups, Destination, Failure, Phase, Policy, Progress, RunError,
+    Saved, VolumeBackupChange,
 };
 use model::{BackupRunId, Claim, ClaimState, Cluster, Intent, NodeId, Refusal};
 use std::sync::Arc;
@@ -23,17 +23,17 @@ impl Run<'_> {
         change: &VolumeBackupChange,
     ) -> Result<(), Refusal> {
         match change {
-            // The state's key would no longer be that of the target's passphrase.
-            VolumeBackupChange::SetTarget(_) if self.tables.known_cluster()?.backups.use_target() => {
+            // The state's key would no longer be that of the destination's passphrase.
+            VolumeBackupChange::SetDestination(_) if self.tables.known_cluster()?.backups.use_destination() => {
                 Err(Refusal::NotNow(
-                    "the swarm's state is saved to the target too: change both with 'starling backup set'".into(),
+                    "the swarm's state is saved to the destination too: change both with 'starling backup set'".into(),
                 ))
             }
-            VolumeBackupChange::SetTarget(target) => self.set_target(Some(target)),
-            VolumeBackupChange::RemoveTarget => self.set_target(None),
+            VolumeBackupChange::SetDestination(destination) => self.set_destination(Some(destination)),
+            VolumeBackupChange::RemoveDestination => self.set_destination(None),
             VolumeBackupChange::Request(volume) => {
                 let (claim, now) = (self.known_claim(volume)?, self.at);
-                self.ensure_active_target()?;
+                self.ensure_active_destination()?;
                 if claim.state == ClaimState::New {
                     return Err(Refusal::NotNow(format!(
                         "volume {volume} has not been created: wait until its task has started"
@@ -63,7 +63,7 @@ impl Run<'_> {
             }
             VolumeBackupChange::RequestCheck(volume) => {
                 let claim = self.known_claim(volume)?;
-                self.ensure_active_target()?;
+                self.ensure_active_destination()?;
                 ensure(has_backup(&claim), "the volume has no backup to check")?;
                 self.write_backups(claim, |it| it.checks.is_requested = true);
                 Ok(())
@@ -94,7 +94,7 @@ impl Run<'_> {
                 error,
             } => self.end_run(id, volume, saved.as_ref(), error.clone()),
             VolumeBackupChange::ImagesSaved { images, error } => {
-                self.ensure_active_target()?;
+                self.ensure_active_destination()?;
                 let mut cluster = Cluster::clone(&*self.tables.known_cluster()?);
                 let state = &mut cluster.volume_backups;
                 let last = state.images_failure.as_ref();
@@ -107,12 +107,12 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn set_target(&mut self, new: Option<&Target>) -> Result<(), Refusal> {
+    pub(super) fn set_destination(&mut self, new: Option<&Destination>) -> Result<(), Refusal> {
         let mut cluster = Cluster::clone(&*self.tables.known_cluster()?);
         let state = &mut cluster.volume_backups;
-        let old = std::mem::replace(&mut state.target, new.cloned());
+        let old = std::mem::replace(&mut state.destination, new.cloned());
         let is_elsewhere = match (&old, new) {
-            (None, None) => return Err(no_target()),
+            (None, None) => return Err(no_destination()),
             (Some(old), Some(new)) => !new.has_repositories_of(old),
             (None, Some(_)) => true,
             (Some(_), None) => false,
@@ -120,17 +120,18 @@ impl Run<'_> {
         if is_elsewhere {
             (state.images, state.images_failure) = Default::default();
         }
-        let (is_active, now) = (state.active_target().is_some(), self.at);
+        let (is_active, now) = (state.active_destination().is_some(), self.at);
         // A restored swarm came from a backup, but a clone's is the original's.
         let is_restored = cluster.backups.recovery.is_some() && old.iter().any(|it| !it.paused);
-        cluster.backups.predates_target |= (cluster.backups.last_good.is_some() || is_restored)
+        cluster.backups.predates_destination |= (cluster.backups.last_good.is_some()
+            || is_restored)
             && old.as_ref() != new
-            && model::Feature::FormerTargets.is_in(self.format);
-        if new.is_none() && cluster.backups.use_target() {
+            && model::Feature::FormerDestinations.is_in(self.format);
+        if new.is_none() && cluster.backups.use_destination() {
             let backups = &mut cluster.backups;
             (backups.schedule, backups.due, backups.last_run) = Default::default();
-            // The last state is still in the target that it names.
-            backups.predates_target = false;
+            // The last state is still in the destination that it names.
+            backups.predates_destination = false;
         }
         self.put(cluster);
         for claim in self.claims_with_backups() {
@@ -146,6 +147,7 @@ impl Run<'_> {
                     it.scheduled_since = it.scheduled_since.map(|_| now);
                 }
                 if is_elsewhere || !is_active {
+                    // The text is part of the replicated state, so all versions must write the same.
                     it.end_run(
                         None,
                         Some("the target of backups was changed or removed".into()),
@@ -173,7 +175,7 @@ impl Run<'_> {
         volumes: &[String],
         phase: Phase,
     ) -> Result<(), Refusal> {
-        self.ensure_active_target()?;
+        self.ensure_active_destination()?;
         ensure(
             matches!(phase, Phase::Preparing | Phase::Snapshot | Phase::Checking),
             "a backup cannot begin in that phase",
@@ -273,7 +275,7 @@ impl Run<'_> {
         }
     }
 
-    /// Holds at once for a run that freezes, because that begins in [`Phase::Snapshot`].
+    /// Holds at once for a run that only pauses the writers, because that begins in [`Phase::Snapshot`].
     fn ensure_tasks_have_stopped(
         &self,
         claim: &Claim,
@@ -286,11 +288,11 @@ impl Run<'_> {
         )
     }
 
-    fn ensure_active_target(&self) -> Result<(), Refusal> {
-        match &self.tables.known_cluster()?.volume_backups.target {
-            None => Err(no_target()),
-            Some(target) if target.paused => Err(Refusal::NotNow(
-                "the target of backups belongs to the swarm that this one is a clone of: set another with 'starling volume backup target set'".into(),
+    fn ensure_active_destination(&self) -> Result<(), Refusal> {
+        match &self.tables.known_cluster()?.volume_backups.destination {
+            None => Err(no_destination()),
+            Some(destination) if destination.paused => Err(Refusal::NotNow(
+                "the destination of backups belongs to the swarm that this one is a clone of: set another with 'starling backup set'".into(),
             )),
             Some(_) => Ok(()),
         }
@@ -333,9 +335,8 @@ fn has_backup(claim: &Claim) -> bool {
     claim.backups.iter().any(|it| it.last_good.is_some())
 }
 
-fn no_target() -> Refusal {
+fn no_destination() -> Refusal {
     Refusal::NotNow(
-        "backups of volumes have no target: set one with 'starling volume backup target set'"
-            .into(),
+        "backups of volumes have no destination: set one with 'starling backup set'".into(),
     )
 }

@@ -152,8 +152,8 @@ fn failures_are_remembered_per_node_and_spec_version() {
             .failures_on(&"s".into(), version, &node.into())
             .len()
     };
-    for round in 0..MAX_FAILURES_PER_NODE + 2 {
-        let id = format!("t{round}");
+    for pass in 0..MAX_FAILURES_PER_NODE + 2 {
+        let id = format!("t{pass}");
         fixture.running(&id, "n1");
         fixture.must_apply([
             set_state(&id, TaskState::Failed),
@@ -254,8 +254,8 @@ fn changes_that_affect_placement_mark_nodes_as_touched() {
     let restored = Store::restore(fixture.store.snapshot());
     assert!(restored.nodes_touched_since(restored.index()).is_some());
     assert!(restored.nodes_touched_since(begin).is_none());
-    for round in 0..=crate::MAX_TOUCHED {
-        let role = [model::Role::Manager, model::Role::Worker][round % 2];
+    for pass in 0..=crate::MAX_TOUCHED {
+        let role = [model::Role::Manager, model::Role::Worker][pass % 2];
         fixture.must_apply([Change::SetNodeRole {
             id: "n1".into(),
             role,

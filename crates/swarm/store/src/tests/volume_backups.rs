@@ -1,11 +1,11 @@
 //! Backups of volumes.
 
-use super::volumes::{self, claim, claimed, data, release};
+use super::volumes::{self, claim, claimed, data, give_up};
 use crate::testing::*;
 use model::backup::S3Access;
-use model::volume::backup::VolumeBackupChange::{self as Step, Cancel, RemoveTarget, Request};
+use model::volume::backup::VolumeBackupChange::{self as Step, Cancel, RemoveDestination, Request};
 use model::volume::backup::{
-    ClaimBackups, MAX_ERROR_CHARS, Phase, Policy, Progress, RunError, Saved, Target,
+    ClaimBackups, Destination, MAX_ERROR_CHARS, Phase, Policy, Progress, RunError, Saved,
 };
 use model::{Availability, Change, ClaimState, NodeState, TaskState};
 use std::time::Duration;
@@ -16,12 +16,12 @@ fn step(step: Step) -> [Change; 1] {
     [Change::VolumeBackups(step)]
 }
 
-fn target(edit: impl FnOnce(&mut Target)) -> [Change; 1] {
-    let mut target = Target::default();
-    target.location.destination = "s3://bucket".into();
-    target.location.s3 = Some(S3Access::default());
-    edit(&mut target);
-    step(Step::SetTarget(Box::new(target)))
+fn destination(edit: impl FnOnce(&mut Destination)) -> [Change; 1] {
+    let mut destination = Destination::default();
+    destination.location.destination = "s3://bucket".into();
+    destination.location.s3 = Some(S3Access::default());
+    edit(&mut destination);
+    step(Step::SetDestination(Box::new(destination)))
 }
 
 fn every(minutes: Option<u64>) -> [Change; 1] {
@@ -78,7 +78,7 @@ fn state(f: &Fixture) -> &ClaimBackups {
 fn running(phase: Phase) -> Fixture {
     let mut f = claimed();
     f.running("t", "n1");
-    f.must_apply(target(|_| {}));
+    f.must_apply(destination(|_| {}));
     f.must_apply(begin(&["data"], phase));
     f
 }
@@ -93,7 +93,7 @@ fn assert_failed(f: &mut Fixture, why: &str) {
 }
 
 #[test]
-fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_a_released_one() {
+fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_one_that_was_given_up() {
     for (state, expected) in [
         (ClaimState::New, &["n"][..]),
         (ClaimState::Adopted, &["n", "m"]),
@@ -101,7 +101,7 @@ fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_a_released_one
         let mut f = claimed();
         let format = model::Feature::BackupChecks.format();
         f.must_apply([Change::RaiseFormat { format }]);
-        f.must_apply(release("data"));
+        f.must_apply(give_up("data"));
         f.must_apply([claim("data", "n2", "n", state)]);
         assert_eq!(data(&f).follows, ["m"]);
         assert_eq!(data(&f).lineage(), expected);
@@ -109,21 +109,21 @@ fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_a_released_one
 }
 
 #[test]
-fn nothing_is_written_without_an_active_target() {
+fn nothing_is_written_without_an_active_destination() {
     let mut f = claimed();
-    f.assert_refused(step(RemoveTarget), "no target");
-    for why in ["no target", "a clone of"] {
+    f.assert_refused(step(RemoveDestination), "no destination");
+    for why in ["no destination", "a clone of"] {
         f.assert_refused(step(Request("data".into())), why);
         f.assert_refused(begin(&["data"], Phase::Snapshot), why);
         f.assert_refused(images(""), why);
-        f.must_apply(target(|it| it.paused = true));
+        f.must_apply(destination(|it| it.paused = true));
     }
 }
 
 #[test]
 fn a_run_begins_only_for_created_volumes_of_one_node_that_are_not_busy() {
     let mut f = claimed();
-    f.must_apply(target(|_| {}));
+    f.must_apply(destination(|_| {}));
     f.must_apply([
         claim("new", "n1", "a", ClaimState::New),
         claim("near", "n1", "b", ClaimState::Adopted),
@@ -192,7 +192,7 @@ fn a_run_that_stops_tasks_waits_for_them_and_keeps_new_ones_out_until_the_snapsh
     for phase in [Phase::Stopping, Phase::Snapshot] {
         f.must_apply(advance("run", phase, 2));
         f.assert_refused([assign("next", "n1")], "is paused");
-        f.assert_refused(release("data"), "stopped for a backup");
+        f.assert_refused(give_up("data"), "stopped for a backup");
     }
     f.must_apply(advance("run", Phase::Saving, 0));
     assert!(f.dirty().claims, "the scheduler is woken");
@@ -201,7 +201,7 @@ fn a_run_that_stops_tasks_waits_for_them_and_keeps_new_ones_out_until_the_snapsh
 }
 
 #[test]
-fn a_new_policy_does_not_pause_a_run_that_freezes_nor_restart_the_schedule() {
+fn a_new_policy_does_not_stop_the_tasks_of_a_run_with_a_snapshot_nor_restart_the_schedule() {
     let mut f = running(Phase::Snapshot);
     f.must_apply(every(Some(5)));
     let since = Some(seconds(f.store.index()));
@@ -225,7 +225,7 @@ fn a_request_lasts_until_a_run_begins_or_it_is_withdrawn() {
     assert_eq!(state(&f).next_run(LATER), at);
     f.must_apply(begin(&["data"], Phase::Snapshot));
     assert_eq!(state(&f).requested, None);
-    for withdrawal in [cancel.clone(), step(RemoveTarget)] {
+    for withdrawal in [cancel.clone(), step(RemoveDestination)] {
         f.must_apply(request.clone());
         f.must_apply(withdrawal);
         assert_failed(&mut f, "was canceled");
@@ -263,7 +263,7 @@ fn a_run_ends_whenever_its_claim_may_leave_its_node() {
     f.change_node("n1", Availability::Active, NodeState::Down);
     let mut reassigned = data(&f).clone();
     reassigned.node = "n2".into();
-    f.must_apply(release("data"));
+    f.must_apply(give_up("data"));
     f.assert_refused(advance("run", Phase::Pruning, 0), "not found");
     f.must_apply([Change::CreateClaim(Box::new(reassigned))]);
     assert_failed(&mut f, "claim was replaced");
@@ -271,14 +271,18 @@ fn a_run_ends_whenever_its_claim_may_leave_its_node() {
 
 #[test]
 fn only_other_repositories_void_the_results_and_only_new_credentials_let_a_run_continue() {
-    let s3 = |edit: fn(&mut S3Access)| target(|it| edit(it.location.s3.as_mut().unwrap()));
+    let s3 = |edit: fn(&mut S3Access)| destination(|it| edit(it.location.s3.as_mut().unwrap()));
     for (change, continues, keeps) in [
         (s3(|it| it.secret_key = "new".into()), true, true),
-        (target(|it| it.paused = true), false, true),
-        (step(RemoveTarget), false, true),
+        (destination(|it| it.paused = true), false, true),
+        (step(RemoveDestination), false, true),
         (s3(|it| it.endpoint = "other".into()), false, false),
-        (target(|it| it.location.destination += "/b"), false, false),
-        (target(|it| it.key.0.push(1)), false, false),
+        (
+            destination(|it| it.location.destination += "/b"),
+            false,
+            false,
+        ),
+        (destination(|it| it.key.0.push(1)), false, false),
     ] {
         let mut f = running(Phase::Snapshot);
         f.must_apply(end("run", Some("b"), ""));
@@ -291,7 +295,7 @@ fn only_other_repositories_void_the_results_and_only_new_credentials_let_a_run_c
         assert_eq!(state(&f).last_good.is_some(), keeps);
         match continues {
             true => f.must_apply(advance("run", Phase::Pruning, 0)),
-            false => assert_failed(&mut f, "target"),
+            false => assert_failed(&mut f, "changed or removed"),
         }
     }
 }
@@ -303,7 +307,7 @@ fn backups_change_no_version_and_nothing_that_nodes_are_sent() {
     let before = f.store.claim("data").unwrap().clone();
     let size = f.store.size();
     for (change, wakes_loops) in [
-        (target(|_| {}), false),
+        (destination(|_| {}), false),
         (every(Some(5)), true),
         (begin(&["data"], Phase::Snapshot), true),
         (advance("run", Phase::Snapshot, 1), false),

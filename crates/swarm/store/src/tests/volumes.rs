@@ -41,7 +41,7 @@ pub(super) fn claim(volume: &str, on: &str, mark: &str, state: ClaimState) -> Ch
     )))
 }
 
-pub(super) fn release(volume: &str) -> [Change; 1] {
+pub(super) fn give_up(volume: &str) -> [Change; 1] {
     [Change::RemoveClaim {
         volume: volume.into(),
     }]
@@ -61,12 +61,12 @@ pub(super) fn data(f: &Fixture) -> &Claim {
     f.store.claim("data").expect("a claim")
 }
 
-pub(super) fn begin(volumes: &[&str], target: &str) -> [Change; 1] {
+pub(super) fn begin(volumes: &[&str], receiver: &str) -> [Change; 1] {
     let volumes = volumes.iter().map(|&it| it.into()).collect();
     [Change::Move(MoveChange::Begin {
         id: "move".into(),
         volumes,
-        target: target.into(),
+        receiver: receiver.into(),
     })]
 }
 
@@ -143,7 +143,7 @@ fn a_volume_has_one_claim_which_only_its_own_task_marks() {
         "already exists",
     );
     f.assert_refused(begin(&["data"], "n2"), "has not been created");
-    f.assert_refused(mark("o"), "has since been released");
+    f.assert_refused(mark("o"), "has since been given up");
     f.must_apply(mark("m"));
     assert_eq!(data(&f).state, ClaimState::Marked);
     assert!(f.store.claims_are_on());
@@ -171,12 +171,12 @@ fn a_claim_ties_tasks_to_its_node_and_stays_while_one_is_meant_to_run_there() {
     );
     let users = |f: &Fixture, volume| f.store.tasks_using(f.store.claim(volume).unwrap()).count();
     assert_eq!((users(&f, "data"), users(&f, "other")), (1, 0));
-    f.must_apply(release("other"));
+    f.must_apply(give_up("other"));
     let why = "service web has a task with volume data on host-n1";
-    f.assert_refused(release("data"), why);
+    f.assert_refused(give_up("data"), why);
     assert!(
         f.store
-            .why_not_releasable(data(&f))
+            .why_claim_must_stay(data(&f))
             .unwrap()
             .starts_with(why)
     );
@@ -192,27 +192,30 @@ fn a_claim_ties_tasks_to_its_node_and_stays_while_one_is_meant_to_run_there() {
             last: Default::default(),
         };
         end(&mut f);
-        f.must_apply(release("data"));
+        f.must_apply(give_up("data"));
     }
 }
 
 #[test]
-fn a_move_has_one_source_and_another_target_and_blocks_the_release() {
+fn a_move_has_one_source_and_another_receiver_and_keeps_the_claim() {
     let mut f = claimed();
     f.must_apply([
         Change::CreateNode(Box::new(node("n3"))),
         claim("other", "n3", "o", ClaimState::Marked),
     ]);
     f.assert_refused(begin(&["data"], "x"), "node x not found");
-    f.assert_refused(begin(&["data"], "n1"), "one source and another target");
+    f.assert_refused(
+        begin(&["data"], "n1"),
+        "one source and another host as its receiver",
+    );
     f.assert_refused(
         begin(&["data", "other"], "n2"),
-        "one source and another target",
+        "one source and another host as its receiver",
     );
     f.assert_refused(enter(Phase::Copying), "no longer exists");
     f.must_apply(begin(&["data"], "n2"));
     f.assert_refused(begin(&["data"], "n3"), "already being moved");
-    f.assert_refused(release("data"), "is being moved to host-n2");
+    f.assert_refused(give_up("data"), "is being moved to host-n2");
     f.assert_refused(turn_off(&f), "is being moved to host-n2");
 }
 
@@ -267,7 +270,7 @@ fn a_claim_changes_nodes_only_after_a_last_copy_without_a_writer() {
 }
 
 #[test]
-fn a_failed_move_has_its_target_discard_what_was_copied() {
+fn a_failed_move_has_its_receiver_discard_what_was_copied() {
     let mut f = claimed();
     for (phases, discarded) in [
         (&[Phase::Failed][..], 0),
@@ -364,7 +367,7 @@ fn a_report_shortens_no_known_chain_and_stays_reported() {
 }
 
 #[test]
-fn a_released_claim_is_remembered_as_a_copy_that_the_next_claim_follows() {
+fn a_claim_that_was_given_up_is_remembered_as_a_copy_that_the_next_claim_follows() {
     // The node last reported the copy `old`, which only a marked claim is known to have replaced.
     for (format, state, marks) in [
         (
@@ -384,7 +387,7 @@ fn a_released_claim_is_remembered_as_a_copy_that_the_next_claim_follows() {
             ],
         ));
         f.must_apply([claim("data", "n1", "m", state)]);
-        f.must_apply(release("data"));
+        f.must_apply(give_up("data"));
         f.must_apply([claim("data", "n2", "next", ClaimState::New)]);
         assert_eq!(data(&f).follows, marks);
         assert_eq!(copies(&f, "other").len(), 1);
@@ -454,6 +457,6 @@ fn the_kept_claims_of_a_task_and_users_of_a_volume_follow_each_change() {
     let (id, at) = ("t".into(), f.store.time());
     let status = model::TaskStatus::new(TaskState::Failed, at, "");
     f.must_apply([Change::SetTaskStatus { id, status }]);
-    f.must_apply(release("v7"));
+    f.must_apply(give_up("v7"));
     assert_eq!((counts(&f.store), counts(&copy)), ((1, 0), (2, 1)));
 }

@@ -14,12 +14,12 @@ use model::backup::{
 use std::collections::BTreeMap;
 
 messages! {
-    Backups = pb::Backups { schedule, due, last_run, last_good, predates_root, predates_target, saved_specs, recovery }
+    Backups = pb::Backups { schedule, due, last_run, last_good, predates_root, predates_destination = predates_target, saved_specs, recovery }
     Schedule = pb::BackupSchedule {
         every: Required("the interval of backups"), keep, recipients, destination, s3, paused, state_key,
     }
     Setup = pb::BackupSetup {
-        target: Required("the target of backups"), state_key, every: Required("the interval of backups"),
+        destination = target: Required("the destination of backups"), state_key, every: Required("the interval of backups"),
     }
     S3Access = pb::S3Access { endpoint, region, ca_pem, access_key, secret_key }
     Run = pb::BackupRun { due, at, host, file, error, specs }

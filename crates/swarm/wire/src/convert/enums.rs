@@ -37,7 +37,7 @@ enumerations! {
         Done = Done, Failed = Failed,
     }
     "the fault of a move": model::volume::moves::Fault, pb::MoveFault {
-        Source = Source, Target = Target, Canceled = Canceled, Other = Other,
+        Source = Source, Receiver = Target, Canceled = Canceled, Other = Other,
     }
     "the pass of a move": model::volume::moves::Pass, pb::MovePass { First = First, Last = Last }
     "the format of a receiver": model::notify::Format, pb::ReceiverFormat {

@@ -58,8 +58,8 @@ fn evidence(feature: Feature) -> &'static str {
         Standbys => "Change.standbys ",
         NamedVolumes => "VolumeCopies.named ",
         ClampedTimes | BucketHosts | Reinstatement => "Change.clamp_times ",
-        FormerTargets => "Backups.predates_target ",
-        StateInTarget => "BackupChange.set_up ",
+        FormerDestinations => "Backups.predates_target ",
+        StateInDestination => "BackupChange.set_up ",
         LabelAuthors => "ServiceSpec.labels_of ",
         MoveFaults => "VolumeMove.fault ",
         Readiness => "Route.ready ",
@@ -181,7 +181,7 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
             Feature::Standbys,
             Write::FailOver {
                 volume: "shop_data".into(),
-                target: "n1".into(),
+                to: "n1".into(),
                 force: false,
                 is_impaired: false,
             },
@@ -191,7 +191,7 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (Feature::Audit, record),
         (Feature::Backups, Write::Backup(BackupChange::RunNow)),
         (
-            Feature::StateInTarget,
+            Feature::StateInDestination,
             Write::Backup(BackupChange::SetUp(Box::default())),
         ),
         (
@@ -214,7 +214,7 @@ fn a_write_is_refused_by_name_until_the_managers_have_its_feature() {
         (Feature::Copies, claim(true)),
         (
             Feature::VolumeBackups,
-            Write::VolumeBackups(VolumeBackupChange::RemoveTarget),
+            Write::VolumeBackups(VolumeBackupChange::RemoveDestination),
         ),
     ] {
         assert!(feature.needed_by().contains(&NeededBy::Managers));

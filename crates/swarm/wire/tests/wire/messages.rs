@@ -321,26 +321,28 @@ pub(crate) fn write() -> BoxedStrategy<Write> {
                 replace,
             }
         }),
-        (text(), id(), any::<bool>()).prop_map(|(volume, node, force)| Write::ReleaseUnused {
+        (text(), id(), any::<bool>()).prop_map(|(volume, node, force)| Write::GiveUpUnused {
             volume,
             node,
             force
         }),
         rotate_ca(),
         text().prop_map(|name| Write::RemoveToken { name }),
-        text().prop_map(Write::ReleaseClaim),
-        (text(), of(id()), vec(id(), 0..2)).prop_map(|(volume, target, avoid)| Write::MoveVolume {
-            volume,
-            target,
-            avoid
+        text().prop_map(Write::GiveUpClaim),
+        (text(), of(id()), vec(id(), 0..2)).prop_map(|(volume, receiver, avoid)| {
+            Write::MoveVolume {
+                volume,
+                receiver,
+                avoid,
+            }
         }),
         stacks::write().prop_map(Write::Stack),
         text().prop_map(Write::CancelMove),
-        (text(), id(), any::<[bool; 2]>()).prop_map(|(volume, target, [force, is_impaired])| {
+        (text(), id(), any::<[bool; 2]>()).prop_map(|(volume, to, [force, is_impaired])| {
             Write::FailOver {
                 is_impaired,
                 volume,
-                target,
+                to,
                 force,
             }
         }),

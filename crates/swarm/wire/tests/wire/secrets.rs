@@ -248,7 +248,7 @@ fn certificates_and_updates_of_routes_hide_keys() {
 }
 
 #[test]
-fn targets_and_orders_of_backups_hide_keys_and_credentials() {
+fn destinations_and_orders_of_backups_hide_keys_and_credentials() {
     let s3 = objects::S3Access {
         access_key: text(),
         secret_key: text(),
@@ -258,7 +258,7 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
         s3: Some(s3),
         ..Default::default()
     });
-    let target = objects::BackupTarget {
+    let destination = objects::BackupTarget {
         location: location.clone(),
         key: text().into(),
         wrapping_key: text().into(),
@@ -272,7 +272,7 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
     keeps(&model::volume::backup::Access::try_from(access.clone()).unwrap());
     access.key_file = text().into();
     keeps(&access);
-    keeps(&target);
+    keeps(&destination);
     keeps(&objects::BackupSchedule {
         state_key: text().into(),
         ..Default::default()
@@ -281,7 +281,7 @@ fn targets_and_orders_of_backups_hide_keys_and_credentials() {
         state_key: text().into(),
         ..Default::default()
     });
-    keeps(&model::volume::backup::Target::try_from(target).unwrap());
+    keeps(&model::volume::backup::Destination::try_from(destination).unwrap());
 }
 
 #[test]

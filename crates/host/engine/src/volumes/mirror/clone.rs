@@ -4,7 +4,7 @@ use super::extents::{Piece, Update};
 use super::in_flight::unnamed;
 use super::metadata::Metadata;
 use super::receive::{advance, create, enter, inode_name, link, open, remove};
-use super::send::{Found, LARGE, is_frozen, is_settled, stamp, walk};
+use super::send::{Found, LARGE, are_writers_paused, is_settled, stamp, walk};
 use super::stack::{self, LastWrite, Stack, last_write};
 use super::{Hash, Step, Written, frame::invalid, hash};
 use rustix::fs::{IFlags, OFlags, ioctl_ficlone, ioctl_getflags, ioctl_setflags};
@@ -42,8 +42,8 @@ pub(crate) struct Cloner {
     pub(super) fill: Fill,
     /// From this size in bytes, only the changed ranges of a file are cloned.
     pub(super) large: u64,
-    /// See [`is_frozen`].
-    pub(crate) thaws_at: Option<Instant>,
+    /// See [`are_writers_paused`].
+    pub(crate) resumes_at: Option<Instant>,
     pub(crate) written: Written,
 }
 
@@ -82,7 +82,7 @@ impl Cloner {
             pass: 0,
             fill: reflink,
             large: LARGE,
-            thaws_at: None,
+            resumes_at: None,
             written: Written::default(),
         }
     }
@@ -100,33 +100,37 @@ impl Cloner {
     ) -> io::Result<()> {
         self.pass += 1;
         let mut stack = Stack::<Metadata>::new();
-        let thaws_at = self.thaws_at;
-        walk(source, &|| is_last && is_frozen(thaws_at), |found| {
-            step()?;
-            let Some(found) = found else {
-                let level = stack.top().ok_or_else(invalid)?;
-                let metadata = std::mem::take(&mut level.state);
-                metadata.apply(advance(level, None)?, is_last)?;
-                return stack.pop();
-            };
-            let directory = match stack.top() {
-                None => self.root.try_clone()?,
-                Some(level) => {
-                    let parent = advance(level, Some(found.name))?;
-                    if !found.stat.is_dir() {
-                        return self.file(
-                            &found,
-                            parent,
-                            is_settled(found.stat, settled),
-                            is_last,
-                            step,
-                        );
+        let resumes_at = self.resumes_at;
+        walk(
+            source,
+            &|| is_last && are_writers_paused(resumes_at),
+            |found| {
+                step()?;
+                let Some(found) = found else {
+                    let level = stack.top().ok_or_else(invalid)?;
+                    let metadata = std::mem::take(&mut level.state);
+                    metadata.apply(advance(level, None)?, is_last)?;
+                    return stack.pop();
+                };
+                let directory = match stack.top() {
+                    None => self.root.try_clone()?,
+                    Some(level) => {
+                        let parent = advance(level, Some(found.name))?;
+                        if !found.stat.is_dir() {
+                            return self.file(
+                                &found,
+                                parent,
+                                is_settled(found.stat, settled),
+                                is_last,
+                                step,
+                            );
+                        }
+                        enter(parent, found.name)?
                     }
-                    enter(parent, found.name)?
-                }
-            };
-            stack.push(found.name, directory, Metadata::of(found.file, found.stat)?)
-        })?;
+                };
+                stack.push(found.name, directory, Metadata::of(found.file, found.stat)?)
+            },
+        )?;
         for (key, cloned) in &self.files {
             if cloned.is_inode && cloned.pass != self.pass {
                 remove(&self.inodes, &inode_name(key))?;
@@ -182,7 +186,7 @@ impl Cloner {
             if is_new {
                 changes(0..u64::MAX);
             }
-            let is_still = || is_last && is_frozen(self.thaws_at);
+            let is_still = || is_last && are_writers_paused(self.resumes_at);
             let mut is_complete = size == 0;
             if size > 0 {
                 let from = &stack::reopen(found.file, OFlags::RDONLY)?;

@@ -141,7 +141,7 @@ impl Update<'_> {
             io::Result::Ok(())
         };
         if self.is_last || self.is_settled {
-            // Unlike `FIEMAP`, any clone waits for the writes in flight, also those that a frozen process has submitted.
+            // Unlike `FIEMAP`, any clone waits for the writes in flight, also those that a paused process has submitted.
             let first = 0..block.min(size);
             clone(first.clone())?;
             // The clone's first block may now have another address.

@@ -225,7 +225,7 @@ impl Receiver {
             };
             if !is_equal {
                 return Err(io::Error::other(
-                    "the target's disk has changed its copy: check that disk, or choose another node",
+                    "the new host's disk has changed its copy: check that disk, or choose another node",
                 ));
             }
             next = number + 1;

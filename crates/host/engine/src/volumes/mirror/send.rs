@@ -57,8 +57,8 @@ pub(crate) struct Sender {
     pass: u32,
     /// Whether a pass skips the directories without tracked changes. Only the copy's receiver on this host knows that frame.
     pub(crate) may_skip: bool,
-    /// See [`is_frozen`].
-    pub(crate) thaws_at: Option<Instant>,
+    /// See [`are_writers_paused`].
+    pub(crate) resumes_at: Option<Instant>,
     pub(crate) block_hash: BlockHash,
     pub(crate) partial: Option<Partial>,
     /// For a whole copy. The caller begins its passes.
@@ -80,9 +80,9 @@ pub(crate) fn changed() -> io::Error {
     )
 }
 
-/// A last pass that outlasts the freeze goes on as an ordinary pass, so that the mirror stays usable.
-pub(super) fn is_frozen(thaws_at: Option<Instant>) -> bool {
-    thaws_at.is_none_or(|it| Instant::now() < it)
+/// A last pass that outlasts the pause goes on as an ordinary pass, so that the mirror stays usable.
+pub(super) fn are_writers_paused(resumes_at: Option<Instant>) -> bool {
+    resumes_at.is_none_or(|it| Instant::now() < it)
 }
 
 pub(super) fn stamp(stat: &std::fs::Metadata) -> u64 {
@@ -205,27 +205,31 @@ impl Sender {
     ) -> io::Result<()> {
         self.pass += 1;
         self.partial.iter_mut().try_for_each(Partial::begin_pass)?;
-        let (thaws_at, mut in_flight) = (self.thaws_at, InFlight::new(root));
+        let (resumes_at, mut in_flight) = (self.resumes_at, InFlight::new(root));
         let has_old_files = is_last && rooted::has_reliable_times(root)?;
         let long_ago = SystemTime::now()
             .checked_sub(LONG_AGO)
             .filter(|_| has_old_files);
-        walk_some(root, &|| is_last && is_frozen(thaws_at), |found| {
-            let Some(found) = found else {
-                self.directories.leave();
-                return Frame::Leave.write(out).map(|()| true);
-            };
-            if found.stat.is_dir() {
-                return self.directory(&found, out);
-            }
-            let is_settled_at = |time| is_settled(found.stat, time);
-            let is_trusted = |file: &File| {
-                is_settled_at(settled.max(long_ago))
-                    && in_flight.wait(file, found.stat).is_ok()
-                    && is_settled_at(settled)
-            };
-            self.entry(&found, is_trusted, out).map(|()| true)
-        })?;
+        walk_some(
+            root,
+            &|| is_last && are_writers_paused(resumes_at),
+            |found| {
+                let Some(found) = found else {
+                    self.directories.leave();
+                    return Frame::Leave.write(out).map(|()| true);
+                };
+                if found.stat.is_dir() {
+                    return self.directory(&found, out);
+                }
+                let is_settled_at = |time| is_settled(found.stat, time);
+                let is_trusted = |file: &File| {
+                    is_settled_at(settled.max(long_ago))
+                        && in_flight.wait(file, found.stat).is_ok()
+                        && is_settled_at(settled)
+                };
+                self.entry(&found, is_trusted, out).map(|()| true)
+            },
+        )?;
         let skipped = self.directories.end_pass();
         (self.files).retain(|_, sent| sent.pass == self.pass || skipped.contains(&sent.directory));
         if is_last {

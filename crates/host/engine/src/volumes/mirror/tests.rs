@@ -17,7 +17,7 @@ use std::time::{Duration, SystemTime};
 
 const MIB: usize = 1 << 20;
 
-/// The directories `source` and `target/copy`, and `outside`, which must stay as it is.
+/// The directories `source` and `receiver/copy`, and `outside`, which must stay as it is.
 struct Pair {
     sender: Sender,
     receiver: Receiver,
@@ -79,11 +79,11 @@ pub(crate) fn describe(root: &Path) -> Vec<String> {
 
 impl Pair {
     fn new() -> Pair {
-        Pair::with_target(None)
+        Pair::with_receiver_on(None)
     }
 
-    /// With `options`, the target is a tmpfs.
-    fn with_target(options: Option<&std::ffi::CStr>) -> Pair {
+    /// With `options`, the receiver's directory is a tmpfs.
+    fn with_receiver_on(options: Option<&std::ffi::CStr>) -> Pair {
         assert!(
             rustix::process::geteuid().is_root(),
             "run this test as root"
@@ -93,15 +93,15 @@ impl Pair {
             fs::create_dir(scratch.path().join(name)).unwrap();
             File::open(scratch.path().join(name)).unwrap()
         };
-        drop(["source", "target", "outside"].map(make));
+        drop(["source", "receiver", "outside"].map(make));
         fs::write(scratch.path().join("outside/secret"), "secret").unwrap();
         if options.is_some() {
-            let at = scratch.path().join("target");
+            let at = scratch.path().join("receiver");
             rustix::mount::mount("tmpfs", at, "tmpfs", MountFlags::empty(), options).unwrap();
         }
         Pair {
             sender: Sender::default(),
-            receiver: Receiver::new(make("target/copy"), make("target/inodes")),
+            receiver: Receiver::new(make("receiver/copy"), make("receiver/inodes")),
             transfer: Transfer::default(),
             is_mounted: options.is_some(),
             scratch,
@@ -135,7 +135,7 @@ impl Pair {
     fn assert_equal(&self) {
         assert_eq!(
             describe(&self.path("source")),
-            describe(&self.path("target/copy"))
+            describe(&self.path("receiver/copy"))
         );
     }
 }
@@ -143,7 +143,7 @@ impl Pair {
 impl Drop for Pair {
     fn drop(&mut self) {
         if self.is_mounted {
-            let _ = rustix::mount::unmount(self.path("target"), UnmountFlags::DETACH);
+            let _ = rustix::mount::unmount(self.path("receiver"), UnmountFlags::DETACH);
         }
     }
 }
@@ -187,7 +187,7 @@ fn modes_capabilities_acls_times_and_holes_are_kept() {
     fs::write(pair.path("late"), "").unwrap();
     fs::rename(pair.path("late"), root.join("late")).unwrap();
     pair.pass(None);
-    let copy = pair.path("target/copy/sparse").metadata().unwrap();
+    let copy = pair.path("receiver/copy/sparse").metadata().unwrap();
     assert_eq!(copy.accessed().unwrap(), time);
     assert!(
         (2048..2048 + 64).contains(&copy.blocks()),
@@ -213,7 +213,10 @@ fn only_changed_blocks_travel_even_after_a_rename() {
     pair.assert_equal();
     fs::remove_file(pair.path("source/renamed/table")).unwrap();
     pair.pass(None);
-    assert_eq!(fs::read_dir(pair.path("target/inodes")).unwrap().count(), 0);
+    assert_eq!(
+        fs::read_dir(pair.path("receiver/inodes")).unwrap().count(),
+        0
+    );
 }
 
 #[test]
@@ -262,7 +265,7 @@ fn a_tree_may_be_deeper_than_a_path_is_long() {
         at = enter(at);
     }
     pair.pass(None);
-    let mut at = File::open(pair.path("target/copy")).unwrap();
+    let mut at = File::open(pair.path("receiver/copy")).unwrap();
     for _ in 0..DEPTH {
         assert!(
             rooted::proc_path(&at, b"later")
@@ -342,7 +345,7 @@ fn a_mount_in_the_tree_is_refused() {
 
 #[test]
 fn a_full_disk_and_a_damaged_block_are_errors() {
-    let mut pair = Pair::with_target(Some(c"size=1m"));
+    let mut pair = Pair::with_receiver_on(Some(c"size=1m"));
     fs::write(pair.path("source/large"), vec![1; 2 * MIB]).unwrap();
     let stream = pair.send(None).unwrap();
     let error = pair.receive(&stream, false).unwrap_err();
@@ -420,8 +423,8 @@ fn no_stream_reaches_outside_the_copy() {
 fn only_the_last_pass_clones_busy_files_and_only_those() {
     let pair = Pair::new();
     let open = |name| File::open(pair.path(name)).unwrap();
-    let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
-    let text = |name| fs::read_to_string(pair.path("target/copy").join(name)).ok();
+    let mut cloner = Cloner::new(open("receiver/copy"), open("receiver/inodes"));
+    let text = |name| fs::read_to_string(pair.path("receiver/copy").join(name)).ok();
     fs::write(pair.path("source/idle"), "12345").unwrap();
     let settled = Some(past_tick());
     fs::write(pair.path("source/busy"), "1234").unwrap();

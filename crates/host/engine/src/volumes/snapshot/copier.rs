@@ -18,7 +18,7 @@ use volume_fs::changes::{Baseline, PartialCopy};
 
 /// The name of a volume's content, and of its copy.
 pub(super) const CONTENT: &str = "_data";
-/// The most incremental passes just before a freeze. Each has only what was written during the previous one.
+/// The most incremental passes just before a pause. Each has only what was written during the previous one.
 const MAX_CATCH_UPS: usize = 8;
 /// After a pass that is this short, another one would not noticeably shorten the pause.
 const SHORT_PASS: Duration = Duration::from_millis(30);
@@ -159,10 +159,10 @@ impl Copier {
     }
 
     /// From this time on, a last pass does not notice changes, so the caller must not take it for a snapshot.
-    pub(super) fn set_thaw(&mut self, at: Option<Instant>) {
+    pub(super) fn set_resume(&mut self, at: Option<Instant>) {
         match &mut self.method {
-            Method::Reflinks(cloner) => cloner.thaws_at = at,
-            Method::Blocks(sender, _) => sender.thaws_at = at,
+            Method::Reflinks(cloner) => cloner.resumes_at = at,
+            Method::Blocks(sender, _) => sender.resumes_at = at,
         }
     }
 
@@ -301,7 +301,7 @@ pub(super) fn check_skipped(copiers: &mut [Copier], area: &Area) -> Result<(), F
     Ok(())
 }
 
-/// Copies what was written since the previous pass, as long as that leaves less for the freeze.
+/// Copies what was written since the previous pass, as long as that leaves less for the pause.
 pub(super) fn catch_up(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     let mut previous = Duration::MAX;
     for _ in 0..MAX_CATCH_UPS {

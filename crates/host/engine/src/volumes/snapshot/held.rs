@@ -8,10 +8,10 @@ use crate::engine::Engine;
 use std::time::Duration;
 use volume_fs::{Server, Status};
 
-/// The interval between questions to the servers. Other writers have frozen before the first.
+/// The interval between questions to the servers. Other writers are paused before the first.
 const ASK_SERVERS: Duration = Duration::from_millis(100);
 
-/// The servers of all volumes of a snapshot, or none if its writers are frozen.
+/// The servers of all volumes of a snapshot, or none if its writers are paused.
 #[derive(Default)]
 pub(super) struct Held(Vec<Server>);
 

@@ -92,11 +92,11 @@ impl KeptSnapshot {
             earlier.is_overwritten.store(true, SeqCst);
         }
         prepared.engine.check_snapshot(&prepared.volumes, false)?;
-        // These only shorten a freeze, and without reflinks each reads all of every file that was just written.
+        // These only shorten a pause, and without reflinks each reads all of every file that was just written.
         if !is_down || earlier.is_none() {
             prepared.on_thread(copier::first_passes).await?;
         }
-        let taken = prepared.take_frozen().await;
+        let taken = prepared.take_paused().await;
         // Also after a failure, so that a last round, which has no first pass, skips nothing.
         let checked = prepared.on_thread(copier::check_skipped).await;
         let (_, pause) = taken?;

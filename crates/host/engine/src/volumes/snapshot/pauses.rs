@@ -12,7 +12,7 @@ use std::time::Duration;
 /// A pause is near its limit from this part of it on, a half. That leaves time to act while a volume grows.
 const NEAR_DIVISOR: u32 = 2;
 
-/// The problem of each volume whose last freeze had one.
+/// The problem of each volume whose last pause had one.
 #[derive(Default)]
 pub(crate) struct Pauses(Mutex<BTreeMap<String, Problem>>);
 
@@ -36,20 +36,20 @@ pub(super) fn interrupted() -> FilesError {
     FilesError::Conflict("a writer of the volume was stopped during the snapshot: try again".into())
 }
 
-/// The error for writers that did not freeze.
+/// The error for writers that could not be paused.
 pub(super) fn never_still(end: HoldEnd, limit: Duration) -> FilesError {
     if end == HoldEnd::Stopped {
         return interrupted();
     }
     FilesError::Conflict(format!(
-        "the volume's writers did not freeze within {}, possibly because they wait for a disk: {}",
+        "the volume's writers could not be paused within {}, possibly because they wait for a disk: {}",
         text(limit),
         remedy(true)
     ))
 }
 
 impl Pauses {
-    /// Records a freeze that lasted until the end of the last pass.
+    /// Records a pause that lasted until the end of the last pass.
     pub(super) fn note(
         &self,
         volumes: &[String],
@@ -79,7 +79,7 @@ impl Pauses {
         self.record(volumes, &how, is_incremental);
         let remedy = remedy(is_incremental);
         FilesError::Conflict(format!(
-            "the snapshot {how}, so its writers were thawed: {remedy}"
+            "the snapshot {how}, so its writers were resumed: {remedy}"
         ))
     }
 

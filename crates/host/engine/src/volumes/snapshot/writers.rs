@@ -61,8 +61,8 @@ impl Engine {
         Ok(chosen.unwrap_or_default())
     }
 
-    /// The IDs of the writers that are running. Fails if one of them could stay frozen after the daemon's death.
-    pub(super) fn check_freezable(
+    /// The IDs of the writers that are running. Fails if one of them could stay paused after the daemon's death.
+    pub(super) fn check_pausable(
         &self,
         writers: &[Arc<Container>],
     ) -> Result<Vec<String>, FilesError> {
@@ -71,7 +71,7 @@ impl Engine {
             true => Ok(it.id.clone()),
             false => Err(refusal(
                 it,
-                "was started by an earlier version of Starling, which cannot freeze it for a snapshot: restart it (for a service, use service update --force)",
+                "was started by an earlier version of Starling, which cannot pause it for a snapshot: restart it (for a service, use service update --force)",
             )),
         });
         checked.collect()

@@ -79,7 +79,7 @@ pub(super) fn damage(directory: &Path) -> Option<String> {
 pub(super) fn damage_of(directory: &Path, record: &Record) -> Option<String> {
     let mut names = record.volumes.keys();
     match record.is_streamed {
-        true => names.find_map(|name| damage(&super::promote::tree(directory, name))),
+        true => names.find_map(|name| damage(&super::takeover::tree(directory, name))),
         false => damage(directory),
     }
 }

@@ -2,9 +2,9 @@
 //! commits the new format, and what is left of the old one is removed afterwards. All of this needs the copy's lock.
 
 use super::compare::COMPARED;
-use super::promote::{self, tree};
 use super::record::{RECORD, Record, TREES};
 use super::streamed::{NEXT, new_record};
+use super::takeover::{self, tree};
 use super::{Standbys, check, remove, retain};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -34,7 +34,7 @@ pub(super) fn prepare_for_streams(directory: &Path, volumes: &[String]) -> io::R
         let has_files =
             record.snapshot.is_some() && check::read_listing(directory, record.round)?.is_some();
         match has_files {
-            true => drop(promote::build(directory, &record, true)?),
+            true => drop(takeover::build(directory, &record, true)?),
             false => record = new_record(volumes),
         }
         let damage = check::damage(directory).filter(|_| has_files);

@@ -1,4 +1,4 @@
-//! The target of a move: a temporary standby copy of one volume, whose promotion makes the move's sealed copy.
+//! The receiver of a move: a temporary standby copy of one volume, whose takeover makes the move's sealed copy.
 //!
 //! It lies in `incoming/`, where nothing lists, reserves or retires it. It never has the only copy of a write, since the
 //! claim moves only after the seal. So it may be deleted at any time.
@@ -9,7 +9,7 @@ use super::receive::Round;
 use super::record::{Contents, FILES, Record, file_name};
 use super::staging::Progress;
 use super::wire::Kind;
-use super::{promote, remove, step};
+use super::{remove, step, takeover};
 use crate::engine::Engine;
 use crate::volumes::mirror::{self, SHORT_READING, Transfer, explain, hash};
 use isolation::lock;
@@ -41,7 +41,7 @@ fn entry_name(id: &str, volume: &str) -> String {
 
 fn disk_fault() -> io::Error {
     io::Error::other(
-        "the target's disk has changed its copy: check that disk, or choose another node",
+        "the new host's disk has changed its copy: check that disk, or choose another node",
     )
 }
 
@@ -113,15 +113,15 @@ impl IncomingCopy {
             self.round(Kind::Last, socket, directory, progress)?;
             let record = Record::read(directory)?.unwrap_or_default();
             let (contents, is_small) =
-                promote::build_in_steps(directory, &record, false, &|| step(&self.transfer))?;
+                takeover::build_in_steps(directory, &record, false, &|| step(&self.transfer))?;
             // After the seal, which would otherwise vouch for damage from between the two readings.
             if is_small {
                 verify(directory, &contents)?;
             }
-            let volume = promote::volume(directory, &record, &self.volume)
-                .ok_or_else(promote::incomplete)?;
+            let volume = takeover::volume(directory, &record, &self.volume)
+                .ok_or_else(takeover::incomplete)?;
             store.seal(
-                &promote::tree(directory, &self.volume),
+                &takeover::tree(directory, &self.volume),
                 &volume,
                 &self.id,
                 &self.transfer,

@@ -1,4 +1,4 @@
-//! The source of a move. It serves rounds from the volume itself, so it needs neither room for a snapshot nor a freeze.
+//! The source of a move. It serves rounds from the volume itself, so it needs neither room for a snapshot nor a pause.
 
 use super::record::Description;
 use super::source::PERIOD;
@@ -22,7 +22,7 @@ const REREAD_LIMIT: Duration = Duration::from_secs(60);
 pub struct MoveSource(LiveTree);
 
 impl MoveSource {
-    /// Lists the volume, and tells the target of the progress.
+    /// Lists the volume, and tells the receiver of the progress.
     fn index(
         &mut self,
         root: &File,
@@ -59,7 +59,7 @@ impl Engine {
     /// `await_last` returns when the last round may begin. This blocks.
     ///
     /// # Errors
-    /// When the volume cannot be read, which the target is told too, or when the socket fails.
+    /// When the volume cannot be read, which the receiver is told too, or when the socket fails.
     pub fn serve_move(
         &self,
         name: &str,

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 const RATE: u64 = 16 << 20;
 /// The time from the end of one reading to the next.
 pub(super) const INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The most bytes of one step, for which a round or a promotion may have to wait.
+/// The most bytes of one step, for which a round or a takeover may have to wait.
 const STEP_BYTES: u64 = 16 << 20;
 /// The bytes that opening a file counts as, which limits small files to 256 a second.
 const FILE_BYTES: u64 = 64 << 10;

@@ -62,7 +62,7 @@ impl Round<'_> {
         };
         if record.reserved_for.is_some() {
             return Err(io::Error::other(
-                "the standby copy is reserved for a promotion, so it takes no round",
+                "the standby copy is reserved for a takeover, so it takes no round",
             ));
         }
         let (old, damage) = check::copy(directory, &record, Depth::Unknown, step)?;
@@ -96,7 +96,7 @@ impl Round<'_> {
             let host = if self.kind == Kind::Snapshot {
                 "standby"
             } else {
-                "target"
+                "new host"
             };
             return Err(io::Error::other(format!(
                 "the {host}'s disk did not keep what it received ({damage}): check that disk"

@@ -1,7 +1,7 @@
 //! Begins a standby copy from the old copies of its volumes on this host, so that its first round fetches only differences.
 //!
 //! This is a live round from this host to itself. It only reads the old copies, and makes no snapshot, so nothing of them
-//! can be promoted before the primary's hashes have confirmed it.
+//! can take over before the primary's hashes have confirmed it.
 
 use super::record::{Description, Record};
 use super::wire::{self, Header, Kind};

@@ -34,7 +34,7 @@ pub(super) const PERIOD: Duration = Duration::from_millis(100);
 /// How a round is served.
 #[derive(Clone, Debug)]
 pub struct RoundOptions {
-    /// The longest freeze of the writers.
+    /// The longest pause of the writers.
     pub max_pause: Duration,
     /// The last snapshot is reused if it is of the same term, and was younger than this at the time of the call.
     pub max_age: Duration,

@@ -9,8 +9,8 @@
 //! ```
 //! A round carries no files. The primary waits until this host's disk has all changes, and then sends the record.
 
-use super::promote::{self, tree};
 use super::record::{Committed, Moment, Record};
+use super::takeover::{self, tree};
 use super::wire::{self, Header};
 use super::{RoundOptions, Standbys, check, convert, remove, step};
 use crate::engine::Engine;
@@ -34,7 +34,7 @@ pub(super) const NEXT: &str = "next";
 const ROUND: u64 = 4;
 /// The same if the copy has just been compared with its volumes. Only then may those be deleted once they are retired.
 const COMPARED_ROUND: u64 = 5;
-/// How long a promotion looks for damage. The service is down meanwhile.
+/// How long a takeover looks for damage. The service is down meanwhile.
 const CHECK_LIMIT: Duration = Duration::from_secs(2);
 
 /// The last connection of a volume, and its state.
@@ -176,7 +176,7 @@ impl Engine {
             Ok(())
         })?;
         let (replica, former) = (
-            found.ok_or_else(promote::incomplete)?,
+            found.ok_or_else(takeover::incomplete)?,
             self.former_volume(name),
         );
         let similar = former.as_ref().map(|it| rooted::proc_path(it, b""));
@@ -323,7 +323,7 @@ impl Engine {
                 // Somebody has deleted it, so it must catch up again.
                 return standbys
                     .end_streams(directory)
-                    .and(Err(promote::incomplete()));
+                    .and(Err(takeover::incomplete()));
             };
             if !volumes.keys().eq(old.volumes.keys()) || term.len() > wire::MAX_TERM {
                 return Err(mirror::invalid());

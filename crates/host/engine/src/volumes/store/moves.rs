@@ -149,7 +149,7 @@ impl Store {
             return Ok(());
         }
         Err(io::Error::other(format!(
-            "the target already has a volume named {name}, with other data: try again, or choose another node"
+            "the new host already has a volume named {name}, with other data: try again, or choose another node"
         )))
     }
 
@@ -187,7 +187,7 @@ impl Store {
             return Ok(());
         }
         Err(VolumeError::Invalid(format!(
-            "the volume {name} is being moved to another host: wait until the move has ended. If this host has left that swarm or the claim was released, delete {} to use data that may be outdated",
+            "the volume {name} is being moved to another host: wait until the move has ended. If this host has left that swarm or the claim was given up, delete {} to use data that may be outdated",
             marker.display()
         )))
     }
@@ -322,7 +322,7 @@ impl Engine {
         let entry = lock(&store.index).entries.get(name).cloned();
         let Some(entry) = entry.filter(|it| it.volume.options.is_empty()) else {
             return Err(io::Error::other(format!(
-                "the volume {name} mounts a device or a share, which cannot be moved: create it on the other host, and release the claim"
+                "the volume {name} mounts a device or a share, which cannot be moved: create it on the other host, and give up the claim"
             )));
         };
         let _busy = lock(&entry.busy);

@@ -168,8 +168,8 @@ impl Store {
     }
 }
 
-/// Whether the standbys' copies of the former files would still count, and be promoted without an operator. Only a new mark
-/// ends them, and only copies that were sent under a lease or are in step are promoted so.
+/// Whether the standbys' copies of the former files would still count, and take over without an operator. Only a new mark
+/// ends them, and only copies that were sent under a lease or are in step take over so.
 fn could_be_undone(directory: &Path, how: &VolumeImport) -> io::Result<bool> {
     let old = disk::read_if_exists(&directory.join(MARK));
     let is_old = |mark: &String| matches!(&old, Ok(Some(old)) if old.trim() == mark);

@@ -59,12 +59,12 @@ impl Engine {
         let refuse = |why: String| Err(io::Error::other(why));
         if !entry.volume.options.is_empty() {
             return refuse(format!(
-                "the target already has a volume named {name}, which mounts a device or a share: choose another node"
+                "the new host already has a volume named {name}, which mounts a device or a share: choose another node"
             ));
         }
         if entry.is_in_use() || entry.has_uploads() {
             return refuse(format!(
-                "a container uses the target's own copy of volume {name}: stop it, or choose another node"
+                "a container uses the new host's own copy of volume {name}: stop it, or choose another node"
             ));
         }
         if let VolumeMark::Marked(mark) = self.volume_mark(name)? {
@@ -78,7 +78,7 @@ impl Engine {
         let mut users = users.iter().filter_map(|id| self.0.get(id));
         match users.find(|it| !it.record().config.managed || it.phase() != Phase::Exited) {
             Some(container) => refuse(format!(
-                "the target already has a volume named {name}, which the container {} mounts: remove that container, or choose another node",
+                "the new host already has a volume named {name}, which the container {} mounts: remove that container, or choose another node",
                 container.record().config.name
             )),
             None => Ok(None),

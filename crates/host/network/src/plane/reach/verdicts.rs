@@ -64,7 +64,7 @@ impl Verdicts {
             && !record.is_silent()
     }
 
-    /// The probes of the next round: those in doubt, or `all`.
+    /// The probes of the next pass: those in doubt, or `all`.
     pub(super) fn due(&self, all: bool) -> Vec<(IpAddr, Path)> {
         let path = |it: &Record| match all || !it.answers() {
             true => Some(Path::Active),

@@ -303,13 +303,13 @@ fn a_client_uses_one_port_for_several_hosts() {
         let (_planes, b) = publish(&hosts, &facts).await;
         let server = listen(&b, "0.0.0.0:80").await;
         // Connect sequentially and concurrently, to test with and without conntrack state from the previous connection.
-        for round in 0..3 {
+        for attempt in 0..3 {
             let mut open = Vec::new();
             for host in 1..=3 {
                 let address = SocketAddr::from(([10, 99, 0, host], 8080));
                 let request = connect_from(&client, 5000, address).await;
                 let mut request =
-                    request.unwrap_or_else(|e| panic!("round {round}, {address}: {e}"));
+                    request.unwrap_or_else(|e| panic!("attempt {attempt}, {address}: {e}"));
                 let (mut served, from) = server.accept().unwrap();
                 assert_eq!(from.ip().to_string(), "10.99.0.4");
                 served.write_all(&[host]).unwrap();

@@ -220,7 +220,7 @@ mod tests {
             self.owner.lineage = marks.chars().map(Into::into).collect();
         }
 
-        fn release(&mut self) {
+        fn give_up(&mut self) {
             self.all.iter_mut().for_each(|backup| backup.hold = None);
         }
 
@@ -257,15 +257,15 @@ mod tests {
         assert_eq!(story.restore(Some("a"), true), "-", "all hosts are lost");
         story.back_up("d");
         assert_eq!(story.chosen(None), "d!c");
-        story.release();
+        story.give_up();
         assert_eq!(story.chosen(None), "d");
     }
 
     #[test]
-    fn a_release_does_not_bring_the_abandoned_data_back() {
+    fn giving_up_a_claim_does_not_bring_the_abandoned_data_back() {
         let mut story = Story::with("ab");
         story.restore(Some("a"), false);
-        story.release();
+        story.give_up();
         assert_eq!(story.chosen(None), "a!b");
         assert_eq!(story.restore(Some("a"), false), "");
         assert_eq!(story.restore(Some("b"), false), "");
@@ -276,7 +276,7 @@ mod tests {
     fn a_restore_after_a_swarms_return_to_an_earlier_time_asks_until_someone_decides() {
         type Decision = fn(&mut Story);
         let decisions: [(Decision, &str); 4] = [
-            (Story::release, "c"),
+            (Story::give_up, "c"),
             (
                 |story| assert_eq!(story.restore(Some("c"), false), ""),
                 "c!b",
@@ -335,7 +335,7 @@ mod tests {
         story.owner.swarm = "s".into();
         story.owner.lineage.clear();
         assert_eq!(story.restore(Some("a"), false), "b", "it was removed");
-        story.release();
+        story.give_up();
         story.claim("m");
         assert_eq!(
             story.restore(Some("x"), false),
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_of_a_released_volumes_backup_ends_the_doubt_between_the_two() {
+    fn a_restore_of_a_given_up_volumes_backup_ends_the_doubt_between_the_two() {
         let mut story = Story::with("a");
         story.claim("e");
         story.back_up("b");

@@ -2,7 +2,7 @@
 
 use super::outcome::stored_error;
 use super::{
-    CheckOutcome, ClaimBackups, Failure, Phase, RunError, Saved, Target, VolumeBackupChange,
+    CheckOutcome, ClaimBackups, Destination, Failure, Phase, RunError, Saved, VolumeBackupChange,
     VolumeBackups,
 };
 use crate::{BackupRunId, Claim, Timestamp};
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// The delay after the first failure. It doubles with each further one, since every attempt pauses the writers.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// The longest delay after a failure, so that a target that was briefly away does not cost a daily backup.
+/// The longest delay after a failure, so that a destination that was briefly away does not cost a daily backup.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 /// The least time that a backup may be late before it is overdue. It covers a restart and the first retries.
 const MIN_GRACE: Duration = Duration::from_secs(300);
@@ -30,9 +30,9 @@ impl Phase {
     }
 }
 
-impl Target {
+impl Destination {
     /// Whether both open the same repositories. New credentials for the same bucket do.
-    pub fn has_repositories_of(&self, other: &Target) -> bool {
+    pub fn has_repositories_of(&self, other: &Destination) -> bool {
         let endpoints = [self, other].map(|it| it.location.s3.as_ref().map(|s3| &s3.endpoint));
         self.location.destination == other.location.destination
             && endpoints[0] == endpoints[1]
@@ -41,9 +41,9 @@ impl Target {
 }
 
 impl VolumeBackups {
-    /// The target, if it may be written to.
-    pub fn active_target(&self) -> Option<&Target> {
-        self.target.as_ref().filter(|it| !it.paused)
+    /// The destination, if it may be written to.
+    pub fn active_destination(&self) -> Option<&Destination> {
+        self.destination.as_ref().filter(|it| !it.paused)
     }
 }
 
@@ -52,8 +52,8 @@ impl VolumeBackupChange {
     pub fn is_for_clients(&self) -> bool {
         matches!(
             self,
-            Self::SetTarget(_)
-                | Self::RemoveTarget
+            Self::SetDestination(_)
+                | Self::RemoveDestination
                 | Self::Request(_)
                 | Self::Cancel(_)
                 | Self::Checked { .. }
@@ -69,7 +69,7 @@ pub fn damage_problem(volume: &str, damage: &str) -> (String, String) {
         format!(
             "a check of the backups of volume {volume} has failed, so none is deleted ({damage})"
         ),
-        format!("run 'starling volume backup repair {volume}'"),
+        format!("run 'starling volume backup verify --repair {volume}'"),
     )
 }
 

@@ -2,7 +2,7 @@
 //! all that are *in step* have it. `volume_fs::outbox` has the server's rules.
 //!
 //! The claim lists those standbys. The list changes only at the server's request, and not during a failover, and a reserved
-//! standby confirms nothing. So a listed one has every commit when it is promoted, and its old primary can answer no other,
+//! standby confirms nothing. So a listed one has every commit when it takes over, and its old primary can answer no other,
 //! whatever the clocks say. Such a failover waits for no lease. A round copies nothing: it only waits for the streams.
 //! A manager that may have missed a change of the list, after a restore or a forced new cluster, begins with an empty one.
 

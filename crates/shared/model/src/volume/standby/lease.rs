@@ -1,7 +1,7 @@
 //! A node's part in leases, which keep two primaries from acknowledging writes. Times are those of its own clock.
 //!
 //! A primary runs for [`LEASE`] from the time of a request that the leader, or each of its standbys, has granted. A
-//! standby is promoted only when both it and the leader have granted nothing for [`EXPIRY`].
+//! standby takes over only when both it and the leader have granted nothing for [`EXPIRY`].
 //!
 //! That covers leases from other sets of standbys too. The primary sends a snapshot only to a standby that it knows, so
 //! each later lease needs that standby. For the earlier ones, the standby assumes a grant when it first sees a snapshot
@@ -13,8 +13,8 @@
 //!  0 s    a asks the leader, which grants: a may write until 15 s. Then that link fails.
 //!  5 s    Two renewals are missed, so a asks b, which grants: a may write until 20 s. Then that link fails too.
 //! 16.5 s  The leader's grant has expired. It begins a failover, and b grants nothing from now on.
-//! 20 s    The supervisor of a freezes the writers.
-//! 21.5 s  The grant of b has expired too, and b is promoted.
+//! 20 s    The supervisor of a pauses the writers.
+//! 21.5 s  The grant of b has expired too, and b takes over.
 //! ```
 
 use super::{Job, Orders, Peer, Primary, Snapshot};
@@ -24,7 +24,7 @@ use std::time::Duration;
 
 /// The length of a lease. It outlasts an election and the restart of a daemon, and is most of a failover's time.
 pub const LEASE: Duration = Duration::from_secs(15);
-/// When a grant has ended on the primary, even if the two clocks' rates differ by 5% and freezing takes half a second.
+/// When a grant has ended on the primary, even if the two clocks' rates differ by 5% and pausing takes half a second.
 pub const EXPIRY: Duration = Duration::from_millis(16_500);
 /// The time between two requests. Several can fail within one lease.
 pub const RENEWAL: Duration = Duration::from_secs(2);
@@ -97,7 +97,7 @@ impl Leases {
     }
 
     /// Takes the grants for requests that began at `asked`. They count only if all present standbys are among them:
-    /// if only `b` of `b` and `c` has granted, the leader may be promoting `c`.
+    /// if only `b` of `b` and `c` has granted, the leader may be letting `c` take over.
     pub fn renew(&mut self, term: &str, granted: &[StandbyId], asked: Duration) {
         let has_granted = |it: &Peer| granted.contains(&it.copy);
         let mut groups = self.orders.primaries.iter();
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_expires_only_after_a_slow_primary_has_frozen() {
+    fn a_grant_expires_only_after_a_slow_primary_has_paused() {
         assert!(LEASE.mul_f64(1.05) + Duration::from_millis(500) <= EXPIRY);
     }
 
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_grants_during_a_move_but_not_once_it_is_to_be_promoted() {
+    fn a_copy_grants_during_a_move_but_not_once_it_is_to_take_over() {
         let moving = Job::Move {
             id: "move".into(),
             pass: Pass::Last,

@@ -48,7 +48,7 @@ pub struct CopyReport {
     pub since_grant: Duration,
     /// Why it is blocked, or else why its last job has failed, if it has.
     pub error: String,
-    /// Whether it cannot be promoted, because its host has a volume of the same name that cannot be retired.
+    /// Whether it cannot take over, because its host has a volume of the same name that cannot be retired.
     pub is_blocked: bool,
     /// For a synchronous copy, the time since any of its streams had a sign of life.
     pub silence: Duration,

@@ -28,11 +28,11 @@ pub struct Policy {
     pub copies: u32,
     /// The time between two snapshots.
     pub every: Duration,
-    /// Whether the leader promotes a standby when the primary is down.
+    /// Whether the leader begins a failover when the primary is down.
     pub is_automatic: bool,
-    /// An older copy is overdue, and is not promoted automatically.
+    /// An older copy is overdue, and does not take over automatically.
     pub max_loss: Duration,
-    /// How long a snapshot may freeze the writers.
+    /// How long a snapshot may pause the writers.
     pub max_pause: Duration,
     /// Whether commits wait for the standbys.
     pub is_sync: bool,
@@ -139,8 +139,8 @@ impl Policy {
         self.accepts_loss || !self.failover_after.is_zero()
     }
 
-    /// Whether an automatic failover may promote a copy that lacks commits, which only the end of a lease makes safe.
-    pub fn promotes_older_copies(&self) -> bool {
+    /// Whether an automatic failover may use a copy that lacks commits, which only the end of a lease makes safe.
+    pub fn allows_older_copies(&self) -> bool {
         self.is_automatic && (!self.is_sync || self.accepts_loss)
     }
 
@@ -202,16 +202,16 @@ mod tests {
     }
 
     #[test]
-    fn a_standby_that_is_not_in_step_is_promoted_only_if_all_services_with_sync_allow_it() {
+    fn a_standby_that_is_not_in_step_takes_over_only_if_all_services_with_sync_allow_it() {
         let [strict, lenient, rounds] = ["sync=commit", "sync=write,max-loss=2m", "copies=1"]
             .map(|it| read(&format!("{it},failover=auto"), "mode=freeze").unwrap());
-        for (one, other, promotes) in [
+        for (one, other, allows) in [
             (strict, lenient, false),
             (strict, rounds, false),
             (lenient, rounds, true),
             (rounds, rounds, true),
         ] {
-            assert_eq!(one.and(other).promotes_older_copies(), promotes);
+            assert_eq!(one.and(other).allows_older_copies(), allows);
         }
         assert!(!rounds.and(rounds).has_failover_options());
     }

@@ -51,7 +51,7 @@ fn a_task_stays_ready_until_its_desired_state_is_running() {
 }
 
 #[test]
-fn promotion_during_preparation_leads_to_the_start() {
+fn an_order_to_run_during_preparation_leads_to_the_start() {
     let mut fixture = Fixture::new();
     fixture.complete(5, "+a=ready");
     fixture.acknowledge_all();

@@ -314,8 +314,8 @@ fn the_limits_hold_over_weeks_of_random_failures() {
         w.dies = Box::new(move |at| random(seed, at).is_multiple_of(15));
         w.loses = Box::new(move |at| random(seed + 100, at).is_multiple_of(15));
         w.server.unreachable.extend(names[1..].iter().cloned());
-        for round in 0..200 {
-            let pick = |what: u64, of: u64| random(seed + 200 * what, round) % of;
+        for pass in 0..200 {
+            let pick = |what: u64, of: u64| random(seed + 200 * what, pass) % of;
             // Nothing is done to the first name.
             let name = &names[1 + usize::try_from(pick(1, 5)).unwrap()];
             match pick(2, 8) {

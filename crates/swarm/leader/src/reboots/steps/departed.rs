@@ -70,7 +70,7 @@ impl Turn<'_> {
                     .moved
                     .as_deref()
                     .filter(|it| it.phase == Phase::Done && it.since >= self.run.began_at)?;
-                let has_left = last.from == self.node.hostname() && claim.node == last.target;
+                let has_left = last.from == self.node.hostname() && claim.node == last.receiver;
                 has_left.then_some((task, claim.as_ref(), last))
             })
         })

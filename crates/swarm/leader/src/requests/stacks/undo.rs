@@ -36,7 +36,7 @@ fn is_made_of(current: &ServiceSpec, before: &ServiceSpec, after: &ServiceSpec) 
         both.iter().any(|template| {
             let spec = settings.back_to(template);
             let waited = spec.with_routes(while_waiting(&after.routes, &before.routes));
-            let own = [spec.with_targets_of(template), waited];
+            let own = [spec.with_upstreams_of(template), waited];
             let whole = both.iter().map(|routes| spec.with_routes_of(routes));
             whole.chain(own).any(is)
         })

@@ -120,7 +120,7 @@ fn a_check_gives_way_without_failing_but_one_that_stalls_fails() {
             drop(
                 h.execute(Write::MoveVolume {
                     volume: "data".into(),
-                    target: Some("b".into()),
+                    receiver: Some("b".into()),
                     avoid: Vec::new(),
                 })
                 .unwrap(),

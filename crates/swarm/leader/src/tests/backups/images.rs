@@ -46,15 +46,15 @@ impl Case {
     /// The node that has the order after a decision, or an empty text.
     fn ordered(&mut self) -> String {
         self.decide();
-        let order = crate::volumes::backups::active_target(&self.h.store)
+        let order = crate::volumes::backups::active_destination(&self.h.store)
             .and_then(|it| self.images.order(it));
         order.map(|it| it.0.to_string()).unwrap_or_default()
     }
 
     fn finish(&mut self, saved: &[&str], error: &str) {
         let view = &self.h.store;
-        let target = crate::volumes::backups::active_target(view).unwrap();
-        let Some((node, Order::Images { id, .. })) = self.images.order(target) else {
+        let destination = crate::volumes::backups::active_destination(view).unwrap();
+        let Some((node, Order::Images { id, .. })) = self.images.order(destination) else {
             panic!("no order");
         };
         let (images, error) = (
@@ -92,9 +92,9 @@ fn an_image_that_no_suitable_node_has_causes_no_order() {
     assert_eq!(case.ordered(), "a");
     case.finish(&["1"], "");
     assert_eq!(case.decide(), Next::Wait(Some(case.h.now + CHECK_PERIOD)));
-    case.h.ask_backups(target("/other", true));
+    case.h.ask_backups(destination("/other", true));
     assert_eq!(case.ordered(), "");
-    case.h.ask_backups(target("/other", false));
+    case.h.ask_backups(destination("/other", false));
     assert_eq!(case.ordered(), "a");
 }
 
@@ -125,7 +125,7 @@ fn holders_with_separate_directories_do_not_take_turns_without_a_pause() {
 }
 
 #[test]
-fn images_that_the_target_has_lost_are_stored_again() {
+fn images_that_the_destination_has_lost_are_stored_again() {
     let mut case = Case::new(&[("a", "1"), ("b", "2")]);
     case.decide();
     case.finish(&["1", "2"], "");
@@ -135,7 +135,7 @@ fn images_that_the_target_has_lost_are_stored_again() {
     assert_eq!(case.ordered(), "b");
     case.finish(&["1", "2"], "");
 
-    // A backup of a volume brings the check forward, and that finds an emptied target.
+    // A backup of a volume brings the check forward, and that finds an emptied destination.
     case.h.skip(MIN_CHECK_PAUSE);
     assert_eq!(case.ordered(), "");
     case.h.start(writer("db", &["data"], &[HOURLY]));

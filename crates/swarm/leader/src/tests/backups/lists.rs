@@ -9,8 +9,8 @@ use model::volume::orders::{Answer, Part};
 use model::volume::standby;
 
 fn all_orders(h: &Harness) -> AllOrders {
-    Planner::default().orders(&h.store, |target, name| Access {
-        location: target.location.clone(),
+    Planner::default().orders(&h.store, |destination, name| Access {
+        location: destination.location.clone(),
         name: name.into(),
         ..Access::default()
     })
@@ -53,8 +53,8 @@ fn one_list_has_moves_and_backups_and_is_sent_only_when_they_change() {
     assert_eq!(all_orders(&h).if_changed(&a, Some(&first)), None);
     h.start(mounting(&replicated("cache", 1), "files", false));
     let source = h.store.claim("files").unwrap().node.clone();
-    let target = if source == a { "b" } else { "a" };
-    assert_eq!(h.ask_move("files", Some(target)), "");
+    let receiver = if source == a { "b" } else { "a" };
+    assert_eq!(h.ask_move("files", Some(receiver)), "");
     let second = all_orders(&h).if_changed(&a, Some(&first)).unwrap();
     assert_eq!((second.index, second.backups.len()), (h.store.index(), 1));
     assert!(first.moves.is_empty() && !second.moves.is_empty());

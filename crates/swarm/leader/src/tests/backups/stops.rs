@@ -51,7 +51,7 @@ fn stopped_tasks_start_again_however_the_pause_ends() {
             h.skip(PAUSE_LIMIT / 2);
             h.advance(PAUSE_LIMIT / 2);
         },
-        |h| assert_eq!(h.ask_backups(VolumeBackupChange::RemoveTarget), ""),
+        |h| assert_eq!(h.ask_backups(VolumeBackupChange::RemoveDestination), ""),
         |h| {
             h.cut_off("a");
             h.reconnect("a");

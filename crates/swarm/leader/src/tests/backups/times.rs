@@ -139,44 +139,44 @@ fn the_swarm_is_backed_up_once_a_wall_clock_that_was_ahead_is_corrected() {
 }
 
 #[test]
-fn another_target_outdates_the_backup_of_the_swarm() {
+fn another_destination_outdates_the_backup_of_the_swarm() {
     let mut h = newest();
     h.schedule_hourly(false);
     for (change, outdates) in [
-        (target("/backups", false), false),
-        (target("/new", false), true),
-        (VolumeBackupChange::RemoveTarget, true),
+        (destination("/backups", false), false),
+        (destination("/new", false), true),
+        (VolumeBackupChange::RemoveDestination, true),
     ] {
         h.swarm_is_backed_up(h.now);
         h.advance(SECOND);
         assert_eq!(h.ask_backups(change), "");
         let backups = h.of_swarm();
         assert_eq!(
-            (backups.due == h.now, backups.predates_target),
+            (backups.due == h.now, backups.predates_destination),
             (outdates, outdates)
         );
     }
     h.swarm_is_backed_up(h.now);
-    assert!(!h.of_swarm().predates_target);
+    assert!(!h.of_swarm().predates_destination);
     h.schedule_hourly(true);
-    h.ask_backups(target("/clone", false));
+    h.ask_backups(destination("/clone", false));
     assert_eq!(h.of_swarm().active_schedule(), None, "a clone stays paused");
 }
 
 #[test]
 fn a_bucket_in_the_host_name_is_refused_while_a_node_is_older() {
-    let mut target = Target::default();
-    target.location.s3 = Some(S3Access {
+    let mut destination = Destination::default();
+    destination.location.s3 = Some(S3Access {
         endpoint: "https://{bucket}.s3.test".into(),
         ..S3Access::default()
     });
     let schedule = Box::new(Schedule {
-        s3: target.location.s3.clone(),
+        s3: destination.location.s3.clone(),
         ..Schedule::default()
     });
     let mut h = newest();
     for write in [
-        Write::VolumeBackups(VolumeBackupChange::SetTarget(Box::new(target))),
+        Write::VolumeBackups(VolumeBackupChange::SetDestination(Box::new(destination))),
         Write::Backup(BackupChange::SetSchedule(schedule)),
     ] {
         let refusal = h.execute(write).unwrap_err().to_string();
@@ -186,7 +186,7 @@ fn a_bucket_in_the_host_name_is_refused_while_a_node_is_older() {
 
 fn set_up() -> Write {
     Write::Backup(BackupChange::SetUp(Box::new(Setup {
-        target: Target::default(),
+        destination: Destination::default(),
         state_key: KeyBytes(vec![1]),
         every: HOUR,
     })))
@@ -207,11 +207,11 @@ fn one_setup_needs_new_managers_and_replaces_no_schedule_with_keys_of_age() {
     h.schedule_hourly(true);
     h.execute(set_up()).unwrap();
     let backups = h.of_swarm();
-    assert!(backups.use_target() && backups.running_since(h.now).is_some());
+    assert!(backups.use_destination() && backups.running_since(h.now).is_some());
 }
 
 #[test]
-fn a_state_in_the_target_is_due_after_a_deploy_and_ends_with_the_target() {
+fn a_state_in_the_destination_is_due_after_a_deploy_and_ends_with_the_destination() {
     let mut h = newest();
     h.execute(set_up()).unwrap();
     let deploy = |h: &mut Harness| {
@@ -227,8 +227,14 @@ fn a_state_in_the_target_is_due_after_a_deploy_and_ends_with_the_target() {
     h.swarm_is_backed_up(h.now);
     assert_eq!(deploy(&mut h), h.now);
 
-    assert!(h.ask_backups(target("/new", false)).contains("change both"));
-    assert_eq!(h.ask_backups(VolumeBackupChange::RemoveTarget), "");
+    assert!(
+        h.ask_backups(destination("/new", false))
+            .contains("change both")
+    );
+    assert_eq!(h.ask_backups(VolumeBackupChange::RemoveDestination), "");
     let backups = h.of_swarm();
-    assert_eq!((backups.schedule, backups.predates_target), (None, false));
+    assert_eq!(
+        (backups.schedule, backups.predates_destination),
+        (None, false)
+    );
 }

@@ -1,4 +1,4 @@
-//! The copy on the target of a failed move, which may be the only one.
+//! The copy on the receiver of a failed move, which may be the only one.
 
 use super::*;
 use model::volume::copies::{Copies, VolumeCopy};
@@ -83,8 +83,8 @@ fn the_source_of_a_stopped_service_proves_its_volume_after_each_failure() {
 fn the_copy_is_retired_once_the_volume_is_known_to_be_lost() {
     for is_removed in [false, true] {
         let mut h = reported(0);
-        let target = h.store.node(&"b".into()).unwrap();
-        let (id, mut description) = (target.id.clone(), target.description.clone().unwrap());
+        let receiver = h.store.node(&"b".into()).unwrap();
+        let (id, mut description) = (receiver.id.clone(), receiver.description.clone().unwrap());
         description.features = model::feature::Release::CURRENT.features();
         let description = Box::new(description);
         h.write(vec![Change::SetNodeDescription { id, description }]);

@@ -47,10 +47,10 @@ fn an_order_to_send_has_nothing_that_changes_during_the_copy() {
 }
 
 #[test]
-fn a_request_without_a_target_joins_a_move_unless_it_avoids_that_node() {
-    for (target, is_joined) in [("c", true), ("b", false)] {
+fn a_request_without_a_receiver_joins_a_move_unless_it_avoids_that_node() {
+    for (receiver, is_joined) in [("c", true), ("b", false)] {
         let (mut h, _) = harness_with_db();
-        h.move_until(Phase::Copying, target);
+        h.move_until(Phase::Copying, receiver);
         assert_eq!(h.ask_move("data", None).is_empty(), is_joined);
     }
 }

@@ -116,7 +116,7 @@ fn a_failover_keeps_another_standby_only_if_its_copy_is_known_not_to_be_younger(
         s.edit = |node, _, _| node != "b";
         assert_eq!(s.fail_over("c", true), "");
         s.pass(1);
-        // A second passes until the promotion.
+        // A second passes until the takeover.
         if let Some(age) = age {
             s.fate(aged(&id, SECOND * (age - 1)));
         }

@@ -84,8 +84,8 @@ fn a_standby_in_step_waits_for_a_primary_that_may_have_shut_down() {
 }
 
 #[test]
-fn only_max_loss_promotes_a_standby_that_is_not_in_step_and_only_after_the_lease() {
-    for (option, age, promoted) in [
+fn only_max_loss_fails_over_to_a_standby_that_is_not_in_step_and_only_after_the_lease() {
+    for (option, age, takes_over) in [
         ("", 1, false),
         (",max-loss=2m", 1, true),
         (",max-loss=2m", 600, false),
@@ -96,7 +96,7 @@ fn only_max_loss_promotes_a_standby_that_is_not_in_step_and_only_after_the_lease
         s.lose("a", 15);
         assert_eq!(primary(&s), "a");
         s.pass(6);
-        assert_eq!(primary(&s) == "c", promoted, "{option} {age}");
+        assert_eq!(primary(&s) == "c", takes_over, "{option} {age}");
         assert!(s.claim().retired.iter().all(|it| !it.is_handed_over));
     }
 }

@@ -137,7 +137,7 @@ impl Site {
             self.s.h.settle();
             if let Some(moving) = self.s.claim().moving().cloned() {
                 self.s.h.tell(
-                    moving.target.as_str(),
+                    moving.receiver.as_str(),
                     "data",
                     copied(moving.phase.pass().unwrap()),
                 );

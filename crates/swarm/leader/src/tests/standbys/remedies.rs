@@ -1,4 +1,4 @@
-//! Standbys that cannot be promoted, and the commands that end their failovers.
+//! Standbys that cannot take over, and the commands that end their failovers.
 
 use super::*;
 use model::volume::restore::Import;
@@ -74,7 +74,7 @@ fn a_failed_failover_stays_visible_before_the_next_attempt() {
 }
 
 #[test]
-fn a_restore_a_release_or_another_standby_ends_a_failover() {
+fn a_restore_giving_up_the_claim_or_another_standby_ends_a_failover() {
     let mut s = Swarm::stuck(AUTO);
     assert!(s.import_on("c"));
     s.pass(1);
@@ -82,7 +82,7 @@ fn a_restore_a_release_or_another_standby_ends_a_failover() {
 
     let mut s = Swarm::stuck(AUTO);
     let standby = copy(&s.state().members[0].id);
-    s.h.execute(Write::ReleaseClaim("data".into())).unwrap();
+    s.h.execute(Write::GiveUpClaim("data".into())).unwrap();
     s.h.settle();
     assert_eq!((s.h.running(&s.db).len(), s.fate(standby)), (1, (0, 1)));
 

@@ -314,9 +314,9 @@ fn a_failover_prefers_a_yes_proceeds_on_unknown_and_waits_on_a_no() {
 fn a_volume_does_not_move_to_a_host_that_has_refused_its_service() {
     let mut s = Swarm::with(AUTO);
     s.h.answer("c", "db", &without_file());
-    for target in [Some("c"), None] {
+    for receiver in [Some("c"), None] {
         assert!(
-            s.h.ask_move("data", target)
+            s.h.ask_move("data", receiver)
                 .ends_with(&format!("service db cannot start on host-c: {MISSING}"))
         );
     }
@@ -327,7 +327,7 @@ fn copy_during(s: &mut Swarm, seconds: u32) {
     for _ in 0..seconds {
         if let Some(moving) = s.claim().moving().cloned() {
             s.h.tell(
-                moving.target.as_str(),
+                moving.receiver.as_str(),
                 "data",
                 copied(moving.phase.pass().unwrap()),
             );
@@ -343,8 +343,8 @@ fn a_move_is_undone_once_if_its_tasks_are_rejected_or_keep_crashing() {
     {
         let mut s = Swarm::with(AUTO);
         upgrade_managers(&mut s);
-        let target = s.h.agents.get_mut("c").unwrap();
-        (target.fails, target.missing_image) = (crashes, Some("image:1").filter(|_| !crashes));
+        let receiver = s.h.agents.get_mut("c").unwrap();
+        (receiver.fails, receiver.missing_image) = (crashes, Some("image:1").filter(|_| !crashes));
         assert_eq!(s.h.ask_move("data", Some("c")), "");
         let first = s.claim().moving().unwrap().id.clone();
         copy_during(&mut s, 2);
@@ -353,7 +353,7 @@ fn a_move_is_undone_once_if_its_tasks_are_rejected_or_keep_crashing() {
         copy_during(&mut s, seconds);
         let last = s.claim().moved.clone().unwrap();
         assert_eq!(
-            (last.phase, last.target.as_str(), last.undoes.unwrap().id),
+            (last.phase, last.receiver.as_str(), last.undoes.unwrap().id),
             (Phase::Done, "a", first)
         );
         assert_eq!(
@@ -384,13 +384,13 @@ fn a_move_stands_if_its_task_is_slow_or_was_failing_before_or_a_manager_is_older
             .unwrap();
             s.pass(6);
         }
-        let target = s.h.agents.get_mut("c").unwrap();
-        (target.is_unhealthy, target.fails) = (cause == "slow", true);
+        let receiver = s.h.agents.get_mut("c").unwrap();
+        (receiver.is_unhealthy, receiver.fails) = (cause == "slow", true);
         assert_eq!(s.h.ask_move("data", Some("c")), "");
         copy_during(&mut s, 100);
         let last = s.claim().moved.clone().unwrap();
         assert_eq!(
-            (last.phase, last.target.as_str(), last.undoes),
+            (last.phase, last.receiver.as_str(), last.undoes),
             (Phase::Done, "c", None),
             "{cause}"
         );
@@ -433,11 +433,11 @@ fn a_dry_run_asks_the_hosts_of_its_new_tasks() {
     s.h.upgraded.remove("c");
     s.h.reconnect("c");
     s.h.settle();
-    let (volume, target) = ("data".into(), Some("c".into()));
+    let (volume, receiver) = ("data".into(), Some("c".into()));
     let (fails, notes) = outcome(s.h.checked_plan(
         Write::MoveVolume {
             volume,
-            target,
+            receiver,
             avoid: Vec::new(),
         },
         complete,

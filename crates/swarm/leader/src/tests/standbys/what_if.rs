@@ -63,7 +63,7 @@ impl Swarm {
             .unwrap()
     }
 
-    fn promote(&mut self, nodes: &[&str]) {
+    fn make_managers(&mut self, nodes: &[&str]) {
         for node in nodes {
             let manager = Some(model::node::ManagerStatus {
                 raft_id: node.as_bytes()[0].into(),
@@ -129,11 +129,11 @@ fn a_failover_is_predicted_only_where_its_rules_allow_one() {
 #[test]
 fn without_a_quorum_nothing_moves_and_a_lease_needs_its_standby() {
     let mut s = Swarm::with(AUTO);
-    s.promote(&["a", "b"]);
+    s.make_managers(&["a", "b"]);
     let without = "a quorum  !, a volume data 12!, a service db !, b quorum  !, b service db !";
     assert_eq!(brief(&s.what_if()), without);
     assert!(s.first_effect("").remedy.contains("three managers"));
-    s.promote(&["c"]);
+    s.make_managers(&["c"]);
     assert_eq!(brief(&s.what_if()), "a volume data 12, a service db 31");
     s.edit = |_, _, report| {
         report
@@ -158,9 +158,9 @@ fn without_a_quorum_nothing_moves_and_a_lease_needs_its_standby() {
 fn a_backup_limits_the_loss_unless_it_is_in_doubt() {
     let (mut s, mut spec) = (Swarm::with(AUTO), db(1));
     spec.labels.insert(BACKUP_LABEL.into(), "every=1h".into());
-    s.h.write(vec![Change::VolumeBackups(VolumeBackupChange::SetTarget(
-        Box::default(),
-    ))]);
+    s.h.write(vec![Change::VolumeBackups(
+        VolumeBackupChange::SetDestination(Box::default()),
+    )]);
     s.deploy(spec);
     assert_eq!(brief(&s.what_if()), "a volume data !, a service db !");
     let (id, saved) = (
@@ -394,7 +394,7 @@ fn writers_that_need_a_new_standby_stop_for_an_unknown_time() {
     for (option, is_bounded) in [("", true), (",alone=wait", false)] {
         let mut s = in_step::with_sync(&format!("sync=commit,failover=auto{option}"));
         in_step::ask(&mut s, "a");
-        s.promote(&["a", "b", "c"]);
+        s.make_managers(&["a", "b", "c"]);
         assert_eq!(s.first_effect("db").bound.is_some(), is_bounded);
         assert_eq!(
             s.first_effect("data").summary(),

@@ -3,12 +3,12 @@
 //! Only its result is in the log, because its node is chosen by the [`Directory`], which is not. A new leader makes a
 //! new attempt, and the node skips what the repository already has.
 //!
-//! The target may lose images, for example when its bucket is emptied or a file is damaged. So attempts are repeated even if none is missing.
+//! The destination may lose images, for example when its bucket is emptied or a file is damaged. So attempts are repeated even if none is missing.
 
-use super::{NotOrdered, STALL_LIMIT, active_target};
+use super::{NotOrdered, STALL_LIMIT, active_destination};
 use crate::images::Directory;
 use crate::volumes::moves::reason;
-use model::volume::backup::{News, Order, Progress, Report, Target, VolumeBackupChange};
+use model::volume::backup::{Destination, News, Order, Progress, Report, VolumeBackupChange};
 use model::{BackupRunId, Change, Feature, IdSource, Node, NodeId, NodeState, Role, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(crate) struct ImageBackups {
 struct Attempt {
     id: BackupRunId,
     node: NodeId,
-    target: Target,
+    destination: Destination,
     /// All images that were pinned when it began.
     images: BTreeSet<String>,
     /// Those that the repository had, or the node has. No attempt can store the others, so they are no failure.
@@ -62,7 +62,7 @@ pub(crate) fn result(images: BTreeSet<String>, error: Option<String>) -> Change 
 }
 
 impl ImageBackups {
-    /// Begins an attempt if a ready node has a pinned image that the target lacks or may have lost, or gives up one that
+    /// Begins an attempt if a ready node has a pinned image that the destination lacks or may have lost, or gives up one that
     /// is stuck.
     pub(crate) fn decide(
         &mut self,
@@ -73,10 +73,11 @@ impl ImageBackups {
         ids: &mut dyn IdSource,
     ) -> Next {
         let state = view.cluster().map(|it| &it.volume_backups);
-        let target = state.and_then(|it| it.active_target());
-        self.attempt
-            .take_if(|it| target.is_none_or(|target| !target.has_repositories_of(&it.target)));
-        let (Some(state), Some(target)) = (state, target) else {
+        let destination = state.and_then(|it| it.active_destination());
+        self.attempt.take_if(|it| {
+            destination.is_none_or(|destination| !destination.has_repositories_of(&it.destination))
+        });
+        let (Some(state), Some(destination)) = (state, destination) else {
             return Next::Wait(None);
         };
         if let Some(attempt) = &mut self.attempt {
@@ -124,7 +125,7 @@ impl ImageBackups {
         self.attempt = Some(Attempt {
             id: BackupRunId::generate(ids),
             node: node.id.clone(),
-            target: target.clone(),
+            destination: destination.clone(),
             expected: images.iter().filter(is_expected).cloned().collect(),
             images,
             progress: Progress::default(),
@@ -133,7 +134,7 @@ impl ImageBackups {
         Next::Wait(Some(now + STALL_LIMIT))
     }
 
-    /// When to check that the target still has its images.
+    /// When to check that the destination still has its images.
     fn next_check(&mut self, view: &Store, now: Timestamp) -> Timestamp {
         let last = self.checked_at.get_or_insert(now);
         last.clamp_to(now);
@@ -144,10 +145,10 @@ impl ImageBackups {
         }
     }
 
-    /// The order of the attempt and its node, unless it began for another target.
-    pub(crate) fn order(&self, target: &Target) -> Option<(NodeId, Order)> {
-        let attempt =
-            (self.attempt.as_ref()).filter(|it| target.has_repositories_of(&it.target))?;
+    /// The order of the attempt and its node, unless it began for another destination.
+    pub(crate) fn order(&self, destination: &Destination) -> Option<(NodeId, Order)> {
+        let attempt = (self.attempt.as_ref())
+            .filter(|it| destination.has_repositories_of(&it.destination))?;
         let (id, images) = (attempt.id.clone(), attempt.images.clone());
         Some((attempt.node.clone(), Order::Images { id, images }))
     }
@@ -163,9 +164,11 @@ impl ImageBackups {
         node: &NodeId,
         report: Report,
     ) -> Result<Option<Change>, NotOrdered> {
-        let target = active_target(view).ok_or(NotOrdered)?;
+        let destination = active_destination(view).ok_or(NotOrdered)?;
         let is_ordered = |it: &&mut Attempt| {
-            it.id == report.id && it.node == *node && target.has_repositories_of(&it.target)
+            it.id == report.id
+                && it.node == *node
+                && destination.has_repositories_of(&it.destination)
         };
         let attempt = self.attempt.as_mut().filter(is_ordered).ok_or(NotOrdered)?;
         let (images, error) = match report.news {

@@ -20,7 +20,7 @@ pub use waits::waits;
 
 pub(crate) use starts::refusal;
 
-use model::volume::backup::{Target, VolumeBackupChange};
+use model::volume::backup::{Destination, VolumeBackupChange};
 use model::{Change, Claim, Feature, IdSource, Task, Timestamp};
 use std::sync::Arc;
 use store::{Changed, Event, Store};
@@ -135,9 +135,9 @@ impl Backups {
     }
 }
 
-/// The target, if it may be written to.
-pub fn active_target(view: &Store) -> Option<&Target> {
-    view.cluster()?.volume_backups.active_target()
+/// The destination, if it may be written to.
+pub fn active_destination(view: &Store) -> Option<&Destination> {
+    view.cluster()?.volume_backups.active_destination()
 }
 
 fn has_work(claim: &Claim) -> bool {

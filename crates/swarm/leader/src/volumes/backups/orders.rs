@@ -1,6 +1,6 @@
 //! The orders that follow from the runs in the state, and the changes that follow from the nodes' reports.
 
-use super::active_target;
+use super::active_destination;
 use super::runs::{by_run, cannot_stop, enter, failure};
 use crate::volumes::moves::reason;
 use model::volume::backup::{
@@ -21,7 +21,7 @@ const ID_DIGITS: usize = 64;
 /// The orders for the volumes of all nodes that have any.
 pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
     let mut all: BTreeMap<NodeId, Vec<Order>> = BTreeMap::new();
-    if active_target(view).is_none() {
+    if active_destination(view).is_none() {
         return all;
     }
     for (id, group) in by_run(view.claims().map(AsRef::as_ref)) {
@@ -103,7 +103,7 @@ pub(crate) fn report(
     let claim = view.claim(&volume).ok_or(NotOrdered)?;
     let is_ordered = |run: &&Run| run.id == id && run.node == *node && claim.node == *node;
     let run = claim.backup_run().filter(is_ordered);
-    let run = active_target(view).and(run).ok_or(NotOrdered)?;
+    let run = active_destination(view).and(run).ok_or(NotOrdered)?;
     let may_snapshot = run.phase >= Phase::Snapshot;
     if matches!(news, News::Progress(Phase::Checking, _) | News::Checked(_))
         != (run.phase == Phase::Checking)

@@ -3,7 +3,7 @@
 use super::places::Places;
 use super::policies::Writers;
 use super::starts::is_requested;
-use super::{Decided, active_target};
+use super::{Decided, active_destination};
 use crate::volumes::moves::{PAUSE_LIMIT, must_keep_running};
 use model::volume::backup::{Phase, Progress, Run, RunError, VolumeBackupChange};
 use model::{BackupRunId, Claim, DesiredState, NodeState, Task, Timestamp};
@@ -106,7 +106,7 @@ fn displaces_check(view: &Store, claim: &Claim) -> bool {
 
 /// Decides the next step of each run of `claims`.
 pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: &mut Decided) {
-    let has_target = active_target(view).is_some();
+    let has_destination = active_destination(view).is_some();
     let (all, places) = (claims, Places::of(view, claims));
     let writers = LazyCell::new(|| Writers::of(view));
     for (id, group) in by_run(claims.iter().copied()) {
@@ -119,7 +119,7 @@ pub(super) fn advance(view: &Store, claims: &[&Claim], now: Timestamp, decided: 
         let is_stopping = group.iter().all(|(_, run)| run.phase == Phase::Stopping);
         let host = &first.host;
         let (deadline, error) = match view.node(&run.node) {
-            _ if !has_target => (now, "the target was removed or paused".to_owned()),
+            _ if !has_destination => (now, "the destination was removed or paused".to_owned()),
             _ if run.phase == Phase::Checking
                 && (claims.iter().any(|claim| displaces_check(view, claim))
                     || is_in_the_way(&claims, all, &places, &writers)) =>

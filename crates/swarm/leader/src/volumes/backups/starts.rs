@@ -15,22 +15,22 @@ use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use store::Store;
 
-/// Why nothing can be written to the target, if so.
-fn without_target(view: &Store) -> Option<String> {
-    let target = view.cluster()?.volume_backups.target.as_ref();
-    let why = match target {
-        None => "the swarm has no target for backups of volumes",
+/// Why nothing can be written to the destination, if so.
+fn without_destination(view: &Store) -> Option<String> {
+    let destination = view.cluster()?.volume_backups.destination.as_ref();
+    let why = match destination {
+        None => "the swarm has no destination for backups of volumes",
         Some(it) if it.paused => {
-            "the target for backups of volumes is paused, because this swarm is a clone"
+            "the destination for backups of volumes is paused, because this swarm is a clone"
         }
         Some(_) => return None,
     };
-    Some(format!("{why}: run 'starling volume backup target set'"))
+    Some(format!("{why}: run 'starling backup set'"))
 }
 
 /// Why the volume cannot be backed up until an operator acts or its node returns, if so.
 pub(crate) fn refusal(view: &Store, claim: &Claim) -> Option<String> {
-    if let Some(why) = without_target(view) {
+    if let Some(why) = without_destination(view) {
         return Some(why);
     }
     let volume = &claim.volume;
@@ -151,7 +151,7 @@ pub(super) fn begin(
     ids: &mut dyn IdSource,
     decided: &mut Decided,
 ) {
-    if without_target(view).is_some() {
+    if without_destination(view).is_some() {
         return;
     }
     let mut places = Places::of(view, claims);

@@ -1,6 +1,6 @@
-//! Decides about the copy that a failed move may have left on its target.
+//! Decides about the copy that a failed move may have left on its receiver.
 //!
-//! The target may have sealed that copy just before the source lost its disk. So it is deleted only once the source has
+//! The receiver may have sealed that copy just before the source lost its disk. So it is deleted only once the source has
 //! shown that it still has the volume: a task runs with it, or the source has written the move's ID into the volume's
 //! chain and reported that. If the volume is known to be lost, the copy is retired, and an operator can choose it.
 

@@ -87,7 +87,7 @@ pub(crate) fn decide(view: &Store, now: Timestamp, ids: &mut dyn IdSource) -> De
     groups.sort_by_key(|group| (group.moving.phase == Phase::Waiting, group.moving.since));
     let mut busy: Vec<&NodeId> = Vec::new();
     for group in &groups {
-        let nodes = [&group.claims[0].node, &group.moving.target];
+        let nodes = [&group.claims[0].node, &group.moving.receiver];
         let is_free =
             |node: &&NodeId| busy.iter().filter(|it| *it == node).count() < MOVES_PER_NODE;
         // A node must not lose a claim while it writes to the volume's repository.
@@ -232,18 +232,18 @@ impl Group<'_> {
         if let Some(doubt) = self.claims.iter().find_map(|it| view.doubt(&it.volume)) {
             return Next::Enter(Phase::Failed, doubt.problem);
         }
-        let (source, target) = match self.nodes() {
+        let (source, receiver) = match self.nodes() {
             Ok(nodes) => nodes,
             Err(why) => return Next::Enter(Phase::Failed, why),
         };
-        let is_copied = moves().all(|it| it.copied) && target.status.state == NodeState::Ready;
+        let is_copied = moves().all(|it| it.copied) && receiver.status.state == NodeState::Ready;
         let running = || self.claims.iter().flat_map(|claim| view.tasks_using(claim));
         let is_job = |task: &Task| task.desired == DesiredState::Complete;
         let stalled = |time: Duration| {
             let error = format!("the copy made no progress for {} s", time.as_secs());
             limit(time, Phase::Failed, error)
         };
-        let if_fit = |phase| match self.misfit(source, target) {
+        let if_fit = |phase| match self.misfit(source, receiver) {
             Some(why) => Next::Enter(Phase::Failed, why),
             None => enter(phase),
         };
@@ -277,7 +277,7 @@ impl Group<'_> {
         }
     }
 
-    /// The source and the target, or why the move cannot continue with them.
+    /// The source and the receiver, or why the move cannot continue with them.
     fn nodes(&self) -> Result<(&Node, &Node), String> {
         let node = |id: &NodeId, host: &str| {
             let node: &Node = self
@@ -287,12 +287,12 @@ impl Group<'_> {
             absence(node).map_or(Ok(node), Err)
         };
         let source = node(&self.claims[0].node, &self.moving.from)?;
-        let target = node(&self.moving.target, &self.moving.to)?;
-        unavailability(target).map_or(Ok((source, target)), Err)
+        let receiver = node(&self.moving.receiver, &self.moving.to)?;
+        unavailability(receiver).map_or(Ok((source, receiver)), Err)
     }
 
-    /// What has changed since the request so that the tasks would not run on the target.
-    fn misfit(&self, source: &Node, target: &Node) -> Option<String> {
+    /// What has changed since the request so that the tasks would not run on the receiver.
+    fn misfit(&self, source: &Node, receiver: &Node) -> Option<String> {
         let volumes: BTreeSet<String> = self.claims.iter().map(|it| it.volume.clone()).collect();
         let tied = scheduler::tied_volumes(self.view, &self.claims).into_iter();
         let mut added = tied.filter(|name| !volumes.contains(name));
@@ -301,7 +301,7 @@ impl Group<'_> {
         });
         added
             .or_else(|| must_keep_running(self.view, &volumes, source, IF_FAILED))
-            .or_else(|| scheduler::misfit(self.view, &volumes, target))
+            .or_else(|| scheduler::misfit(self.view, &volumes, receiver))
     }
 
     /// Ends the move once the tasks that mount its volumes run, or undoes it.

@@ -79,12 +79,12 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 standbys: None,
                 ..Claim::clone(claim)
             }),
-            target: it.target.clone(),
+            receiver: it.receiver.clone(),
             pass,
         };
         add(&claim.node, send);
         // A standby gets the passes as rounds.
-        if claim.standby_on(&it.target).is_some() {
+        if claim.standby_on(&it.receiver).is_some() {
             continue;
         }
         let address = view
@@ -109,7 +109,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 Pass::Last => Vec::new(),
             },
         };
-        add(&it.target, receive);
+        add(&it.receiver, receive);
     }
     all
 }
@@ -145,7 +145,7 @@ pub(crate) fn report(view: &Store, node: &NodeId, report: Report) -> Option<Chan
     let change = match news {
         News::Progress { pass, progress } | News::Copied { pass, progress } => {
             moving
-                .filter(|it| it.target == *node && it.phase.pass() == Some(pass) && !it.copied)?;
+                .filter(|it| it.receiver == *node && it.phase.pass() == Some(pass) && !it.copied)?;
             MoveChange::Progress {
                 id,
                 volume,
@@ -155,9 +155,9 @@ pub(crate) fn report(view: &Store, node: &NodeId, report: Report) -> Option<Chan
             }
         }
         News::Failed(why) => {
-            let it = moving.filter(|it| [&it.target, &claim.node].contains(&node))?;
-            let (fault, host) = match it.target == *node {
-                true => (Fault::Target, &it.to),
+            let it = moving.filter(|it| [&it.receiver, &claim.node].contains(&node))?;
+            let (fault, host) = match it.receiver == *node {
+                true => (Fault::Receiver, &it.to),
                 false => (Fault::Source, &it.from),
             };
             super::failure(view, id, fault, Move::error_on(host, &reason(&why)))

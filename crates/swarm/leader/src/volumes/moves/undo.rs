@@ -1,4 +1,4 @@
-//! Moves volumes back when their tasks do not start on the target. That is a move like any other, so it takes along all
+//! Moves volumes back when their tasks do not start on the receiver. That is a move like any other, so it takes along all
 //! that was written there.
 
 use crate::requests::decide_own;
@@ -36,26 +36,26 @@ pub(crate) fn begin(
     }
     let write = Write::MoveVolume {
         volume: claim.volume.clone(),
-        target: Some(source.clone()),
+        receiver: Some(source.clone()),
         avoid: Vec::new(),
     };
     let Change::Move(MoveChange::Begin {
         id,
         volumes,
-        target,
+        receiver,
     }) = decide_own(view, now, ids, write).ok()?.pop()?
     else {
         return None;
     };
     let undone = Undone {
         id: last.id.clone(),
-        node: last.target.clone(),
+        node: last.receiver.clone(),
         error: error.into(),
     };
     Some(Change::Move(MoveChange::Undo {
         id,
         volumes,
-        target,
+        receiver,
         undone,
     }))
 }

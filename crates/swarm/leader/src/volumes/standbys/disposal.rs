@@ -66,7 +66,7 @@ impl Coordinator {
             }
         }
         for (id, copy) in copies {
-            // A promoted copy is about to be installed.
+            // The copy that has taken over is about to be installed.
             if (copy.reserved_for.as_ref()).is_some_and(|it| marks.contains(it.as_str())) {
                 continue;
             }
@@ -170,7 +170,7 @@ impl Coordinator {
             && (members.is_empty() || members.iter().any(has_all))
     }
 
-    /// The changes that follow the promotion of a copy of this age. They give up the other copies that may be younger,
+    /// The changes that follow the takeover by a copy of this age. They give up the other copies that may be younger,
     /// which the new primary's rounds would overwrite.
     pub(super) fn spare_younger(
         &mut self,

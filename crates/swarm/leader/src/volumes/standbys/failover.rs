@@ -7,7 +7,7 @@
 
 use super::groups::{Group, Wanted};
 use super::in_step::not_in_step;
-use super::members::Round;
+use super::members::Pass;
 use super::primary::{Condition, is_ready, shuts_down};
 use super::{Coordinator, is_down};
 use crate::recovery::dismiss;
@@ -30,11 +30,11 @@ const BEGIN_AGAIN: Duration = Duration::from_secs(5);
 impl Coordinator {
     pub(super) fn begin_failover(
         &mut self,
-        round: &mut Round<'_>,
+        pass: &mut Pass<'_>,
         group: &Group<'_>,
         wanted: &Wanted<'_>,
     ) -> Option<Change> {
-        let (view, now) = (round.view, round.now);
+        let (view, now) = (pass.view, pass.now);
         let condition = self.condition(view, group, now);
         let is_due = group.state.needs_lease() && self.is_due(view, group, &condition, now);
         let notes = self.notes(group);
@@ -61,13 +61,13 @@ impl Coordinator {
         };
         let mut ranked = Vec::new();
         for member in &group.state.members {
-            let node = round.view.node(&member.node);
-            let verdict = node.map_or(Verdict::Yes, |it| round.verdict(wanted, it));
+            let node = pass.view.node(&member.node);
+            let verdict = node.map_or(Verdict::Yes, |it| pass.verdict(wanted, it));
             let rank = verdict.rank();
             let misfit = node
-                .and_then(|it| round.misfit(wanted, it))
+                .and_then(|it| pass.misfit(wanted, it))
                 .or(verdict.rejection());
-            match misfit.map_or_else(|| self.eligible_age(round, group, member), Err) {
+            match misfit.map_or_else(|| self.eligible_age(pass, group, member), Err) {
                 Ok(age) => ranked.push((
                     has_failed(member),
                     // No answer is worth the writes that an older copy lacks.
@@ -84,7 +84,7 @@ impl Coordinator {
             self.notes(group).obstacle = reasons.join("; ");
             return None;
         };
-        let (id, standby) = (MoveId::generate(round.ids), standby.clone());
+        let (id, standby) = (MoveId::generate(pass.ids), standby.clone());
         Some(Change::Standbys(StandbyChange::Begin {
             id,
             standby,
@@ -133,17 +133,17 @@ impl Coordinator {
     /// Why the failover waits for a host that may only be rebooting, with writes that the member lacks.
     fn awaited_reboot(
         &self,
-        round: &Round<'_>,
+        pass: &Pass<'_>,
         group: &Group<'_>,
         member: &Member,
     ) -> Option<String> {
         let notes = self.groups.get(&group.state.term)?;
-        let is_removed = round.view.node(group.node()).is_none();
-        if is_removed || round.now >= notes.due_since? + SHUTDOWN_WAIT {
+        let is_removed = pass.view.node(group.node()).is_none();
+        if is_removed || pass.now >= notes.due_since? + SHUTDOWN_WAIT {
             return None;
         }
         let (primary, host) = (&group.claims[0].host, &member.host);
-        let cause = if shuts_down(round.view, group) {
+        let cause = if shuts_down(pass.view, group) {
             format!("{primary} has shut down before {host} had its last writes")
         } else if !notes.primary.has_reported() && self.unconfirmed.contains(&member.id) {
             format!("{primary} may have shut down while {host} and the managers were away")
@@ -156,23 +156,23 @@ impl Coordinator {
         ))
     }
 
-    /// The age of a member's copy, or why it may not be promoted without an operator.
+    /// The age of a member's copy, or why it may not take over without an operator.
     fn eligible_age(
         &self,
-        round: &Round<'_>,
+        pass: &Pass<'_>,
         group: &Group<'_>,
         member: &Member,
     ) -> Result<Duration, String> {
         if let Some(doubt) = group
             .claims
             .iter()
-            .find_map(|it| round.view.doubt(&it.volume))
+            .find_map(|it| pass.view.doubt(&it.volume))
         {
             return Err(doubt.problem);
         }
         let (host, report) = (
             &member.host,
-            self.current_report(round.view, member, round.now),
+            self.current_report(pass.view, member, pass.now),
         );
         let report = report.ok_or_else(|| format!("{host} does not report its copy"))?;
         if report.is_blocked {
@@ -182,22 +182,22 @@ impl Coordinator {
         if !group.state.is_fenced_by(&snapshot) {
             return Err(unfenced(group, member));
         }
-        if self.has_last_round(round.view, group, member, round.now) {
+        if self.has_last_round(pass.view, group, member, pass.now) {
             return Ok(Duration::ZERO);
         }
-        let is_in_step = self.is_in_step(round.view, group.state, member, round.now);
-        if !is_in_step && !group.state.policy.promotes_older_copies() {
+        let is_in_step = self.is_in_step(pass.view, group.state, member, pass.now);
+        if !is_in_step && !group.state.policy.allows_older_copies() {
             return Err(not_in_step(member));
         }
         // A shutdown also saves the writes that were not synced, which a standby in step may lack.
-        if let Some(why) = self.awaited_reboot(round, group, member) {
+        if let Some(why) = self.awaited_reboot(pass, group, member) {
             return Err(why);
         }
         if is_in_step {
             return Ok(Duration::ZERO);
         }
         // The primary was last known to be alive at the later of the two grants.
-        let since_grant = self.since_grant(group, round.now);
+        let since_grant = self.since_grant(group, pass.now);
         let loss = snapshot
             .age
             .saturating_sub(since_grant.min(report.since_grant));
@@ -221,7 +221,7 @@ impl Coordinator {
             return Vec::new();
         };
         let id = it.id.clone();
-        match self.promotable_age(view, group, it, now) {
+        match self.takeover_age(view, group, it, now) {
             Ok(None) => Vec::new(),
             Err(error) => {
                 self.notes(group).failover = Some((id.clone(), now));
@@ -240,7 +240,7 @@ impl Coordinator {
                 let may_lack_writes = view.has(Feature::UnsyncedWrites)
                     && !group.state.policy.each_write
                     && !self.has_last_round(view, group, &it.to, now);
-                changes.push(Change::Standbys(StandbyChange::Promote {
+                changes.push(Change::Standbys(StandbyChange::TakeOver {
                     id,
                     age,
                     may_lack_writes,
@@ -259,8 +259,8 @@ impl Coordinator {
         }
     }
 
-    /// The age of the copy once it can be promoted, or why it cannot be.
-    fn promotable_age(
+    /// The age of the copy once it can take over, or why it cannot.
+    fn takeover_age(
         &mut self,
         view: &Store,
         group: &Group<'_>,
@@ -311,9 +311,7 @@ impl Coordinator {
         if self.has_last_round(view, group, &it.to, now) {
             return Ok(Some(Duration::ZERO));
         }
-        if !it.is_forced
-            && !group.state.policy.promotes_older_copies()
-            && group.state.policy.is_sync
+        if !it.is_forced && !group.state.policy.allows_older_copies() && group.state.policy.is_sync
         {
             return Err(not_in_step(&it.to));
         }

@@ -9,7 +9,7 @@ use store::Store;
 /// The claims that have the same standbys.
 pub(super) struct Group<'a> {
     pub(super) state: &'a Standbys,
-    /// Not empty. It lacks those of the state's volumes whose claims were released or replaced.
+    /// Not empty. It lacks those of the state's volumes whose claims were given up or replaced.
     pub(super) claims: Vec<&'a Claim>,
 }
 

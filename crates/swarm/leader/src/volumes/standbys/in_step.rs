@@ -97,7 +97,7 @@ impl Coordinator {
             .collect()
     }
 
-    /// Whether a member can be promoted with all commits.
+    /// Whether a member can take over with all commits.
     pub(super) fn is_in_step(
         &self,
         view: &Store,

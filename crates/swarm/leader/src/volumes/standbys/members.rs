@@ -24,7 +24,7 @@ const MAX_MEMBERS: usize = 8;
 const MAX_DROPPED: usize = 16;
 
 /// The context of one decision about all groups.
-pub(super) struct Round<'a> {
+pub(super) struct Pass<'a> {
     pub(super) view: &'a Store,
     pub(super) now: Duration,
     pub(super) ids: &'a mut dyn IdSource,
@@ -35,7 +35,7 @@ pub(super) struct Round<'a> {
     sync_volumes: Option<SyncVolumes>,
 }
 
-/// Why a node can neither get a standby copy nor be promoted now, whatever the services need.
+/// Why a node can neither get a standby copy nor take over now, whatever the services need.
 pub(crate) fn unsuited(node: &Node) -> Option<String> {
     let is_away = node.status.state != NodeState::Ready;
     let away = || is_away.then(|| format!("node {} is not ready", node.hostname()));
@@ -77,19 +77,19 @@ fn outdated(node: &Node, policy: Option<Policy>) -> Option<String> {
     (!node.has(feature)).then(|| Outdated::Node(node.hostname()).refusal(feature.name()))
 }
 
-impl<'a> Round<'a> {
+impl<'a> Pass<'a> {
     pub(super) fn new(
         view: &'a Store,
         groups: &[Group<'a>],
         now: Duration,
         wall: Timestamp,
         ids: &'a mut dyn IdSource,
-    ) -> Round<'a> {
+    ) -> Pass<'a> {
         let mut load = BTreeMap::new();
         for member in groups.iter().flat_map(|it| &it.state.members) {
             *load.entry(&member.node).or_default() += 1;
         }
-        Round {
+        Pass {
             view,
             now,
             ids,
@@ -270,18 +270,18 @@ impl Coordinator {
     }
 
     /// The changes that give the claims the policy and the members that they should have.
-    pub(super) fn adjust(&mut self, round: &mut Round<'_>, wanted: &Wanted<'_>) -> Vec<Change> {
+    pub(super) fn adjust(&mut self, pass: &mut Pass<'_>, wanted: &Wanted<'_>) -> Vec<Change> {
         let claims = &wanted.claims;
         if claims.iter().any(|it| !it.allows(Intent::Change)) {
             return Vec::new();
         }
         let is_intact = claims.iter().all(|claim| {
             let state = active(claim).filter(|it| !it.members.is_empty());
-            state.is_none_or(|it| self.is_intact(round.view, &claim.node, &it.term, round.now))
+            state.is_none_or(|it| self.is_intact(pass.view, &claim.node, &it.term, pass.now))
         });
         // A synchronous copy has another format, so the members get new ones unless all can convert theirs.
         let converts = |member: &Member| {
-            let node = round.view.node(&member.node);
+            let node = pass.view.node(&member.node);
             wanted.policy.is_some() && node.is_some_and(|it| it.has(Feature::ConvertedCopies))
         };
         let old = wanted.recorded().map(|it| it.state).filter(|it| {
@@ -296,7 +296,7 @@ impl Coordinator {
         // Standbys in step need no lease, and a new term would end their listing.
         let of_term = |it: &Standbys| {
             (
-                it.policy.promotes_older_copies(),
+                it.policy.allows_older_copies(),
                 it.policy.is_sync,
                 it.members.is_empty(),
             )
@@ -307,9 +307,9 @@ impl Coordinator {
             is_automatic: false,
             ..new.policy
         });
-        let shortage = self.adjust_members(round, wanted, &mut new, is_intact);
+        let shortage = self.adjust_members(pass, wanted, &mut new, is_intact);
         if old.is_none_or(Standbys::is_restored) || before != of_term(&new) {
-            new.term = model::id::encode(round.ids.next_id());
+            new.term = model::id::encode(pass.ids.next_id());
         }
         let notes = self.groups.entry(new.term.clone()).or_default();
         (notes.shortage, notes.images) = (shortage, images(wanted.mounters.iter().copied()));
@@ -329,12 +329,12 @@ impl Coordinator {
     /// Returns why there are too few, if so.
     fn adjust_members(
         &self,
-        round: &mut Round<'_>,
+        pass: &mut Pass<'_>,
         wanted: &Wanted<'_>,
         state: &mut Standbys,
         is_intact: bool,
     ) -> String {
-        let (view, now, copies) = (round.view, round.now, state.policy.copies as usize);
+        let (view, now, copies) = (pass.view, pass.now, state.policy.copies as usize);
         let sync = state.policy.is_sync.then(|| state.clone());
         let has_copy = |it: &Member| match &sync {
             Some(state) => self.is_in_step(view, state, it, now),
@@ -371,7 +371,7 @@ impl Coordinator {
             };
             state.policy.needs_standby || (state.policy.is_sync && is_empty())
         };
-        kept.retain(|it| !round.needs_replacing(wanted, it, is_urgent(it)) && !is_blocked(it));
+        kept.retain(|it| !pass.needs_replacing(wanted, it, is_urgent(it)) && !is_blocked(it));
         let failing = Vec::from_iter(kept.extract_if(.., |it| is_failing(it)));
         kept.sort_by_key(|it| !has_copy(it));
         kept.truncate(copies);
@@ -387,7 +387,7 @@ impl Coordinator {
         // Each attempt reads the whole volume, so one that fits nowhere must not be sent to every node.
         let attempts = (2 * copies).saturating_sub(kept.len() + failing.len());
         for _ in 0..room.min(attempts).min(copies - kept.len()) {
-            match round.choose(wanted, &state.members) {
+            match pass.choose(wanted, &state.members) {
                 Ok(member) => state.members.push(member),
                 Err(why) => return why,
             }

@@ -122,17 +122,17 @@ impl Coordinator {
             self.notes(group).obstacle = if is_waiting { REGROUPED } else { "" }.into();
         }
         let mounters = scheduler::all_mounters(view);
-        let mut round = members::Round::new(view, &groups, now, wall, ids);
+        let mut pass = members::Pass::new(view, &groups, now, wall, ids);
         for mut wanted in groups::wanted(view, &mounters) {
             if wanted.is_too_large() {
                 continue;
             }
             self.defer_sync(view, &mut wanted);
-            let mut changes = self.adjust(&mut round, &wanted);
+            let mut changes = self.adjust(&mut pass, &wanted);
             if changes.is_empty()
                 && let Some(group) = wanted.recorded()
             {
-                changes.extend(self.begin_failover(&mut round, &group, &wanted));
+                changes.extend(self.begin_failover(&mut pass, &group, &wanted));
             }
             decided.proposals.push(changes);
         }

@@ -59,7 +59,7 @@ fn job(group: &Group<'_>, member: &Member) -> Job {
         .claims
         .iter()
         .find_map(|it| it.moving())
-        .filter(|it| it.target == member.node);
+        .filter(|it| it.receiver == member.node);
     match moving.and_then(|it| Some((it.id.clone(), it.phase.pass()?))) {
         Some((id, pass)) => Job::Move { id, pass },
         None => Job::Follow,

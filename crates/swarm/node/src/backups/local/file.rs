@@ -1,4 +1,4 @@
-//! `<data root>/volume-backups.json`: the target with its keys, and what the schedule needs after a restart.
+//! `<data root>/volume-backups.json`: the destination with its keys, and what the schedule needs after a restart.
 
 use super::plan::problem;
 use super::state::{Entry, State};
@@ -7,7 +7,9 @@ use base64::engine::general_purpose::STANDARD;
 use model::Timestamp;
 use model::backup::S3Access;
 use model::doctor::Problem;
-use model::volume::backup::{Checks, ClaimBackups, Failure, KeyBytes, Location, Saved, Target};
+use model::volume::backup::{
+    Checks, ClaimBackups, Destination, Failure, KeyBytes, Location, Saved,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -198,11 +200,11 @@ impl StoredVolume {
     }
 }
 
-/// Without a target it is always the same, so a host that never had one writes no file.
+/// Without a destination it is always the same, so a host that never had one writes no file.
 pub(super) fn encode(state: &State) -> Vec<u8> {
-    let volumes = state.volumes.iter().filter(|_| state.target.is_some());
+    let volumes = state.volumes.iter().filter(|_| state.destination.is_some());
     let content = Content {
-        target: state.target.as_ref().map(|it| StoredTarget {
+        target: state.destination.as_ref().map(|it| StoredTarget {
             destination: it.location.destination.clone(),
             s3: it.location.s3.clone().map(StoredS3),
             salt: STANDARD.encode(&it.salt),
@@ -233,7 +235,7 @@ fn decode(text: &str) -> Option<State> {
     let Content { target, volumes } = serde_json::from_str(content.get()).ok()?;
     let mut state = State::default();
     if let Some(it) = target {
-        state.target = Some(Target {
+        state.destination = Some(Destination {
             location: Location {
                 destination: it.destination,
                 s3: it.s3.map(|it| it.0),
@@ -259,7 +261,7 @@ pub(super) fn read(path: &Path) -> Result<State, Problem> {
             remedy,
         )
     };
-    let start_over = "repair the file or move it away, restart the daemon, and set the target again with the same passphrase";
+    let start_over = "repair the file or move it away, restart the daemon, and set the destination again with the same passphrase";
     let text = disk::read_if_exists(path);
     let Some(text) = text.map_err(|it| unusable(&format!("cannot be read ({it})"), start_over))?
     else {

@@ -7,9 +7,9 @@ use http::StatusCode;
 use leader::volumes::backups::STALL_LIMIT;
 use model::doctor::Problem;
 use model::volume::backup::{
-    BACKUP_LABEL, CheckPolicy, CheckedVolume, ClaimBackups, Failure, News, Phase, Progress, Report,
-    Retention, Run, RunError, SnapshotOptions, Target, VolumeBackupChange, damage_problem,
-    shrink_problem,
+    BACKUP_LABEL, CheckPolicy, CheckedVolume, ClaimBackups, Destination, Failure, News, Phase,
+    Progress, Report, Retention, Run, RunError, SnapshotOptions, VolumeBackupChange,
+    damage_problem, shrink_problem,
 };
 use model::{BackupRunId, Timestamp};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// How long the failure of a volume without a schedule is a problem. No later run would end that.
 pub(super) const FAILURE_SHOWN: Duration = Duration::from_secs(24 * 3600);
-const SET_TARGET: &str = "set one with 'starling volume backup target set'";
+const SET_DESTINATION: &str = "set one with 'starling backup set'";
 
 /// The backups of one volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,11 +29,11 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct State {
-    pub(super) target: Option<Target>,
+    pub(super) destination: Option<Destination>,
     /// The volumes that have a policy, a request or a result.
     pub(super) volumes: BTreeMap<String, Entry>,
     pub(super) plan: BackupPlan,
-    /// Why the file cannot be used. There is no target then, and so nothing that would be written to the file.
+    /// Why the file cannot be used. There is no destination then, and so nothing that would be written to the file.
     pub(super) unreadable: Option<Problem>,
     /// Why the file lacks the latest results.
     pub(super) unsaved: Option<Problem>,
@@ -73,7 +73,7 @@ impl State {
             let covered = self.plan.covered.get(name);
             backups.set_policy(covered.map(|it| it.policy.clone()).unwrap_or_default());
             backups.schedule_checks(now);
-            let is_scheduled = backups.policy.every.is_some() && self.target.is_some();
+            let is_scheduled = backups.policy.every.is_some() && self.destination.is_some();
             backups.scheduled_since = is_scheduled.then(|| backups.scheduled_since.unwrap_or(now));
             covered.is_some() || *backups != ClaimBackups::default()
         });
@@ -96,10 +96,14 @@ impl State {
         self.check_readable()?;
         let refuse = |status, text| Err(Error::Status(status, text));
         match change {
-            VolumeBackupChange::SetTarget(target) => self.set_target(Some(*target), now),
-            VolumeBackupChange::RemoveTarget => self.set_target(None, now),
-            VolumeBackupChange::Request(_) if self.target.is_none() => {
-                let text = format!("this host has no target for backups of volumes: {SET_TARGET}");
+            VolumeBackupChange::SetDestination(destination) => {
+                self.set_destination(Some(*destination), now)
+            }
+            VolumeBackupChange::RemoveDestination => self.set_destination(None, now),
+            VolumeBackupChange::Request(_) if self.destination.is_none() => {
+                let text = format!(
+                    "this host has no destination for backups of volumes: {SET_DESTINATION}"
+                );
                 return refuse(StatusCode::CONFLICT, text);
             }
             VolumeBackupChange::Request(name) => {
@@ -160,18 +164,22 @@ impl State {
         Ok(())
     }
 
-    fn set_target(&mut self, target: Option<Target>, now: Timestamp) {
-        let both = self.target.as_ref().zip(target.as_ref());
+    fn set_destination(&mut self, destination: Option<Destination>, now: Timestamp) {
+        let both = self.destination.as_ref().zip(destination.as_ref());
         if !both.is_some_and(|(old, new)| old.has_repositories_of(new)) {
             for Entry { backups, .. } in self.volumes.values_mut() {
                 (backups.last_good, backups.failure, backups.scheduled_since) = (None, None, None);
                 backups.damage = None;
-                backups.end_run(None, Some("the target was changed or removed".into()), now);
+                backups.end_run(
+                    None,
+                    Some("the destination was changed or removed".into()),
+                    now,
+                );
                 backups.checks = Default::default();
-                backups.requested = backups.requested.filter(|_| target.is_some());
+                backups.requested = backups.requested.filter(|_| destination.is_some());
             }
         }
-        self.target = target;
+        self.destination = destination;
     }
 
     pub(super) fn run_of(&self, volume: &str) -> Option<&Run> {
@@ -189,7 +197,7 @@ impl State {
         runs.map(|it| it.since + STALL_LIMIT).max()
     }
 
-    /// The volume whose run is next, and when. Nothing is due without a target.
+    /// The volume whose run is next, and when. Nothing is due without a destination.
     fn next_run(&self, now: Timestamp) -> Option<(Timestamp, &String)> {
         let due = self.volumes.iter();
         (due.filter_map(|(name, it)| Some((it.backups.next_run(now)?, name)))).min()
@@ -225,7 +233,7 @@ impl State {
                 .for_each(|it| it.at.clamp_to(now));
         }
         if self.deadline().is_some_and(|it| it <= now) {
-            let error = "it has stopped making progress: check the target and the command that runs before it";
+            let error = "it has stopped making progress: check the destination and the command that runs before it";
             (self.volumes.values_mut())
                 .for_each(|it| it.backups.end_run(None, Some(error.into()), now));
         }
@@ -323,13 +331,13 @@ impl State {
     fn problem(&self, name: &str, entry: &Entry, now: Timestamp) -> Option<Problem> {
         let (backups, in_swarm) = (&entry.backups, self.plan.in_swarm);
         let is_scheduled = backups.policy.every.is_some();
-        if self.target.is_none() {
+        if self.destination.is_none() {
             let (why, remedy) = match in_swarm {
                 true => (
                     "a swarm backs up only the volumes of services",
                     format!("run its container as a service with the label {BACKUP_LABEL}"),
                 ),
-                false => ("this host has no target", SET_TARGET.into()),
+                false => ("this host has no destination", SET_DESTINATION.into()),
             };
             let text = format!("the volume {name} is not backed up, because {why}");
             return (is_scheduled && self.unreadable.is_none()).then(|| problem(text, remedy));
@@ -350,7 +358,7 @@ impl State {
             None => return None,
         };
         let remedy = match in_swarm {
-            true => "check the target that this host had before it joined the swarm".into(),
+            true => "check the destination that this host had before it joined the swarm".into(),
             false => format!("try it with 'starling volume backup create {name}'"),
         };
         Some(problem(text, remedy))

@@ -47,21 +47,21 @@ fn plan(containers: &[ContainerRecord], created_at: u64) -> BackupPlan {
     BackupPlan::new(containers, volumes.into(), false, &|it| it == "claimed")
 }
 
-fn set_target(destination: &str) -> VolumeBackupChange {
-    let mut target = Target::default();
-    target.location.destination = destination.into();
-    target.location.s3 = Some(S3Access {
+fn set_destination(path: &str) -> VolumeBackupChange {
+    let mut destination = Destination::default();
+    destination.location.destination = path.into();
+    destination.location.s3 = Some(S3Access {
         secret_key: "secret".into(),
         ..S3Access::default()
     });
-    (target.salt, target.key) = (vec![1; 64], KeyBytes(vec![2; 64]));
-    VolumeBackupChange::SetTarget(Box::new(target))
+    (destination.salt, destination.key) = (vec![1; 64], KeyBytes(vec![2; 64]));
+    VolumeBackupChange::SetDestination(Box::new(destination))
 }
 
 fn hourly() -> State {
     let mut state = State::default();
     state.follow(plan(&[container(HOURLY, &["data", "wal"])], 1), minute(0));
-    state.apply(set_target("s3://a"), minute(0)).unwrap();
+    state.apply(set_destination("s3://a"), minute(0)).unwrap();
     state
 }
 
@@ -142,8 +142,8 @@ fn the_volumes_of_a_container_are_taken_together_and_one_run_at_a_time() {
 fn a_run_that_is_no_longer_wanted_may_not_prune() {
     let endings: [fn(&mut State); 5] = [
         |it| (it.apply(VolumeBackupChange::Cancel("data".into()), minute(1))).unwrap(),
-        |it| (it.apply(VolumeBackupChange::RemoveTarget, minute(1))).unwrap(),
-        |it| it.apply(set_target("s3://b"), minute(1)).unwrap(),
+        |it| (it.apply(VolumeBackupChange::RemoveDestination, minute(1))).unwrap(),
+        |it| it.apply(set_destination("s3://b"), minute(1)).unwrap(),
         |it| it.end_stalled(minute(1) + STALL_LIMIT),
         // The volumes were created again.
         |it| it.follow(plan(&[container(HOURLY, &["data"])], 2), minute(1)),
@@ -151,7 +151,7 @@ fn a_run_that_is_no_longer_wanted_may_not_prune() {
     for end in endings {
         let mut state = hourly();
         begin(&mut state, "one", 0);
-        state.apply(set_target("s3://a"), minute(1)).unwrap();
+        state.apply(set_destination("s3://a"), minute(1)).unwrap();
         let mut prune = |id| tell(&mut state, id, "data", pruning(), 1);
         assert_eq!(prune("other"), Answer::Refused);
         assert_eq!(prune("one"), Answer::Accepted);
@@ -164,7 +164,7 @@ fn a_run_that_is_no_longer_wanted_may_not_prune() {
 }
 
 #[test]
-fn failures_and_a_missing_target_are_problems() {
+fn failures_and_a_missing_destination_are_problems() {
     let mut state = hourly();
     begin(&mut state, "one", 0);
     tell(&mut state, "one", "data", stored("it is locked"), 1);
@@ -173,7 +173,7 @@ fn failures_and_a_missing_target_are_problems() {
     state.follow(plan(&[container(HOURLY, &["wal"])], 1), minute(2));
     assert!(problems(&state, minute(2)).contains("volume data are damaged or"));
     assert!(!problems(&state, minute(2) + FAILURE_SHOWN).contains("data"));
-    (state.apply(VolumeBackupChange::RemoveTarget, minute(3))).unwrap();
+    (state.apply(VolumeBackupChange::RemoveDestination, minute(3))).unwrap();
     assert!(problems(&state, minute(3)).contains("wal is not backed up"));
     assert_eq!(state.next_time(minute(59)), None);
     let request = VolumeBackupChange::Request("data".into());
@@ -181,7 +181,7 @@ fn failures_and_a_missing_target_are_problems() {
 }
 
 #[test]
-fn the_file_is_private_and_keeps_the_target_the_results_and_an_unfinished_run() {
+fn the_file_is_private_and_keeps_the_destination_the_results_and_an_unfinished_run() {
     let root = tempfile::tempdir().unwrap();
     let (local, path) = (
         LocalBackups::open(root.path()),
@@ -200,15 +200,15 @@ fn the_file_is_private_and_keeps_the_target_the_results_and_an_unfinished_run() 
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let next = LocalBackups::open(root.path());
     next.replan(&labelled);
-    assert_eq!(next.target().unwrap(), local.target().unwrap());
+    assert_eq!(next.destination().unwrap(), local.destination().unwrap());
     assert_eq!(next.states()["data"], local.states()["data"]);
     assert!(
         next.problems()
             .iter()
-            .any(|it| it.remedy.contains("backup repair data"))
+            .any(|it| it.remedy.contains("backup verify --repair data"))
     );
     assert_eq!(next.states()["wal"].requested, Some(minute(5)));
-    next.apply(VolumeBackupChange::RemoveTarget).unwrap();
+    next.apply(VolumeBackupChange::RemoveDestination).unwrap();
     assert!(!std::fs::read_to_string(path).unwrap().contains("secret"));
 }
 
@@ -226,9 +226,9 @@ fn a_damaged_or_later_file_is_shown_and_never_overwritten() {
         std::fs::write(&path, &content).unwrap();
         let local = LocalBackups::open(root.path());
         local.replan(&|| plan(&[container(HOURLY, &["data"])], 1));
-        assert!(local.target().is_err());
-        assert!(local.apply(set_target("s3://c")).is_err());
-        assert!(local.apply(VolumeBackupChange::RemoveTarget).is_err());
+        assert!(local.destination().is_err());
+        assert!(local.apply(set_destination("s3://c")).is_err());
+        assert!(local.apply(VolumeBackupChange::RemoveDestination).is_err());
         local.save();
         assert!(matches!(&local.problems()[..], [only] if only.problem.contains(why)));
         assert_eq!(std::fs::read_to_string(path).unwrap(), content);

@@ -64,7 +64,7 @@ fn is_unsaved(view: &Store) -> bool {
     view.cluster()
         .map(|cluster| &cluster.backups)
         .is_some_and(|backups| {
-            backups.use_target()
+            backups.use_destination()
                 && backups.active_schedule().is_some()
                 && backups.due > Timestamp(unix_nanos())
                 && backups.saved_specs != specs_digest(&view.snapshot())

@@ -43,7 +43,7 @@ pub(super) fn claim_later_volumes(saved: &mut Snapshot, newest: &Newest, ids: &m
     }
     let mut later = BTreeMap::new();
     for (volume, backup) in newest.0.iter().flatten() {
-        // Another swarm may share the target.
+        // Another swarm may share the destination.
         let is_own = |swarm: &str| {
             swarm.is_empty() || saved.cluster.iter().any(|it| it.id.as_str() == swarm)
         };

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use model::Timestamp;
 use model::snapshot::Snapshot;
 use model::validate::is_volume_name;
-use model::volume::backup::{IMAGES_REPOSITORY, Location, Owner, StoredBackup, Target};
+use model::volume::backup::{Destination, IMAGES_REPOSITORY, Location, Owner, StoredBackup};
 use repository::{ErrorKind, Inventory};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The repositories that are read at a time. Each takes a process.
 const AT_ONCE: usize = 4;
-/// The most repositories in one target. A folder with more is not that of a swarm's volumes.
+/// The most repositories in one destination. A folder with more is not that of a swarm's volumes.
 const MAX_REPOSITORIES: usize = 10_000;
 /// How long a restore that only offers the volumes waits for their list. The swarm has no manager meanwhile.
 const OFFER_LIMIT: Duration = Duration::from_secs(20);
@@ -46,13 +46,13 @@ impl Newest {
 }
 
 /// Where the swarm keeps its repositories, if it has any.
-pub(super) fn target(state: &Snapshot) -> Option<&Target> {
-    state.cluster.as_ref()?.volume_backups.target.as_ref()
+pub(super) fn destination(state: &Snapshot) -> Option<&Destination> {
+    state.cluster.as_ref()?.volume_backups.destination.as_ref()
 }
 
-/// Names the target, which may have been replaced after the swarm's backup.
-pub(super) fn note_of_target(state: &Snapshot) -> Option<String> {
-    let location = &target(state)?.location;
+/// Names the destination, which may have been replaced after the swarm's backup.
+pub(super) fn note_of_destination(state: &Snapshot) -> Option<String> {
+    let location = &destination(state)?.location;
     let server = location.s3.iter().map(|it| format!(" at {}", it.endpoint));
     Some(format!(
         "The backups of volumes and images are read from {}{}.",
@@ -61,17 +61,17 @@ pub(super) fn note_of_target(state: &Snapshot) -> Option<String> {
     ))
 }
 
-/// Makes the swarm use the place where its state was found, if that is a copy of its target, or if the saved credentials have
+/// Makes the swarm use the place where its state was found, if that is a copy of its destination, or if the saved credentials have
 /// been replaced. Returns a note if it does. Credentials that work stay, because workers get them, and the operator's
 /// may allow more.
 pub(super) async fn relocate(state: &mut Snapshot, found_at: Option<Location>) -> Option<String> {
-    let (saved, location) = (target(state)?.clone(), found_at?);
-    let has_target = async |location: &Location| {
-        let destination = backup::Destination::at(location).ok()?;
+    let (saved, location) = (destination(state)?.clone(), found_at?);
+    let has_destination = async |location: &Location| {
+        let client = backup::DestinationClient::at(location).ok()?;
         let found = async {
-            match backup::has_salt(&destination, &saved.salt).await? {
+            match backup::has_salt(&client, &saved.salt).await? {
                 true => Ok(true),
-                false => backup::has_former_salt(&destination, &saved.salt).await,
+                false => backup::has_former_salt(&client, &saved.salt).await,
             }
         };
         tokio::time::timeout(OFFER_LIMIT, found).await.ok()?.ok()
@@ -87,12 +87,12 @@ pub(super) async fn relocate(state: &mut Snapshot, found_at: Option<Location>) -
         )
     };
     let is_as_saved = place(&location) == place(&saved.location)
-        && has_target(&saved.location).await == Some(true);
-    if is_as_saved || has_target(&location).await != Some(true) {
+        && has_destination(&saved.location).await == Some(true);
+    if is_as_saved || has_destination(&location).await != Some(true) {
         return None;
     }
     let cluster = Arc::make_mut(state.cluster.as_mut()?);
-    cluster.volume_backups.target.as_mut()?.location = location;
+    cluster.volume_backups.destination.as_mut()?.location = location;
     Some("The destination and the credentials of this command replace those in the backup, and workers get them too. `starling backup set` changes them.".into())
 }
 
@@ -108,13 +108,13 @@ pub(super) struct Images {
 
 /// Reads the swarm's repositories. Unless the result `is_needed`, a slow server does not hold up the restore.
 pub(super) async fn newest(state: &Snapshot, until: Option<Timestamp>, is_needed: bool) -> Newest {
-    let Some(target) = target(state) else {
+    let Some(destination) = destination(state) else {
         return Newest(Ok(BTreeMap::new()));
     };
     if is_needed {
-        return Newest(read(state, target, until).await);
+        return Newest(read(state, destination, until).await);
     }
-    let read = tokio::time::timeout(OFFER_LIMIT, read(state, target, until)).await;
+    let read = tokio::time::timeout(OFFER_LIMIT, read(state, destination, until)).await;
     let late = |_| format!("they were not listed within {} s", OFFER_LIMIT.as_secs());
     Newest(read.map_err(late).and_then(|it| it))
 }
@@ -156,14 +156,14 @@ pub(super) fn choose(
 
 async fn read(
     state: &Snapshot,
-    target: &Target,
+    destination: &Destination,
     until: Option<Timestamp>,
 ) -> Result<BTreeMap<String, Result<Backup, String>>, String> {
-    let names = backup::repositories(&target.location).await;
+    let names = backup::repositories(&destination.location).await;
     let mut names = names.map_err(|error| error.to_string())?;
     names.retain(|name| is_volume_name(name));
     if names.len() > MAX_REPOSITORIES {
-        let folder = &target.location.destination;
+        let folder = &destination.location.destination;
         return Err(format!("{folder} has over {MAX_REPOSITORIES} repositories"));
     }
     let mut found = BTreeMap::new();
@@ -171,7 +171,8 @@ async fn read(
         let mut lists = Vec::new();
         for name in names {
             lists.push(repository::inventory(backup::repository_access(
-                target, name,
+                destination,
+                name,
             )));
         }
         for (name, list) in names.iter().zip(join_all(lists).await) {
@@ -190,7 +191,7 @@ async fn read(
 pub(super) async fn load_images(state: &Snapshot, engine: &Engine, dry_run: bool) -> Images {
     let mut ids = Vec::from_iter(lost::pinned_images(state));
     ids.retain(|id| engine.images().inspect(id).is_err());
-    let access = target(state).map(|it| backup::repository_access(it, IMAGES_REPOSITORY));
+    let access = destination(state).map(|it| backup::repository_access(it, IMAGES_REPOSITORY));
     let missing = match access.filter(|_| !ids.is_empty()) {
         None => Ok(ids.clone()),
         Some(access) if dry_run => images::lacking(access, ids.clone()).await,

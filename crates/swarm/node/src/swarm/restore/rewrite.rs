@@ -20,7 +20,7 @@ const NANOS_PER_INDEX: u64 = 10_000;
 const MIN_INDEX_GAP: u64 = 1 << 32;
 
 /// The swarm to create.
-pub(super) struct Target {
+pub(super) struct NewSwarm {
     pub(super) clone: bool,
     pub(super) cluster: ClusterId,
     pub(super) ca: RootCa,
@@ -38,7 +38,7 @@ pub(super) struct Target {
 pub(super) fn rewrite(
     saved: Snapshot,
     cluster: &Cluster,
-    target: Target,
+    new_swarm: NewSwarm,
     ids: &mut dyn IdSource,
 ) -> Snapshot {
     let Snapshot {
@@ -59,24 +59,24 @@ pub(super) fn rewrite(
         time,
         format: _,
     } = saved;
-    let now = target.now;
+    let now = new_swarm.now;
     let epoch = u64::try_from(now.0).unwrap_or(0) / NANOS_PER_INDEX;
     let epoch = epoch.max(index.saturating_add(MIN_INDEX_GAP));
     let earlier = cluster.backups.recovery.as_ref();
     let mut recovery = Recovery {
         epoch,
         frozen: earlier.map(|it| it.frozen.clone()).unwrap_or_default(),
-        wait_until: now + target.node_wait,
+        wait_until: now + new_swarm.node_wait,
         ..Recovery::default()
     };
     for service in &mut services {
         let name = &service.spec.name;
-        let why = match target.clone {
+        let why = match new_swarm.clone {
             true => format!("job {name} belongs to the original swarm"),
             false => format!("job {name} was not finished in the backup, and may have run since"),
         };
         let may_repeat = service.spec.schedule.is_none() && !is_finished(service, &tasks);
-        if service.spec.mode.is_job() && (target.clone || may_repeat) {
+        if service.spec.mode.is_job() && (new_swarm.clone || may_repeat) {
             recovery.frozen.insert(service.id.clone(), why);
         }
         Arc::make_mut(service).schedule_status.restore();
@@ -86,10 +86,10 @@ pub(super) fn rewrite(
     for stack in &mut stacks {
         Arc::make_mut(stack).supersede(now);
     }
-    if target.clone {
+    if new_swarm.clone {
         (tasks, nodes, removed, audit) = Default::default();
         // A claim on a node that the clone lacks keeps the tasks waiting until the volume is restored.
-        claims.retain(|_| target.hosts_lost);
+        claims.retain(|_| new_swarm.hosts_lost);
         for claim in claims.iter_mut().map(Arc::make_mut) {
             (claim.moved, claim.retired, claim.backups) = Default::default();
         }
@@ -116,7 +116,7 @@ pub(super) fn rewrite(
         // Former managers are not asked for their tasks: if they return with a quorum, they start second copies. Nor are
         // lost hosts, whose tasks would go on with copies that have been replaced.
         let manager = node.manager.take();
-        if manager.is_some() || target.hosts_lost {
+        if manager.is_some() || new_swarm.hosts_lost {
             // A backup may be older than the manager's first session.
             if node.status.addr.is_empty()
                 && let Some(manager) = &manager
@@ -124,7 +124,7 @@ pub(super) fn rewrite(
             {
                 node.status.addr = addr.ip().to_string();
             }
-            let message = match target.hosts_lost {
+            let message = match new_swarm.hosts_lost {
                 true => "it was declared lost when the swarm was restored",
                 false => "it was a manager before the swarm was restored",
             };
@@ -143,9 +143,9 @@ pub(super) fn rewrite(
         }
         (node.spec.role, node.role) = (Role::Worker, Role::Worker);
     }
-    let cluster = rewrite_cluster(cluster.clone(), &target, recovery, ids);
-    let mut me = target.node;
-    me.certificate = Some(pki::roots::current_record(&cluster, target.key));
+    let cluster = rewrite_cluster(cluster.clone(), &new_swarm, recovery, ids);
+    let mut me = new_swarm.node;
+    me.certificate = Some(pki::roots::current_record(&cluster, new_swarm.key));
     (me.meta.created_at, me.meta.updated_at) = (now, now);
     advance(&mut me.meta, epoch);
     nodes.push(Arc::new(me));
@@ -183,7 +183,7 @@ fn advance(meta: &mut Meta, epoch: u64) {
 
 fn rewrite_cluster(
     saved: Cluster,
-    target: &Target,
+    new_swarm: &NewSwarm,
     recovery: Recovery,
     ids: &mut dyn IdSource,
 ) -> Cluster {
@@ -205,8 +205,8 @@ fn rewrite_cluster(
         manager_token: _,
         mut tokens,
     } = saved;
-    reboots.restore(target.clone);
-    if target.clone {
+    reboots.restore(new_swarm.clone);
+    if new_swarm.clone {
         // Nothing that opens the original opens the clone, and the clone does not reveal the original's unlock key.
         (users, trust, spec.unlock_key, spec.api_port) = Default::default();
         routing.suspended = true;
@@ -215,7 +215,7 @@ fn rewrite_cluster(
         // Their tokens move the original's addresses and names.
         routing.providers.clear();
         for address in &mut routing.addresses {
-            (address.holder, address.moved_at) = (None, target.now);
+            (address.holder, address.moved_at) = (None, new_swarm.now);
             address.reason = "this swarm is a clone".into();
         }
     }
@@ -225,30 +225,30 @@ fn rewrite_cluster(
     }
     advance(&mut meta, recovery.epoch);
     // With the key of the original's states, a clone could read all of them, also later ones.
-    let mut schedule = (backups.schedule).filter(|it| !(target.clone && it.uses_target()));
+    let mut schedule = (backups.schedule).filter(|it| !(new_swarm.clone && it.uses_destination()));
     if let Some(schedule) = &mut schedule {
-        schedule.paused |= target.clone;
+        schedule.paused |= new_swarm.clone;
     }
-    if let Some(repositories) = &mut volume_backups.target {
-        repositories.paused |= target.clone;
+    if let Some(repositories) = &mut volume_backups.destination {
+        repositories.paused |= new_swarm.clone;
     }
     Cluster {
-        id: target.cluster.clone(),
+        id: new_swarm.cluster.clone(),
         meta,
         spec,
-        ca: target.ca.clone(),
+        ca: new_swarm.ca.clone(),
         users,
         trust,
         backups: Backups {
             // The saved time names a backup that exists. Waiting a full interval also keeps that one from being pruned
             // before the operator has checked the restore.
-            due: target.now + schedule.as_ref().map_or(Duration::ZERO, |it| it.every),
+            due: new_swarm.now + schedule.as_ref().map_or(Duration::ZERO, |it| it.every),
             schedule,
             last_run: None,
-            last_good: backups.last_good.filter(|_| !target.clone),
-            // The backup that is being restored has this root and this target.
+            last_good: backups.last_good.filter(|_| !new_swarm.clone),
+            // The backup that is being restored has this root and this destination.
             predates_root: false,
-            predates_target: false,
+            predates_destination: false,
             saved_specs: 0,
             recovery: Some(recovery),
         },
@@ -336,7 +336,12 @@ pub(super) fn notes(state: &Snapshot, saved: &Cluster, hosts_lost: bool) -> Vec<
     if cluster.routing.suspended && (has_routes || !cluster.routing.addresses.is_empty()) {
         notes.push("A clone orders no certificate and announces no floating address until `starling route resume`.".into());
     }
-    if cluster.volume_backups.target.iter().any(|it| it.paused) {
+    if cluster
+        .volume_backups
+        .destination
+        .iter()
+        .any(|it| it.paused)
+    {
         notes.push("A clone neither backs up nor prunes volumes until `starling backup set` gives it a destination of its own.".into());
     }
     if cluster.receivers.len() < saved.receivers.len() {
@@ -402,7 +407,7 @@ pub(super) mod tests {
                 ..Backups::default()
             },
             volume_backups: model::volume::backup::VolumeBackups {
-                target: Some(Default::default()),
+                destination: Some(Default::default()),
                 ..Default::default()
             },
             routing: Default::default(),
@@ -460,7 +465,7 @@ pub(super) mod tests {
         };
         let mut store = Store::new();
         assert_eq!(store.apply(1, &[proposal]).outcomes, [Ok(())]);
-        let target = Target {
+        let new_swarm = NewSwarm {
             clone,
             cluster: cluster.id.clone(),
             ca,
@@ -470,7 +475,7 @@ pub(super) mod tests {
             node_wait: Duration::ZERO,
             hosts_lost: false,
         };
-        Store::restore(rewrite(store.snapshot(), &cluster, target, &mut OsIds))
+        Store::restore(rewrite(store.snapshot(), &cluster, new_swarm, &mut OsIds))
     }
 
     #[test]
@@ -523,7 +528,7 @@ pub(super) mod tests {
             let mut cluster = Cluster::clone(saved.cluster.as_ref().unwrap());
             let recovery = cluster.backups.recovery.as_mut().unwrap();
             recovery.frozen.insert("web".into(), "it is newer".into());
-            let target = Target {
+            let new_swarm = NewSwarm {
                 clone,
                 cluster: cluster.id.clone(),
                 ca: cluster.ca.clone(),
@@ -533,7 +538,7 @@ pub(super) mod tests {
                 node_wait: Duration::ZERO,
                 hosts_lost: false,
             };
-            let state = rewrite(saved, &cluster, target, &mut OsIds);
+            let state = rewrite(saved, &cluster, new_swarm, &mut OsIds);
             let note = "Services that stay frozen until they are updated: web.";
             assert!(notes(&state, &cluster, false).contains(&note.into()));
             let store = Store::restore(state);
@@ -587,7 +592,7 @@ pub(super) mod tests {
                     holder: Some("w1".into()),
                     ..Default::default()
                 });
-            let target = Target {
+            let new_swarm = NewSwarm {
                 clone,
                 cluster: cluster.id.clone(),
                 ca: cluster.ca.clone(),
@@ -599,7 +604,7 @@ pub(super) mod tests {
             };
             let backup = wire::log::encode_snapshot(&saved);
             let saved = wire::log::decode_snapshot(&backup).unwrap();
-            let store = Store::restore(rewrite(saved, &cluster, target, &mut OsIds));
+            let store = Store::restore(rewrite(saved, &cluster, new_swarm, &mut OsIds));
             let routing = &store.cluster().unwrap().routing;
             assert_eq!(routing.suspended, clone);
             assert_eq!(routing.addresses[0].holder.is_none(), clone);
@@ -617,7 +622,7 @@ pub(super) mod tests {
         assert!(store.is_frozen(&"migrate".into()));
         let cluster = store.cluster().unwrap();
         assert!(cluster.backups.schedule.as_ref().unwrap().paused);
-        assert!(cluster.volume_backups.target.as_ref().unwrap().paused);
+        assert!(cluster.volume_backups.destination.as_ref().unwrap().paused);
         assert!(cluster.users.ca.is_none() && cluster.spec.unlock_key.is_none());
     }
 
@@ -628,7 +633,7 @@ pub(super) mod tests {
             let cluster = Arc::make_mut(saved.cluster.as_mut().unwrap());
             cluster.backups.schedule.as_mut().unwrap().state_key.0 = vec![1];
             let cluster = cluster.clone();
-            let target = Target {
+            let new_swarm = NewSwarm {
                 clone,
                 cluster: cluster.id.clone(),
                 ca: cluster.ca.clone(),
@@ -638,7 +643,7 @@ pub(super) mod tests {
                 node_wait: Duration::ZERO,
                 hosts_lost: false,
             };
-            let store = Store::restore(rewrite(saved, &cluster, target, &mut OsIds));
+            let store = Store::restore(rewrite(saved, &cluster, new_swarm, &mut OsIds));
             let backups = &store.cluster().unwrap().backups;
             assert_eq!(backups.schedule.is_none(), clone);
             assert_eq!(backups.saved_specs, specs_digest(&store.snapshot()));

@@ -78,7 +78,7 @@ pub fn backups() -> BoxedStrategy<Backups> {
             schedule,
             due,
             last_run,
-            predates_target: last_good.is_some_and(|at| at.0 % 3 == 0),
+            predates_destination: last_good.is_some_and(|at| at.0 % 3 == 0),
             predates_root: last_good.is_some_and(|at| at.0 % 2 == 0),
             saved_specs: due.0.unsigned_abs(),
             last_good,
@@ -89,9 +89,9 @@ pub fn backups() -> BoxedStrategy<Backups> {
 }
 
 pub fn backup_change() -> BoxedStrategy<BackupChange> {
-    let setup = (super::volume_backups::target(), key(), duration());
-    let setup = setup.prop_map(|(target, state_key, every)| Setup {
-        target,
+    let setup = (super::volume_backups::destination(), key(), duration());
+    let setup = setup.prop_map(|(destination, state_key, every)| Setup {
+        destination,
         state_key,
         every,
     });

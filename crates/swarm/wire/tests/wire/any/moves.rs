@@ -21,7 +21,7 @@ fn phase() -> impl Strategy<Value = Phase> {
 fn fault() -> impl Strategy<Value = Fault> {
     select(vec![
         Fault::Source,
-        Fault::Target,
+        Fault::Receiver,
         Fault::Canceled,
         Fault::Other,
     ])
@@ -58,10 +58,10 @@ pub fn volume_move() -> BoxedStrategy<Box<Move>> {
         of(time()),
     )
         .prop_map(|(names, phase, progress, copied, since, stopped_at)| {
-            let (id, target, from, to, error, fault, undoes) = names;
+            let (id, receiver, from, to, error, fault, undoes) = names;
             Box::new(Move {
                 id,
-                target,
+                receiver,
                 from,
                 to,
                 phase,
@@ -101,15 +101,15 @@ pub fn leftovers() -> BoxedStrategy<Vec<Leftover>> {
 
 pub fn move_change() -> BoxedStrategy<MoveChange> {
     prop_oneof![
-        (id(), texts(), id()).prop_map(|(id, volumes, target)| MoveChange::Begin {
+        (id(), texts(), id()).prop_map(|(id, volumes, receiver)| MoveChange::Begin {
             id,
             volumes,
-            target
+            receiver
         }),
         (id(), texts(), id(), undone()).prop_map(|it| MoveChange::Undo {
             id: it.0,
             volumes: it.1,
-            target: it.2,
+            receiver: it.2,
             undone: it.3,
         }),
         (id(), text(), pass(), progress(), any::<bool>()).prop_map(|it| MoveChange::Progress {
@@ -150,7 +150,7 @@ pub fn move_orders() -> BoxedStrategy<Vec<Order>> {
         (id(), claim(), id(), pass()).prop_map(|it| Order::Send {
             id: it.0,
             claim: Arc::new(it.1),
-            target: it.2,
+            receiver: it.2,
             pass: it.3,
         }),
         (id(), text(), source, pass(), vec(image, 0..2)).prop_map(|it| Order::Receive {

@@ -6,7 +6,7 @@ use model::address::{
     AddressSpec, CheckedAddress, FloatingAddress, HeldAddress, ProbedAddress, TaskChecks,
 };
 use model::provider::{Call, Goal, Provider, ProviderSpec, Purpose, Server, Token};
-use model::route::{Route, RouteSecret, Target};
+use model::route::{Route, RouteSecret, Upstream};
 use model::routing::*;
 use model::site_certificate::*;
 use proptest::collection::vec;
@@ -28,7 +28,7 @@ pub fn route() -> BoxedStrategy<Route> {
             id: of(id())
         }))
     };
-    let target = (text(), text(), text(), any::<u16>(), of(text()));
+    let basics = (text(), text(), text(), any::<u16>(), of(text()));
     let options = (
         vec(subnet(), 0..3),
         secret(),
@@ -38,9 +38,9 @@ pub fn route() -> BoxedStrategy<Route> {
         of(text()),
         of(any::<u32>()),
     );
-    (target, options, any::<[bool; 8]>())
-        .prop_map(|(target, options, flags)| {
-            let (name, host, path, port, redirect) = target;
+    (basics, options, any::<[bool; 8]>())
+        .prop_map(|(basics, options, flags)| {
+            let (name, host, path, port, redirect) = basics;
             let (allow, auth, cert, headers, canary, ready, ready_seconds) = options;
             let [https, h2c, strip, sticky, hsts, compress, log, internal] = flags;
             Route {
@@ -303,18 +303,18 @@ fn item() -> BoxedStrategy<RoutingItem> {
         acme_tokens: texts(),
         lists_tokens: any::<bool>()
     });
-    let target = fields!(Target {
+    let upstream = fields!(Upstream {
         tls: any::<bool>(),
         port: any::<u16>(),
         h2c: any::<bool>()
     });
-    let targets = fields!(TaskTargets {
+    let upstreams = fields!(TaskUpstreams {
         tasks: vec(id(), 0..3),
-        targets: vec(target, 0..3)
+        upstreams: vec(upstream, 0..3)
     });
     let service = fields!(RoutedService {
         stack: text(),
-        targets: vec(targets, 0..2),
+        upstreams: vec(upstreams, 0..2),
         id: id(),
         name: text(),
         routes: vec(route(), 0..3),

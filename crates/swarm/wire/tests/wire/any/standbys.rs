@@ -99,7 +99,7 @@ pub fn change() -> BoxedStrategy<StandbyChange> {
         }),
         (text(), in_step()).prop_map(|(volume, request)| StandbyChange::List { volume, request }),
         (id(), nanos(), any::<bool>()).prop_map(|(id, age, may_lack_writes)| {
-            StandbyChange::Promote {
+            StandbyChange::TakeOver {
                 id,
                 age,
                 may_lack_writes,

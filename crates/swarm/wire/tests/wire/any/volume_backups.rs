@@ -133,15 +133,16 @@ fn location() -> impl Strategy<Value = Location> {
     (text(), of(s3())).prop_map(|(destination, s3)| Location { destination, s3 })
 }
 
-pub fn target() -> BoxedStrategy<Target> {
-    let target = (location(), data(), data(), any::<bool>(), data()).prop_map(|it| Target {
-        wrapping_key: KeyBytes(it.4),
-        location: it.0,
-        salt: it.1,
-        key: KeyBytes(it.2),
-        paused: it.3,
-    });
-    target.boxed()
+pub fn destination() -> BoxedStrategy<Destination> {
+    let destination =
+        (location(), data(), data(), any::<bool>(), data()).prop_map(|it| Destination {
+            wrapping_key: KeyBytes(it.4),
+            location: it.0,
+            salt: it.1,
+            key: KeyBytes(it.2),
+            paused: it.3,
+        });
+    destination.boxed()
 }
 
 fn saved() -> BoxedStrategy<Saved> {
@@ -176,8 +177,8 @@ fn failure() -> BoxedStrategy<Failure> {
 }
 
 pub fn of_cluster() -> BoxedStrategy<VolumeBackups> {
-    let state = (of(target()), images(), of(failure())).prop_map(|it| VolumeBackups {
-        target: it.0,
+    let state = (of(destination()), images(), of(failure())).prop_map(|it| VolumeBackups {
+        destination: it.0,
         images: it.1,
         images_failure: it.2,
     });
@@ -229,8 +230,8 @@ pub fn of_claim() -> BoxedStrategy<Box<ClaimBackups>> {
 pub fn change() -> BoxedStrategy<VolumeBackupChange> {
     use VolumeBackupChange::*;
     prop_oneof![
-        target().prop_map(|it| SetTarget(Box::new(it))),
-        Just(RemoveTarget),
+        destination().prop_map(|it| SetDestination(Box::new(it))),
+        Just(RemoveDestination),
         text().prop_map(Request),
         text().prop_map(Cancel),
         text().prop_map(RequestCheck),

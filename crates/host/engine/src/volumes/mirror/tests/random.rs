@@ -110,12 +110,12 @@ fn the_copy_equals_a_tree_that_changed_between_and_during_passes() {
         println!("seed {seed}");
         let (mut pair, mut random) = (Pair::new(), Random(seed));
         let source = pair.path("source");
-        for round in 0..6 {
-            for _ in 0..if round == 0 { 150 } else { 30 } {
+        for pass in 0..6 {
+            for _ in 0..if pass == 0 { 150 } else { 30 } {
                 let _ = random.change(&source);
             }
             let settled = Some(past_tick());
-            if round % 2 == 0 {
+            if pass % 2 == 0 {
                 let mut out = Disturbing(&mut random, &source, Vec::new());
                 let root = File::open(&source).unwrap();
                 pair.sender.pass(&root, settled, false, &mut out).unwrap();
@@ -136,7 +136,7 @@ fn a_clone_equals_a_tree_that_changed_between_and_during_passes() {
         println!("seed {seed}");
         let (pair, random) = (Pair::new(), std::cell::RefCell::new(Random(seed)));
         let open = |name| File::open(pair.path(name)).unwrap();
-        let mut cloner = Cloner::new(open("target/copy"), open("target/inodes"));
+        let mut cloner = Cloner::new(open("receiver/copy"), open("receiver/inodes"));
         // Few test machines have reflinks; `scripts/slow snapshots` uses real ones.
         cloner.fill = |mut from, mut to| io::copy(&mut from, &mut to).map(drop);
         cloner.large = u64::MAX;
@@ -144,8 +144,8 @@ fn a_clone_equals_a_tree_that_changed_between_and_during_passes() {
             (0..count).for_each(|_| drop(random.borrow_mut().change(&pair.path("source"))));
             Ok(())
         };
-        for round in 0..3 {
-            change(if round == 0 { 150 } else { 30 }).unwrap();
+        for pass in 0..3 {
+            change(if pass == 0 { 150 } else { 30 }).unwrap();
             let settled = Some(past_tick());
             cloner
                 .pass(&open("source"), settled, false, &|| change(1))

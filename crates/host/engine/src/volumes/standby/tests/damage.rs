@@ -80,7 +80,7 @@ impl Standby {
 
     #[track_caller]
     fn assert_refused(&self, part: &str) {
-        let error = promote::build(&self.directory, &self.record(), false)
+        let error = takeover::build(&self.directory, &self.record(), false)
             .err()
             .unwrap();
         assert!(error.to_string().contains(part), "{error}");
@@ -100,7 +100,7 @@ impl Standby {
 }
 
 #[test]
-fn a_damaged_file_is_never_promoted_and_a_round_fetches_only_what_it_lacks() {
+fn a_copy_with_a_damaged_file_never_takes_over_and_a_round_fetches_only_what_it_lacks() {
     let Some(disk) = Disk::new("ext4") else {
         return;
     };
@@ -253,7 +253,7 @@ fn what_the_disk_has_changed_is_found_by_reading_back_in_steps_or_at_once() {
 
     Harm::Decayed.apply(&standby.file(SMALL));
     // A failover goes on when its time for reading is over.
-    promote::read_for(&standby.directory, &standby.record(), Duration::ZERO).unwrap();
+    takeover::read_for(&standby.directory, &standby.record(), Duration::ZERO).unwrap();
     assert_eq!(standby.damage(), None);
     check::copy(
         &standby.directory,

@@ -16,10 +16,10 @@ fn advance(primary: &mut Primary, value: u8) -> Option<Vec<String>> {
 
 #[test]
 fn a_kill_or_a_power_loss_at_any_step_leaves_one_snapshot() {
-    let (Some(source), Some(target)) = (Disk::new("xfs"), Disk::new("ext4")) else {
+    let (Some(source), Some(standby_disk)) = (Disk::new("xfs"), Disk::new("ext4")) else {
         return;
     };
-    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&target));
+    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&standby_disk));
     let (mut old, mut value) = (advance(&mut primary, 1), 1);
     standby.round(&primary);
     for loses_power in [false, true] {
@@ -34,7 +34,7 @@ fn a_kill_or_a_power_loss_at_any_step_leaves_one_snapshot() {
             let is_done = standby.pull(&primary, usize::MAX, &step).is_ok();
             standby.progress = None;
             if loses_power {
-                target.lose_power();
+                standby_disk.lose_power();
             }
             // A round applies a committed journal too.
             if !loses_power && steps % 2 == 0 {
@@ -106,16 +106,16 @@ fn what_arrived_of_an_earlier_snapshot_is_not_taken_for_the_next() {
 
 #[test]
 fn a_round_gives_way_before_the_disk_is_full() {
-    let (Some(source), Some(target)) = (Disk::new("xfs"), Disk::new("ext4")) else {
+    let (Some(source), Some(standby_disk)) = (Disk::new("xfs"), Disk::new("ext4")) else {
         return;
     };
-    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&target));
+    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&standby_disk));
     primary.write("table", 0, 4 * CHUNK, 1);
     primary.snapshot();
     standby.round(&primary);
     let (old, other) = (
         standby.describe(),
-        File::create(target.directory().join("other")).unwrap(),
+        File::create(standby_disk.directory().join("other")).unwrap(),
     );
     let space = || reserve::Reserve::Copies.on(&other).unwrap();
     let floor = space().reserve;
@@ -150,12 +150,12 @@ fn a_round_gives_way_before_the_disk_is_full() {
 }
 
 #[test]
-fn only_what_can_be_promoted_is_committed() {
-    let (Some(source), Some(target)) = (Disk::new("xfs"), Disk::new("ext4")) else {
+fn only_what_can_take_over_is_committed() {
+    let (Some(source), Some(standby_disk)) = (Disk::new("xfs"), Disk::new("ext4")) else {
         return;
     };
-    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&target));
-    let (live, outside) = (primary.live(), target.directory());
+    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&standby_disk));
+    let (live, outside) = (primary.live(), standby_disk.directory());
     std::os::unix::fs::symlink(&outside, live.join("aa")).unwrap();
     fs::create_dir(live.join("zz")).unwrap();
     primary.write("zz/file", 0, 3000, 1);

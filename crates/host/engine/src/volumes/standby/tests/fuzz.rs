@@ -243,7 +243,7 @@ fn the_receiver_of_a_round() {
         }
         let kind = [Kind::Snapshot, Kind::Last][random.below(2) as usize];
         receive(kind, copy, &whole.mutate(random))?;
-        promote::build(copy, &Record::read(copy)?.unwrap(), false).map(drop)
+        takeover::build(copy, &Record::read(copy)?.unwrap(), false).map(drop)
     });
 }
 

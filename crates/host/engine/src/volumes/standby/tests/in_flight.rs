@@ -114,13 +114,17 @@ fn a_write_that_outlasts_a_live_round_reaches_the_copy() {
         return;
     };
     let Some(slow) = Slow::new(&disk) else { return };
-    let (mut primary, mut target) = (Primary::new(&disk), Standby::new(&disk));
+    let (mut primary, mut receiver) = (Primary::new(&disk), Standby::new(&disk));
     primary.write("table", 0, CHUNK, 1);
     for how in ["sync", "async"] {
         let mut writer = slow.write(&primary.live().join("table"), how);
-        live::round(&mut primary, &mut target, Kind::Live);
+        live::round(&mut primary, &mut receiver, Kind::Live);
         assert!(writer.wait().unwrap().success());
-        live::round(&mut primary, &mut target, Kind::Last);
-        assert_eq!(target.describe(), Some(describe(&primary.live())), "{how}");
+        live::round(&mut primary, &mut receiver, Kind::Last);
+        assert_eq!(
+            receiver.describe(),
+            Some(describe(&primary.live())),
+            "{how}"
+        );
     }
 }

@@ -4,16 +4,16 @@ use super::*;
 use crate::volumes::mirror::Frame;
 
 /// Lists the tree and fetches it. Returns the bytes of content that were sent.
-pub(super) fn round(primary: &mut Primary, target: &mut Standby, kind: Kind) -> u64 {
+pub(super) fn round(primary: &mut Primary, receiver: &mut Standby, kind: Kind) -> u64 {
     primary.list(kind, |_| {}).unwrap();
-    target.kind = kind;
-    target.round(primary)
+    receiver.kind = kind;
+    receiver.round(primary)
 }
 
-fn assert_incomplete(target: &Standby) {
-    let record = Record::read(&target.directory).unwrap().unwrap();
+fn assert_incomplete(receiver: &Standby) {
+    let record = Record::read(&receiver.directory).unwrap().unwrap();
     assert!(record.snapshot.is_none());
-    let refused = promote::build(&target.directory, &record, false)
+    let refused = takeover::build(&receiver.directory, &record, false)
         .err()
         .unwrap();
     assert!(
@@ -27,7 +27,7 @@ fn the_last_round_completes_a_copy_of_a_tree_that_changed_at_any_time() {
     for (disk, seeds) in Disk::all().zip([0..6, 6..8]) {
         for seed in seeds {
             println!("{}, seed {seed}", disk.kind);
-            let (mut primary, mut target) = (Primary::new(&disk), Standby::new(&disk));
+            let (mut primary, mut receiver) = (Primary::new(&disk), Standby::new(&disk));
             let (mut random, live) = (Random(seed), primary.live());
             let change = |primary: &Primary, random: &mut Random, count| {
                 for _ in 0..count {
@@ -36,7 +36,7 @@ fn the_last_round_completes_a_copy_of_a_tree_that_changed_at_any_time() {
                 primary.change_table(random);
             };
             change(&primary, &mut random, 40);
-            target.kind = Kind::Live;
+            receiver.kind = Kind::Live;
             for _ in 0..6 {
                 let during = |primary: &Primary| {
                     if random.below(5) == 0 {
@@ -46,19 +46,19 @@ fn the_last_round_completes_a_copy_of_a_tree_that_changed_at_any_time() {
                 primary.list(Kind::Live, during).unwrap();
                 change(&primary, &mut random, 8);
                 let cut = [usize::MAX, random.below(400_000) as usize][random.below(2) as usize];
-                if let Err(error) = target.pull(&primary, cut, &|| Ok(())) {
+                if let Err(error) = receiver.pull(&primary, cut, &|| Ok(())) {
                     assert_eq!(error.kind(), ErrorKind::UnexpectedEof, "{error}");
                 }
-                assert_incomplete(&target);
+                assert_incomplete(&receiver);
                 match random.below(6) {
                     0 => primary.restart(),
-                    1 => target.progress = None,
+                    1 => receiver.progress = None,
                     _ => {}
                 }
             }
-            round(&mut primary, &mut target, Kind::Last);
-            assert_eq!(target.describe(), Some(describe(&live)));
-            remove(&live).and(remove(&target.directory)).unwrap();
+            round(&mut primary, &mut receiver, Kind::Last);
+            assert_eq!(receiver.describe(), Some(describe(&live)));
+            remove(&live).and(remove(&receiver.directory)).unwrap();
         }
     }
 }
@@ -68,7 +68,7 @@ fn a_live_round_keeps_what_has_changed_since_its_listing() {
     let Some(disk) = Disk::new("ext4") else {
         return;
     };
-    let (mut primary, mut target) = (Primary::new(&disk), Standby::new(&disk));
+    let (mut primary, mut receiver) = (Primary::new(&disk), Standby::new(&disk));
     let live = primary.live();
     let path = |name: &str| live.join(name);
     fs::create_dir(path("folder")).unwrap();
@@ -91,33 +91,33 @@ fn a_live_round_keeps_what_has_changed_since_its_listing() {
     fs::hard_link(path("linked"), path("again")).unwrap();
     fs::remove_dir_all(path("folder")).unwrap();
     std::os::unix::fs::symlink("/", path("folder")).unwrap();
-    target.kind = Kind::Live;
-    assert_eq!(target.round(&primary), 6 * CHUNK);
-    assert_incomplete(&target);
+    receiver.kind = Kind::Live;
+    assert_eq!(receiver.round(&primary), 6 * CHUNK);
+    assert_incomplete(&receiver);
 
     // The renamed file could not be read, and the shrunk one has become a small file with another key.
-    assert_eq!(round(&mut primary, &mut target, Kind::Last), CHUNK + PAGE);
-    assert_eq!(target.describe(), Some(describe(&live)));
+    assert_eq!(round(&mut primary, &mut receiver, Kind::Last), CHUNK + PAGE);
+    assert_eq!(receiver.describe(), Some(describe(&live)));
 }
 
 #[test]
 fn a_last_round_costs_what_has_changed() {
     for disk in Disk::all() {
-        let (mut primary, mut target) = (Primary::new(&disk), Standby::new(&disk));
+        let (mut primary, mut receiver) = (Primary::new(&disk), Standby::new(&disk));
         primary.write("idle", 0, 8 * CHUNK, 1);
         primary.write("table", 0, 2 * CHUNK, 2);
-        assert_eq!(round(&mut primary, &mut target, Kind::Live), 10 * CHUNK);
-        let held = crate::contents::size_below(&target.directory);
+        assert_eq!(round(&mut primary, &mut receiver, Kind::Live), 10 * CHUNK);
+        let held = crate::contents::size_below(&receiver.directory);
         assert!(held < 11 * CHUNK, "{held}");
         fs::rename(primary.live().join("table"), primary.live().join("renamed")).unwrap();
         (0..2).for_each(|chunk| primary.write("renamed", chunk * CHUNK, 100, 3));
 
         let read = bytes_read(|| primary.list(Kind::Last, |_| {}).unwrap());
         assert!(read < 3 * CHUNK, "{}: {read}", disk.kind);
-        target.kind = Kind::Last;
-        let read = bytes_read(|| assert_eq!(target.round(&primary), 2 * PAGE));
+        receiver.kind = Kind::Last;
+        let read = bytes_read(|| assert_eq!(receiver.round(&primary), 2 * PAGE));
         assert!(read < CHUNK, "{}: {read}", disk.kind);
-        assert_eq!(target.describe(), Some(describe(&primary.live())));
+        assert_eq!(receiver.describe(), Some(describe(&primary.live())));
     }
 }
 
@@ -126,9 +126,9 @@ fn a_last_round_fails_if_a_file_changes() {
     let Some(disk) = Disk::new("ext4") else {
         return;
     };
-    let (mut primary, mut target) = (Primary::new(&disk), Standby::new(&disk));
+    let (mut primary, mut receiver) = (Primary::new(&disk), Standby::new(&disk));
     primary.write("table", 0, CHUNK, 1);
-    round(&mut primary, &mut target, Kind::Live);
+    round(&mut primary, &mut receiver, Kind::Live);
     let grow = |primary: &Primary| {
         let size = primary.open("table").metadata().unwrap().len();
         primary.write("table", size, PAGE, 2);
@@ -137,15 +137,15 @@ fn a_last_round_fails_if_a_file_changes() {
 
     primary.list(Kind::Last, |_| {}).unwrap();
     primary.write("table", CHUNK, 1, 3);
-    target.kind = Kind::Last;
-    let after = target.pull(&primary, usize::MAX, &|| Ok(())).unwrap_err();
+    receiver.kind = Kind::Last;
+    let after = receiver.pull(&primary, usize::MAX, &|| Ok(())).unwrap_err();
     for error in [during, after] {
         assert!(
             error.to_string().contains("changed during the last copy"),
             "{error}"
         );
     }
-    assert_incomplete(&target);
+    assert_incomplete(&receiver);
 }
 
 #[test]

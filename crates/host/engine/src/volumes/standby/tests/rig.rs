@@ -310,12 +310,12 @@ impl Standby {
         self.transfer.bytes.load(Relaxed) - before
     }
 
-    /// The tree that a promotion would install.
+    /// The tree that a takeover would install.
     pub(super) fn tree(&self) -> Option<PathBuf> {
         let record = Record::read(&self.directory)
             .unwrap()
             .filter(|it| it.snapshot.is_some())?;
-        promote::build(&self.directory, &record, false).unwrap();
+        takeover::build(&self.directory, &record, false).unwrap();
         Some(self.directory.join("trees/data/_data"))
     }
 

@@ -1,6 +1,6 @@
 use super::super::repositories::choose;
 use super::super::rewrite::tests::{node, restored};
-use super::super::rewrite::{Target, rewrite};
+use super::super::rewrite::{NewSwarm, rewrite};
 use super::*;
 use crate::swarm::restore::repositories;
 use model::container::{Mount, MountKind};
@@ -157,22 +157,22 @@ fn a_time_chooses_the_backups_and_lets_no_volume_start_empty() {
 }
 
 #[tokio::test]
-async fn only_a_copy_of_the_target_replaces_it() {
+async fn only_a_copy_of_the_destination_replaces_it() {
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let [own, copy, other] = [0, 1, 2].map(|number| model::volume::backup::Location {
         destination: dirs[number].path().display().to_string(),
         s3: None,
     });
-    let target = backup::open_target(own.clone(), "passphrase")
+    let destination = backup::open_destination(own.clone(), "passphrase")
         .await
         .unwrap();
-    std::fs::write(dirs[1].path().join(".salt"), &target.salt).unwrap();
+    std::fs::write(dirs[1].path().join(".salt"), &destination.salt).unwrap();
     for (found_at, expected) in [(&own, &own), (&other, &own), (&copy, &copy)] {
         let mut state = saved();
         let cluster = Arc::make_mut(state.cluster.as_mut().unwrap());
-        cluster.volume_backups.target = Some(target.clone());
+        cluster.volume_backups.destination = Some(destination.clone());
         let note = repositories::relocate(&mut state, Some(found_at.clone())).await;
-        let used = &repositories::target(&state).unwrap().location;
+        let used = &repositories::destination(&state).unwrap().location;
         assert_eq!((used, note.is_some()), (expected, *expected == copy));
     }
 }
@@ -182,7 +182,7 @@ fn without_hosts(clone: bool, newest: &Newest) -> Snapshot {
     claim_later_volumes(&mut saved, newest, &mut OsIds);
     let cluster = saved.cluster.clone().unwrap();
     let now = Timestamp(2_000_000_000);
-    let target = Target {
+    let new_swarm = NewSwarm {
         clone,
         cluster: cluster.id.clone(),
         ca: cluster.ca.clone(),
@@ -192,7 +192,7 @@ fn without_hosts(clone: bool, newest: &Newest) -> Snapshot {
         node_wait: std::time::Duration::from_secs(120),
         hosts_lost: true,
     };
-    end_tasks(rewrite(saved, &cluster, target, &mut OsIds), now).unwrap()
+    end_tasks(rewrite(saved, &cluster, new_swarm, &mut OsIds), now).unwrap()
 }
 
 fn open(state: &Snapshot) -> Vec<String> {
@@ -235,7 +235,7 @@ fn volumes_that_may_have_been_claimed_later_wait_for_their_restore() {
 }
 
 #[test]
-fn a_target_that_cannot_be_read_lets_no_volume_start_empty() {
+fn a_destination_that_cannot_be_read_lets_no_volume_start_empty() {
     let newest = Newest(Err("refused".into()));
     let state = without_hosts(false, &newest);
     assert_eq!(open(&state), ["db", "fresh", "late"]);

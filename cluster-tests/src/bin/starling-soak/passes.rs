@@ -1,4 +1,4 @@
-//! Rounds of one or two faults at a time. After each round, the swarm must recover without help, except for unlock keys.
+//! Passes of one or two faults at a time. After each pass, the swarm must recover without help, except for unlock keys.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use crate::run::Run;
 use crate::volume::Writer;
 use crate::{keys, site};
 
-/// A round lasts 1 to 8 s: from barely an election to well beyond the time after which a node is declared down.
+/// A pass lasts 1 to 8 s: from barely an election to well beyond the time after which a node is declared down.
 const MAX_SECONDS: u64 = 8;
 /// A manager and a worker that are never killed, because a restart would hide a leak of memory.
 pub(crate) const NEVER_KILLED: [&str; 2] = ["m3", "w2"];
@@ -38,7 +38,7 @@ pub(crate) fn inject(
                 due = Kind::ALL.to_vec();
             }
         } else {
-            round(run, &mut due, &mut random)?;
+            pass(run, &mut due, &mut random)?;
         }
         let healed = Instant::now();
         recover(run).context("the swarm did not recover")?;
@@ -49,7 +49,7 @@ pub(crate) fn inject(
     Ok(())
 }
 
-fn round(run: &Run, due: &mut Vec<Kind>, random: &mut Random) -> Result<()> {
+fn pass(run: &Run, due: &mut Vec<Kind>, random: &mut Random) -> Result<()> {
     let leader = run.cluster.leader()?;
     let mut faults: Vec<Fault<'_>> = Vec::new();
     for _ in 0..due.len().min(1 + random.below(2) as usize) {

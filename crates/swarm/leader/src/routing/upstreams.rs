@@ -1,21 +1,21 @@
 //! The tasks that take a route's requests elsewhere than the route in force says, because their own spec differs.
 
-use model::route::{Route, Target};
-use model::routing::TaskTargets;
+use model::route::{Route, Upstream};
+use model::routing::TaskUpstreams;
 use model::{Service, Task, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::Store;
 
-/// The task's target for each of `routes`, if any differs.
-fn of_task(service: &Service, routes: &[Route], task: &Task) -> Option<Vec<Target>> {
+/// The task's upstream for each of `routes`, if any differs.
+fn of_task(service: &Service, routes: &[Route], task: &Task) -> Option<Vec<Upstream>> {
     let own = service.own_routes(task).filter(|own| **own != *routes)?;
-    let targets = Vec::from_iter(routes.iter().map(|it| it.target_among(&own)));
-    let usual = routes.iter().map(Route::target);
-    (!usual.eq(targets.iter().copied())).then_some(targets)
+    let upstreams = Vec::from_iter(routes.iter().map(|it| it.upstream_among(&own)));
+    let usual = routes.iter().map(Route::upstream);
+    (!usual.eq(upstreams.iter().copied())).then_some(upstreams)
 }
 
-/// The service whose targets and [`ports`] may change with this change of a task.
+/// The service whose upstreams and [`ports`] may change with this change of a task.
 pub(crate) fn changed<'a>(
     view: &'a Store,
     old: Option<&Task>,
@@ -29,18 +29,18 @@ pub(crate) fn changed<'a>(
 }
 
 /// Tasks are listed from their creation on, so that routers know them before they serve.
-pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> Vec<TaskTargets> {
+pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> Vec<TaskUpstreams> {
     let mut versions = BTreeMap::new();
-    let mut groups = BTreeMap::<Vec<Target>, Vec<TaskId>>::new();
+    let mut groups = BTreeMap::<Vec<Upstream>, Vec<TaskId>>::new();
     for task in view.tasks_of_service(&service.id).filter(|it| it.may_run()) {
         let known = versions.entry(task.spec_version);
-        if let Some(targets) = known.or_insert_with(|| of_task(service, routes, task)) {
-            let tasks = groups.entry(targets.clone()).or_default();
+        if let Some(upstreams) = known.or_insert_with(|| of_task(service, routes, task)) {
+            let tasks = groups.entry(upstreams.clone()).or_default();
             tasks.push(task.id.clone());
         }
     }
     let groups = groups.into_iter();
-    Vec::from_iter(groups.map(|(targets, tasks)| TaskTargets { tasks, targets }))
+    Vec::from_iter(groups.map(|(upstreams, tasks)| TaskUpstreams { tasks, upstreams }))
 }
 
 /// The ports on which the service's tasks admit routers, and their own nodes' checks of readiness.
@@ -50,7 +50,7 @@ pub(crate) fn ports(view: &Store, service: &Service) -> Vec<u16> {
     let routes = service.routes_in_force();
     if !routes.is_empty() {
         let others = of_service(view, service, &routes).into_iter();
-        ports.extend(others.flat_map(|it| it.targets).map(|it| it.port));
+        ports.extend(others.flat_map(|it| it.upstreams).map(|it| it.port));
     }
     ports.into_iter().filter(|port| *port != 0).collect()
 }
@@ -68,7 +68,7 @@ pub fn ready_tasks(view: &Store, service: &Service) -> BTreeMap<String, u64> {
     let routes = service.routes_in_force();
     let others = of_service(view, service, &routes);
     let count = |(at, route): (usize, &Route)| {
-        let without = others.iter().filter(|it| it.targets[at].port == 0);
+        let without = others.iter().filter(|it| it.upstreams[at].port == 0);
         let without = without.flat_map(|it| &it.tasks);
         let without = without.filter(|id| route.forwards() && ready.contains(id));
         (route.key(), (ready.len() - without.count()) as u64)

@@ -1,12 +1,12 @@
 //! The folder that has the repositories of volumes.
 
 use crate::repository_key::{KeyFile, SALT_BYTES, random, stretch};
-use crate::{Destination, DestinationError, file_id};
+use crate::{DestinationClient, DestinationError, file_id};
 use futures_util::future::BoxFuture;
-use model::volume::backup::{Access, Location, Target};
+use model::volume::backup::{Access, Destination, Location};
 
-/// The file with the salt. With it, hosts that set a target before it has a repository still derive the same keys. It also
-/// shows that a host sees the directory for which the target was set.
+/// The file with the salt. With it, hosts that set a destination before it has a repository still derive the same keys. It also
+/// shows that a host sees the directory for which the destination was set.
 pub(crate) const SALT_FILE: &str = ".salt";
 /// The bytes of the largest key file that is read. Ours have up to 600.
 pub(crate) const MAX_KEY_FILE_BYTES: usize = 16 << 10;
@@ -21,17 +21,18 @@ type Result<T> = std::result::Result<T, DestinationError>;
 ///
 /// # Errors
 /// If the location cannot be used, or the passphrase is wrong.
-pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, Result<Target>> {
+pub fn open_destination(
+    location: Location,
+    passphrase: &str,
+) -> BoxFuture<'static, Result<Destination>> {
     let passphrase = passphrase.to_owned();
     Box::pin(async move {
         if passphrase.is_empty() {
             return Err(DestinationError("the passphrase is empty".into()));
         }
-        let destination = Destination::at(&location)?;
-        destination
-            .probe(&format!("{:x}", backoff::random()))
-            .await?;
-        let target = match first_keys(&destination).await? {
+        let client = DestinationClient::at(&location)?;
+        client.probe(&format!("{:x}", backoff::random())).await?;
+        let destination = match first_keys(&client).await? {
             Some((name, files)) => {
                 let open = move || {
                     files
@@ -45,12 +46,12 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
         )))?
             }
             None => {
-                let salt = shared_salt(&destination).await?;
+                let salt = shared_salt(&client).await?;
                 let derive = move || {
-                    Some(Target {
+                    Some(Destination {
                         key: stretch(&passphrase, &salt)?,
                         salt,
-                        ..Target::default()
+                        ..Destination::default()
                     })
                 };
                 isolation::plain::spawn_blocking(derive)
@@ -58,35 +59,38 @@ pub fn open_target(location: Location, passphrase: &str) -> BoxFuture<'static, R
                     .ok_or_else(|| DestinationError("cannot derive a key".into()))?
             }
         };
-        if !has_salt(&destination, &target.salt).await? {
-            destination.write(SALT_FILE, target.salt.clone()).await?;
+        if !has_salt(&client, &destination.salt).await? {
+            client.write(SALT_FILE, destination.salt.clone()).await?;
         }
-        Ok(Target { location, ..target })
+        Ok(Destination {
+            location,
+            ..destination
+        })
     })
 }
 
-/// Checks that a directory is the one for which the target was set. Otherwise backups would stay on the volume's own host.
+/// Checks that a directory is the one for which the destination was set. Otherwise backups would stay on the volume's own host.
 ///
 /// # Errors
 /// If it is another one, or cannot be read.
-pub async fn check_shared(destination: &Destination, access: &Access) -> Result<()> {
+pub async fn check_shared(client: &DestinationClient, access: &Access) -> Result<()> {
     let salt = KeyFile::parse(&access.key_file).unwrap_or_default().salt;
-    crate::passphrase::refuse_former(destination, &salt).await?;
-    if access.location.s3.is_some() || has_salt(destination, &salt).await? {
+    crate::passphrase::refuse_former(client, &salt).await?;
+    if access.location.s3.is_some() || has_salt(client, &salt).await? {
         return Ok(());
     }
     Err(DestinationError(format!(
-        "{} on this host is not the directory for which the target was set, because it lacks that one's file {SALT_FILE}: mount the same share on every host, or run 'starling volume backup target set' again if the directory was emptied",
+        "{} on this host is not the directory for which the destination was set, because it lacks that one's file {SALT_FILE}: mount the same share on every host, or run 'starling backup set' again if the directory was emptied",
         access.location.destination
     )))
 }
 
-/// Whether the destination is that of the target with this salt, or a copy of it.
+/// Whether this is the destination with this salt, or a copy of it.
 ///
 /// # Errors
 /// If it cannot be read.
-pub async fn has_salt(destination: &Destination, salt: &[u8]) -> Result<bool> {
-    let stored = destination.read(SALT_FILE, MAX_KEY_FILE_BYTES).await?;
+pub async fn has_salt(client: &DestinationClient, salt: &[u8]) -> Result<bool> {
+    let stored = client.read(SALT_FILE, MAX_KEY_FILE_BYTES).await?;
     Ok(stored.is_some_and(|it| it == salt))
 }
 
@@ -95,14 +99,14 @@ pub async fn has_salt(destination: &Destination, salt: &[u8]) -> Result<bool> {
 /// # Errors
 /// If they cannot be listed.
 pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String>>> {
-    let destination = Destination::at(location);
+    let client = DestinationClient::at(location);
     Box::pin(async move {
-        let (destination, mut names) = (destination?.patient(), Vec::new());
-        for name in folders(&destination).await? {
-            let mut files = destination.files(&format!("{name}/config")).await?;
+        let (client, mut names) = (client?.patient(), Vec::new());
+        for name in folders(&client).await? {
+            let mut files = client.files(&format!("{name}/config")).await?;
             if files.is_empty() {
                 // With backups it is damaged, which must not pass for absent.
-                files = destination.files(&format!("{name}/snapshots")).await?;
+                files = client.files(&format!("{name}/snapshots")).await?;
             }
             names.extend(files.first().map(|_| name));
         }
@@ -110,8 +114,8 @@ pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String
     })
 }
 
-pub(crate) async fn folders(destination: &Destination) -> Result<Vec<String>> {
-    let mut names = destination.folders().await?;
+pub(crate) async fn folders(client: &DestinationClient) -> Result<Vec<String>> {
+    let mut names = client.folders().await?;
     names.retain(|name| name != LOST_AND_FOUND);
     names.sort();
     Ok(names)
@@ -119,13 +123,13 @@ pub(crate) async fn folders(destination: &Destination) -> Result<Vec<String>> {
 
 /// The intact key files of ours in a repository, with their paths.
 pub(crate) async fn key_files(
-    destination: &Destination,
+    client: &DestinationClient,
     name: &str,
 ) -> Result<Vec<(String, KeyFile)>> {
     let mut found = Vec::new();
-    for (path, size) in destination.files(&format!("{name}/keys")).await? {
+    for (path, size) in client.files(&format!("{name}/keys")).await? {
         if size <= MAX_KEY_FILE_BYTES as u64 {
-            let file = destination.read(&path, MAX_KEY_FILE_BYTES).await?;
+            let file = client.read(&path, MAX_KEY_FILE_BYTES).await?;
             let file = file.filter(|file| path.ends_with(&file_id(file)));
             found.extend(
                 file.and_then(|file| KeyFile::parse(&file))
@@ -137,9 +141,11 @@ pub(crate) async fn key_files(
 }
 
 /// The first repository that has any.
-async fn first_keys(destination: &Destination) -> Result<Option<(String, Vec<(String, KeyFile)>)>> {
-    for name in folders(destination).await? {
-        let files = key_files(destination, &name).await?;
+async fn first_keys(
+    client: &DestinationClient,
+) -> Result<Option<(String, Vec<(String, KeyFile)>)>> {
+    for name in folders(client).await? {
+        let files = key_files(client, &name).await?;
         if !files.is_empty() {
             return Ok(Some((name, files)));
         }
@@ -147,14 +153,14 @@ async fn first_keys(destination: &Destination) -> Result<Option<(String, Vec<(St
     Ok(None)
 }
 
-async fn shared_salt(destination: &Destination) -> Result<Vec<u8>> {
-    let stored = destination.read(SALT_FILE, SALT_BYTES).await?;
+async fn shared_salt(client: &DestinationClient) -> Result<Vec<u8>> {
+    let stored = client.read(SALT_FILE, SALT_BYTES).await?;
     if let Some(salt) = stored.filter(|salt| salt.len() == SALT_BYTES) {
         return Ok(salt);
     }
     let salt = random::<SALT_BYTES>();
     let salt = salt.ok_or_else(|| DestinationError("the kernel gives no random bytes".into()))?;
-    destination.write(SALT_FILE, salt.to_vec()).await?;
+    client.write(SALT_FILE, salt.to_vec()).await?;
     Ok(salt.to_vec())
 }
 
@@ -171,29 +177,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_target_with_repositories_opens_only_with_their_passphrase() {
+    async fn a_destination_with_repositories_opens_only_with_their_passphrase() {
         let dir = tempfile::tempdir().unwrap();
-        let open = |passphrase| open_target(location(dir.path()), passphrase);
+        let open = |passphrase| open_destination(location(dir.path()), passphrase);
         let first = open("right").await.unwrap();
         assert_eq!(open("other").await.unwrap().salt, first.salt);
 
-        let destination = Destination::at(&first.location).unwrap();
+        let client = DestinationClient::at(&first.location).unwrap();
         let key_file = repository_access(&first, "data").key_file;
-        destination.create_folder("data").await.unwrap();
+        client.create_folder("data").await.unwrap();
         let name = format!("data/keys/{}", file_id(&key_file));
-        destination.write(&name, key_file).await.unwrap();
+        client.write(&name, key_file).await.unwrap();
         assert!(repositories(&first.location).await.unwrap().is_empty());
         for file in ["data/config", "data/snapshots/one"] {
-            destination.write(file, vec![1]).await.unwrap();
+            client.write(file, vec![1]).await.unwrap();
             assert_eq!(repositories(&first.location).await.unwrap(), ["data"]);
-            destination.remove(file).await.unwrap();
+            client.remove(file).await.unwrap();
         }
 
-        destination.remove(SALT_FILE).await.unwrap();
+        client.remove(SALT_FILE).await.unwrap();
         let access = repository_access(&first, "data");
-        check_shared(&destination, &access).await.unwrap_err();
+        check_shared(&client, &access).await.unwrap_err();
         assert_eq!(open("right").await.unwrap(), first);
-        check_shared(&destination, &access).await.unwrap();
+        check_shared(&client, &access).await.unwrap();
         let error = open("other").await.unwrap_err().0;
         assert!(
             error.contains("does not open the repository data"),
@@ -205,23 +211,25 @@ mod tests {
     async fn a_missing_directory_is_neither_created_nor_empty() {
         let dir = tempfile::tempdir().unwrap();
         let missing = location(&dir.path().join("share"));
-        open_target(missing.clone(), "right").await.unwrap_err();
+        open_destination(missing.clone(), "right")
+            .await
+            .unwrap_err();
         repositories(&missing).await.unwrap_err();
-        let destination = Destination::at(&missing).unwrap();
-        destination.files("data/config").await.unwrap_err();
-        destination.create_folder("data").await.unwrap_err();
-        destination.write("one", vec![1]).await.unwrap_err();
+        let client = DestinationClient::at(&missing).unwrap();
+        client.files("data/config").await.unwrap_err();
+        client.create_folder("data").await.unwrap_err();
+        client.write("one", vec![1]).await.unwrap_err();
         assert_eq!(dir.path().read_dir().unwrap().count(), 0);
     }
 
     /// Stored repositories depend on these bytes.
     #[test]
     fn the_derivation_of_keys_stays_the_same() {
-        let target = Target {
+        let destination = Destination {
             key: stretch("right", &[7; SALT_BYTES]).unwrap(),
-            ..Target::default()
+            ..Destination::default()
         };
-        let master = |name| file_id(&repository_access(&target, name).master_key.0);
+        let master = |name| file_id(&repository_access(&destination, name).master_key.0);
         assert_eq!(
             master("data"),
             "95fdead329213ab145de1474e48982a73384fbeb2cdf79c8ac26613268fc1222"

@@ -43,12 +43,12 @@ pub(super) fn in_order<'a>(
     let first = nodes.partition_point(|node| !claims.contains_key(&node.id));
     let mut waiting = BTreeSet::from_iter(nodes[first..].iter().map(|node| &node.id));
     for at in first..nodes.len() {
-        let lacks_target =
+        let lacks_receiver =
             |claim: &Claim| members(claim).iter().all(|it| waiting.contains(&it.node));
         let stuck = |position: &usize| {
             claims[&nodes[*position].id]
                 .iter()
-                .filter(|it| lacks_target(it))
+                .filter(|it| lacks_receiver(it))
                 .count()
         };
         let next = (at..nodes.len()).min_by_key(stuck).unwrap_or(at);
@@ -126,7 +126,7 @@ pub(super) fn begin_move<'a>(
     for member in members {
         let write = Write::MoveVolume {
             volume: volume.clone(),
-            target: Some(member.node.clone()),
+            receiver: Some(member.node.clone()),
             avoid: Vec::new(),
         };
         match decide_own(view, facts.now, ids, write) {

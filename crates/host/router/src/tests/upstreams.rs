@@ -3,8 +3,8 @@
 use super::support::*;
 use http::Response;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use model::route::{Route, Target};
-use model::routing::{Egress, RoutingItem, TaskTargets};
+use model::route::{Route, Upstream};
+use model::routing::{Egress, RoutingItem, TaskUpstreams};
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -34,15 +34,15 @@ async fn each_task_gets_requests_on_the_port_and_with_the_protocol_of_its_own_sp
     let RoutingItem::Service(service) = &mut update.routing.put[0] else {
         unreachable!()
     };
-    let own = |task: &Task, port, h2c| TaskTargets {
+    let own = |task: &Task, port, h2c| TaskUpstreams {
         tasks: vec![task.id.as_str().into()],
-        targets: vec![Target {
+        upstreams: vec![Upstream {
             tls: false,
             port,
             h2c,
         }],
     };
-    Arc::make_mut(service).targets =
+    Arc::make_mut(service).upstreams =
         vec![own(&old, old.address.port(), true), own(&without, 0, false)];
     router.server.apply(update);
     let mut answers = Vec::new();

@@ -4,7 +4,7 @@ use crate::clock::wall;
 use crate::control::LocalControl;
 use crate::mailboxes;
 use futures_util::future::join_all;
-use leader::volumes::backups::active_target;
+use leader::volumes::backups::active_destination;
 use leader::volumes::backups::images::Next;
 use model::{NodeId, Timestamp};
 use pki::random::OsIds;
@@ -37,7 +37,7 @@ async fn keep_ordering(here: &LocalControl, own: &NodeId) {
         let matters = tokio::select! {
             () = here.volumes.orders_changed.notified() => true,
             Ok(()) = leadership.changed() => true,
-            Ok(()) = holdings.changed() => active_target(&here.machine.view()).is_some(),
+            Ok(()) = holdings.changed() => active_destination(&here.machine.view()).is_some(),
             () = sleep(pause.unwrap_or_default()), if pause.is_some() => true,
             // After a lag, anything may have changed.
             batch = events.recv() => batch.map_or(true, |it| it.events.iter().any(concerns)),
@@ -68,7 +68,7 @@ async fn decide_images(here: &LocalControl, own: &NodeId) -> Option<Timestamp> {
     match next? {
         Next::Wait(until) => until,
         Next::Fail(id, change) => {
-            // If this fails, the target or the leader has changed, which ends the attempt too.
+            // If this fails, the destination or the leader has changed, which ends the attempt too.
             let _ = here.driver.propose(vec![*change]).await;
             here.with_planner(|planner, _| planner.end_images(&id));
             here.volumes.orders_changed.notify_one();

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 
 /// Where a task takes the requests of a route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Target {
+pub struct Upstream {
     /// 0 if it takes none.
     pub port: u16,
     /// As in [`Route`].
@@ -21,9 +21,9 @@ pub struct Target {
 
 impl Route {
     /// Where tasks of its own spec take its requests.
-    pub fn target(&self) -> Target {
+    pub fn upstream(&self) -> Upstream {
         let Route { port, h2c, tls, .. } = *self;
-        Target { port, h2c, tls }
+        Upstream { port, h2c, tls }
     }
 
     /// Whether its requests go to tasks.
@@ -47,7 +47,7 @@ impl Route {
     }
 
     /// This route with the options of `other` that depend on the tasks' code.
-    fn with_target_of(&self, other: &Route) -> Route {
+    fn with_upstream_of(&self, other: &Route) -> Route {
         Route {
             port: other.port,
             h2c: other.h2c,
@@ -61,28 +61,29 @@ impl Route {
     }
 
     /// Where a task whose spec has the routes `own` takes this route's requests.
-    pub fn target_among(&self, own: &[Route]) -> Target {
+    pub fn upstream_among(&self, own: &[Route]) -> Upstream {
         let forwarding = || own.iter().filter(|it| it.forwards());
         let same = forwarding().find(|it| it.is_at(self));
-        match same.or_else(|| forwarding().find(|it| it.target() == self.target())) {
-            Some(it) if it.target() == self.target() => it.target(),
+        match same.or_else(|| forwarding().find(|it| it.upstream() == self.upstream())) {
+            Some(it) if it.upstream() == self.upstream() => it.upstream(),
             // What the task has on that port was not meant for everybody.
-            Some(it) if self.forwards() && !self.is_laxer_than(it) => it.target(),
-            _ => Target::default(),
+            Some(it) if self.forwards() && !self.is_laxer_than(it) => it.upstream(),
+            _ => Upstream::default(),
         }
     }
 }
 
 /// The routes in force while the tasks of a spec with the routes `serving` wait to be replaced by those of one with
-/// `wanted`. Removals and restrictions apply at once. What needs the new code waits: a target, and a lifted restriction.
+/// `wanted`. Removals and restrictions apply at once. What needs the new code waits: an upstream, and a lifted restriction.
 pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
     let in_force = |new: &Route| {
         let Some(old) = serving.iter().find(|it| it.is_at(new)) else {
-            let takes_it = |old: &Route| old.target() == new.target() && !new.is_laxer_than(old);
+            let takes_it =
+                |old: &Route| old.upstream() == new.upstream() && !new.is_laxer_than(old);
             return (!new.forwards() || serving.iter().any(takes_it)).then(|| new.clone());
         };
         let mut route = match new.forwards() && old.forwards() {
-            true => new.with_target_of(old),
+            true => new.with_upstream_of(old),
             false => Route {
                 name: new.name.clone(),
                 ..old.clone()
@@ -159,15 +160,15 @@ impl ServiceSpec {
     /// restrictions. If `old` had routes, one to a port that it did not have is left out, since no task would become
     /// ready. Those of `old` return if none is left.
     #[must_use]
-    pub fn with_targets_of(&self, old: &ServiceSpec) -> ServiceSpec {
+    pub fn with_upstreams_of(&self, old: &ServiceSpec) -> ServiceSpec {
         let fitted = |route: &Route| {
             let mut former = old.routes.iter();
             match former.find(|it| it.is_at(route) && it.forwards()) {
                 _ if !route.forwards() => Some(route.clone()),
-                Some(it) if it.target() != route.target() && route.is_laxer_than(it) => {
+                Some(it) if it.upstream() != route.upstream() && route.is_laxer_than(it) => {
                     while_waiting(std::slice::from_ref(route), &old.routes).pop()
                 }
-                Some(it) => Some(route.with_target_of(it)),
+                Some(it) => Some(route.with_upstream_of(it)),
                 None => (!old.is_routed() || old.listens_on(route.port)).then(|| Route {
                     // The path may be newer than that code.
                     ready: None,
@@ -193,10 +194,10 @@ impl ServiceSpec {
     }
 
     /// Whether it asks something of tasks that those of `old` have not shown to be true.
-    pub(crate) fn retargets(&self, old: &ServiceSpec) -> bool {
+    pub(crate) fn changes_upstreams(&self, old: &ServiceSpec) -> bool {
         let is_new = |route: &Route| {
             let former = || old.routes.iter().filter(|it| it.forwards());
-            let covers = |it: &Route| it.target() == route.target();
+            let covers = |it: &Route| it.upstream() == route.upstream();
             match former().find(|it| it.is_at(route)) {
                 Some(same) => !covers(same),
                 None if former().any(|it| it.port == route.port) => !former().any(covers),
@@ -260,10 +261,10 @@ impl Service {
         }
     }
 
-    /// The `ForceUpdate` with which `spec` keeps no task that was started for other targets.
+    /// The `ForceUpdate` with which `spec` keeps no task that was started for other upstreams.
     pub fn force_update_for(&self, spec: &ServiceSpec) -> u64 {
         let mut template = Cow::Borrowed(&*spec.task);
-        while (self.last_with(&template)).is_some_and(|old| spec.retargets(old)) {
+        while (self.last_with(&template)).is_some_and(|old| spec.changes_upstreams(old)) {
             template.to_mut().force_update = template.force_update.wrapping_add(1);
         }
         template.force_update
@@ -318,10 +319,10 @@ mod tests {
             ("http://admin.b,port=9", 0),
             ("http://admin.b,port=2", 2),
         ] {
-            let target = Route::parse("", route).unwrap().target_among(&own);
+            let upstream = Route::parse("", route).unwrap().upstream_among(&own);
             assert_eq!(
-                target,
-                Target {
+                upstream,
+                Upstream {
                     tls: false,
                     port,
                     h2c: false
@@ -340,7 +341,7 @@ mod tests {
             "HTTP://c.d/,port=1",
             "http://e.f,port=7",
         ]);
-        let back = new.with_targets_of(&old);
+        let back = new.with_upstreams_of(&old);
         let labels = Vec::from_iter(back.labels.values().map(String::as_str));
         let expected = [
             "http://a.b,port=1,auth=v",
@@ -358,7 +359,7 @@ mod tests {
             (&[][..], "http://www.a.b,port=8"),
             (&["http://a.b,port=1"], "http://a.b,port=1"),
         ] {
-            assert_eq!(texts(&new.with_targets_of(&spec(old)).routes), expected);
+            assert_eq!(texts(&new.with_upstreams_of(&spec(old)).routes), expected);
         }
     }
 
@@ -388,7 +389,7 @@ mod tests {
             (&["http://c.d,port=1,ready=/helth,log"], false),
             (&[], false),
         ] {
-            assert_eq!(spec(new).retargets(&old), replaces, "{new:?}");
+            assert_eq!(spec(new).changes_upstreams(&old), replaces, "{new:?}");
         }
     }
 

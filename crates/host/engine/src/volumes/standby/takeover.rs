@@ -126,7 +126,7 @@ fn check_whole(directory: &Path, record: &Record) -> io::Result<()> {
     match remaining(directory, record)?.len() == record.volumes.len() {
         true => Ok(()),
         false => Err(io::Error::other(
-            "a part of the standby copy has become a volume, so its promotion must be completed",
+            "a part of the standby copy has become a volume, so its takeover must be completed",
         )),
     }
 }

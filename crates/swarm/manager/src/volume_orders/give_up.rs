@@ -1,4 +1,4 @@
-//! Releases the claim of a volume that its node is about to remove.
+//! Gives up the claim of a volume that its node is about to remove.
 
 use crate::Connector;
 use crate::control::LocalControl;
@@ -11,11 +11,11 @@ use wire::pb::volume_moves::Removal;
 use wire::pb::volume_moves::volume_moves_client::VolumeMovesClient;
 
 impl Connector {
-    /// Releases the claim of a volume that this node is to remove.
+    /// Gives up the claim of a volume that this node is to remove.
     ///
     /// # Errors
     /// `FailedPrecondition` with the reason if a service needs it, and `Unimplemented` if the leader is too old.
-    pub async fn release_unused(
+    pub async fn give_up_unused(
         &self,
         leader: &str,
         volume: &str,
@@ -27,7 +27,7 @@ impl Connector {
     }
 }
 
-/// The leader's end of [`Connector::release_unused`].
+/// The leader's end of [`Connector::give_up_unused`].
 pub(crate) async fn serve(
     here: &LocalControl,
     node: NodeId,
@@ -41,7 +41,7 @@ pub(crate) async fn serve(
     let request = WriteRequest {
         id: RequestId(u128::from_ne_bytes(pki::random::bytes())),
         actor: Arc::new(Actor::root()),
-        write: Write::ReleaseUnused {
+        write: Write::GiveUpUnused {
             volume,
             node,
             force,

@@ -46,8 +46,8 @@ fn item(h: &Harness, id: &ServiceId) -> Option<RoutedService> {
 fn ports(h: &Harness, id: &ServiceId) -> (Vec<u16>, Vec<u16>) {
     let service = item(h, id).unwrap();
     let port = |task: &TaskId| {
-        let own = service.targets.iter().find(|it| it.tasks.contains(task));
-        own.map_or(service.routes[0].port, |it| it.targets[0].port)
+        let own = service.upstreams.iter().find(|it| it.tasks.contains(task));
+        own.map_or(service.routes[0].port, |it| it.upstreams[0].port)
     };
     let mut used = Vec::from_iter(h.running(id).iter().map(port));
     used.sort_unstable();
@@ -75,7 +75,7 @@ fn old_tasks_keep_their_port_while_an_update_fails() {
         .unwrap();
     h.advance(LONG);
     assert_eq!(ports(&h, &id), (vec![9000; 3], vec![9000]));
-    assert_eq!(item(&h, &id).unwrap().targets, []);
+    assert_eq!(item(&h, &id).unwrap().upstreams, []);
 
     let (version, to) = (h.service(&id).meta.version, Some(1));
     let rollback = Write::RollbackService {

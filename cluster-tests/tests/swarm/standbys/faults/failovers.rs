@@ -16,7 +16,7 @@ use crate::standbys::writer::Writer;
 
 #[test]
 #[ignore = "scripts/slow standby-faults"]
-fn a_stale_standby_is_promoted_only_by_hand() -> Result<()> {
+fn a_stale_standby_takes_over_only_by_hand() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let writer = Writer::start(
         &swarm,
@@ -101,14 +101,14 @@ fn two_copies_of_two_volumes_survive_two_hosts() -> Result<()> {
     swarm.take_down()
 }
 
-fn set_backup_target(swarm: &Swarm) -> Result<()> {
-    let [target, passphrase] = ["backups", "passphrase"].map(|it| swarm.shared(it));
-    fs::create_dir(&target)?;
+fn set_backup_destination(swarm: &Swarm) -> Result<()> {
+    let [destination, passphrase] = ["backups", "passphrase"].map(|it| swarm.shared(it));
+    fs::create_dir(&destination)?;
     fs::write(&passphrase, "correct horse battery staple")?;
-    let (target, passphrase) = (target.display(), passphrase.display());
+    let (destination, passphrase) = (destination.display(), passphrase.display());
     swarm
         .cli(&format!(
-            "volume backup target set {target} --passphrase-file {passphrase}"
+            "volume backup target set {destination} --passphrase-file {passphrase}"
         ))
         .map(drop)
 }
@@ -118,7 +118,7 @@ fn set_backup_target(swarm: &Swarm) -> Result<()> {
 fn ten_volumes_fail_over_at_once_and_their_backups_continue() -> Result<()> {
     let swarm = Swarm::start(1, 3)?;
     let primary = swarm.cluster.host("w1");
-    set_backup_target(&swarm)?;
+    set_backup_destination(&swarm)?;
     let set_others = |state| {
         ["w2", "w3"].iter().try_for_each(|it| {
             swarm
@@ -155,7 +155,7 @@ fn ten_volumes_fail_over_at_once_and_their_backups_continue() -> Result<()> {
 fn a_restore_replaces_a_lost_host() -> Result<()> {
     let swarm = Swarm::start(1, 2)?;
     let [w1, w2] = ["w1", "w2"].map(|it| swarm.cluster.host(it));
-    set_backup_target(&swarm)?;
+    set_backup_destination(&swarm)?;
     swarm.cli("node update --availability pause w2")?;
     let writer = Writer::start(&swarm, "data", "--label starling.backup=keep-last=2")?;
     swarm.cli("node update --availability active w2")?;
