@@ -19,16 +19,17 @@ pub struct Handover {
     pub ceded: Vec<String>,
     /// The former routes that its tasks can still serve.
     pub lent: Vec<LentRoute>,
-    /// Its own routes that a lender serves. The store derives them.
+    /// /// The service's own routes that a former owner still serves. The store derives this list.
     pub awaited: Vec<String>,
 }
 
 /// A route that a former owner can still serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LentRoute {
-    /// The store keeps it [in line](Route::under) with the owner's route.
+    /// /// The route. The store keeps its options [in line](Route::under) with the owner's route.
     pub route: Route,
-    /// Whether it gets the requests. Otherwise its port only stays open, for routers that lag and for an owner that fails.
+    /// /// Whether the lender gets the route's requests. If not, its port still stays open, for routers that lag behind
+    /// and in case the owner fails.
     pub is_serving: bool,
 }
 
@@ -59,7 +60,8 @@ impl Route {
         self.host == other.host && self.path == other.path
     }
 
-    /// The route of the `owner`, leading to this one's tasks. These keep a restriction that the owner does without.
+    /// /// The `owner`'s route, but leading to the tasks of this lent route. If the owner's route has no login or no
+    /// `allow` list, this route keeps its own, because its tasks may rely on them.
     #[must_use]
     pub fn under(&self, owner: &Route) -> Route {
         let login = if owner.has_login() { owner } else { self };
@@ -109,8 +111,8 @@ impl Service {
 }
 
 impl ServiceSpec {
-    /// Whether its tasks must end before those of `next` start: these need a port of the host, or write to a volume that
-    /// has never had two writers.
+    /// /// Whether this spec's tasks must end before those of `next` start. That is so if both need the same port of the
+    /// host, or write to the same volume and this spec never has two writers on it.
     pub fn excludes(&self, next: &ServiceSpec) -> bool {
         let host_ports = |spec: &ServiceSpec| {
             let ports = spec.endpoint.iter().flat_map(|it| &it.ports);

@@ -77,7 +77,8 @@ impl RoutingState {
             .providers
             .iter()
             .filter_map(|it| Some((it.spec.zone_of(name)?.len(), it)));
-        Some(zones.max_by_key(|it| it.0)?.1)
+        let (_, provider) = zones.max_by_key(|(length, _)| *length)?;
+        Some(provider)
     }
 
     /// The floating address with this address.
@@ -278,30 +279,31 @@ pub struct RouterStatus {
     pub refused: Vec<IpAddr>,
     /// The keys of up to [`MAX_FAILING_ROUTES`] routes that keep answering with a status of 5xx.
     pub failing_routes: Vec<String>,
-    /// Those whose device is down or has no carrier. One stays here after it has moved, until the device works again.
+    /// /// The addresses whose device is down or has no carrier. An address stays here after it has moved, until the
+    /// device works again.
     pub unplugged: Vec<IpAddr>,
-    /// Those with [`HeldAddress::finishes`] that can move now.
+    /// /// The addresses with [`HeldAddress::finishes`] that can move now.
     pub finished: Vec<IpAddr>,
-    /// The outcomes for those with [`HeldAddress::only_probes`].
+    /// /// The outcomes for the addresses with [`HeldAddress::only_probes`].
     pub probed: Vec<ProbedAddress>,
-    /// The outcomes for those with [`HeldAddress::only_checks`].
+    /// /// The outcomes for the addresses with [`HeldAddress::only_checks`].
     pub checked: Vec<CheckedAddress>,
-    /// Present while it holds or checks an address, and runs a router.
+    /// /// Which routed services the node cannot reach. Present while it holds or checks an address, and runs a router.
     pub tasks: Option<TaskChecks>,
-    /// The stage that all of its networks have reached.
+    /// /// The stage of encryption that all of the node's networks have reached.
     pub encryption: Encryption,
     /// As in [`crate::encryption::Reach`], at that stage.
     pub spare_works: bool,
     /// Up to [`MAX_SILENT`] nodes that do not answer through the tunnels.
     pub silent: Vec<NodeId>,
-    /// As many that do, but not through the spare ones.
+    /// /// Up to [`MAX_SILENT`] nodes that answer through the tunnels in use, but not through the spare ones.
     pub blocked: Vec<NodeId>,
 }
 
-/// The failing routes that one node names. The leader keeps them for every node.
+/// /// The most failing routes that one node reports. The leader keeps them for every node.
 pub const MAX_FAILING_ROUTES: usize = 64;
 
-/// The silent nodes that one node names. If there are more, they name it.
+/// /// The most silent nodes that one node reports. If more do not answer it, those nodes report it as silent in turn.
 pub const MAX_SILENT: usize = 64;
 
 /// What a daemon tells its router.

@@ -28,7 +28,7 @@ fn can_serve(view: &Store, service: &Service, route: &Route) -> bool {
 /// How far the owner of a route is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
-    /// There is none, its route is not in force, or it has no ready task.
+    /// /// The route has no owner, or the owner's route is not in force, or the owner has no ready task.
     Unable,
     /// Some of its ready tasks are still to be replaced, and may not know the route.
     Updating,
@@ -64,39 +64,42 @@ fn owner(view: &Store, route: &Route) -> Owner {
     }
 }
 
+/// A service that lends its tasks to a route.
+struct Lender<'a> {
+    service: &'a Service,
+    lent: &'a LentRoute,
+}
+
 /// The one of a route's `lenders` that is to serve it; `None` for its owner.
-fn server<'a>(
-    view: &Store,
-    owner: Owner,
-    lenders: &[(&'a Service, &LentRoute)],
-) -> Option<&'a ServiceId> {
-    let present = lenders.iter().find(|it| it.1.is_serving);
+fn server<'a>(view: &Store, owner: Owner, lenders: &[Lender<'a>]) -> Option<&'a ServiceId> {
+    let present = lenders.iter().find(|it| it.lent.is_serving);
     let mut candidates = present.into_iter().chain(lenders);
-    let able = candidates.find(|(service, lent)| can_serve(view, service, &lent.route));
+    let able = candidates.find(|it| can_serve(view, it.service, &it.lent.route));
     let chosen = match owner {
         Owner::Ready => None,
         Owner::Updating => present.and(able),
         Owner::Unable => able.or(present).or(lenders.first()),
     };
-    chosen.map(|it| &it.0.id)
+    chosen.map(|it| &it.service.id)
 }
 
-/// The handovers of a stack that must change, with their services. A lender is released only if that `may_end`.
+/// /// The handovers of a stack that must change, with their services. With `may_end`, a lender drops a route that has
+/// passed to its owner.
 pub(crate) fn advance<'a>(
     view: &'a Store,
     name: &str,
     may_end: bool,
 ) -> Vec<(&'a Service, Handover)> {
-    let mut lenders: BTreeMap<String, Vec<(&Service, &LentRoute)>> = BTreeMap::new();
+    let mut lenders: BTreeMap<String, Vec<Lender<'_>>> = BTreeMap::new();
     for service in view.handing_over(name) {
         for lent in &service.handover.lent {
             let all = lenders.entry(lent.route.key()).or_default();
-            all.push((service, lent));
+            all.push(Lender { service, lent });
         }
     }
     let servers = BTreeMap::from_iter(lenders.iter().map(|(key, all)| {
-        let owner = owner(view, &all[0].1.route);
-        let has_passed = owner == Owner::Ready && all.iter().all(|it| !it.1.is_serving);
+        let owner = owner(view, &all[0].lent.route);
+        let has_passed = owner == Owner::Ready && all.iter().all(|it| !it.lent.is_serving);
         (key, (server(view, owner, all), has_passed))
     }));
     let mut changed = Vec::new();
@@ -113,7 +116,7 @@ pub(crate) fn advance<'a>(
             changed.push((&**service, next));
         }
     }
-    // A lender that begins to serve comes first, and the store stops the former one with it.
+    // // A lender that begins to serve comes first, because the store then stops the former lender in the same change.
     changed.sort_by_key(|(old, new)| {
         new.serving()
             .all(|it| old.handover.serving().any(|was| was == it))
@@ -151,10 +154,10 @@ pub(crate) fn pruned<'a>(
     revision: &StackRevision,
 ) -> Vec<&'a Service> {
     let leaving = view.handing_over(name).filter(|it| it.handover.is_leaving);
-    let is_spared = |it: &Service| {
-        let has_failed = (it.history.last())
+    let is_spared = |service: &Service| {
+        let has_failed = (service.history.last())
             .is_some_and(|it| it.cause == model::service::RevisionCause::FailedUpdate);
-        revision.cause == StackCause::Return && it.spec_version > revision.index && !has_failed
+        revision.cause == StackCause::Return && service.spec_version > revision.index && !has_failed
     };
     leaving
         .map(|it| &**it)
@@ -203,8 +206,9 @@ pub(crate) fn may_share(
 ) -> bool {
     let asks = |spec: &ServiceSpec| {
         let mut ports = spec.endpoint.iter().flat_map(|it| &it.ports);
-        ports.any(|it| {
-            (it.protocol, it.published, it.mode) == (port.protocol, port.published, port.mode)
+        ports.any(|asked| {
+            (asked.protocol, asked.published, asked.mode)
+                == (port.protocol, port.published, port.mode)
         })
     };
     let name = stack::of(&spec.labels);

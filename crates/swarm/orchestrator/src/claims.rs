@@ -49,9 +49,9 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     plan.decision.changes.extend(changes);
 }
 
-/// Whether the failures of the slot's last task that ended, such as those on a dead disk, predict nothing, so that the
-/// back-off would only prolong the outage. Either it has lost its volume to another node, by a failover, a move or a
-/// restore. Or the volume's node has rejected it, and has since been away and returned, as for a new disk.
+/// /// Whether the slot's next task starts without the back-off, because the earlier failures, such as those on a dead disk, say
+/// nothing about it. That is so if the volume of the last task that ended is now on another node, by a failover, a move or a
+/// restore. It is also so if the volume's node rejected that task and has since been away and returned, as for a new disk.
 pub(crate) fn skips_back_off(view: &Store, members: &[Member]) -> bool {
     let last = members.iter().rfind(|it| it.is_over());
     last.and_then(|it| it.task.as_ref()).is_some_and(|task| {
@@ -82,9 +82,12 @@ pub(crate) fn paused_until(plan: &ServicePlan<'_>) -> Option<Timestamp> {
         let moved = claim.moved.as_ref().filter(|it| it.stopped_at.is_some());
         // A run does not record when its tasks could start again, but its last step was no earlier.
         let backups = claim.backups.as_ref().filter(|it| it.policy.snapshot.stop);
-        let of_backup = backups.and_then(|it| {
-            let run = it.run.as_ref().filter(|run| run.phase >= Phase::Saving);
-            (run.map(|run| run.since)).or(it.failure.as_ref().map(|it| it.at))
+        let of_backup = backups.and_then(|backups| {
+            let run = backups
+                .run
+                .as_ref()
+                .filter(|run| run.phase >= Phase::Saving);
+            (run.map(|run| run.since)).or(backups.failure.as_ref().map(|it| it.at))
         });
         moved.map(|it| it.since).max(of_backup)
     };

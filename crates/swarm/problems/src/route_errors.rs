@@ -15,20 +15,20 @@ pub(crate) fn of_swarm(view: &Store, facts: &Facts) -> Vec<Problem> {
             hosts.entry(key).or_default().extend(node);
         }
     }
-    // A route without tasks has a problem of its own, unless that is intended.
+    // // A route without ready tasks is skipped: it has a problem of its own, or its service is meant to have none.
     let routes = facts.routes.iter();
     let routes = routes.filter(|it| !hosts.is_empty() && (it.ready > 0 || !it.route.forwards()));
-    let problems = routes.filter_map(|it| {
-        let (key, name) = (it.route.key(), &it.service_name);
+    let problems = routes.filter_map(|status| {
+        let (key, name) = (status.route.key(), &status.service_name);
         let nodes = hosts.get(key.as_str()).filter(|it| !it.is_empty())?;
-        let (url, nodes) = (it.route.url(), names(nodes.iter().copied()));
+        let (url, nodes) = (status.route.url(), names(nodes.iter().copied()));
         let text = format!("{url} keeps answering with errors (5xx) on {nodes}, although {name} has ready tasks");
         let remedy = format!(
             "see 'starling service logs {name}'; after a release, run 'starling service rollback {name}'; if only some hosts fail, run 'starling swarm doctor'"
         );
         Some(Problem {
             service: name.clone(),
-            stack: it.stack.clone(),
+            stack: status.stack.clone(),
             ..Kind::RouteFailing.error(&key, text, remedy)
         })
     });

@@ -76,12 +76,12 @@ impl Routing<'_> {
     fn of_auth_servers(&self) -> Vec<Problem> {
         let remedy =
             "give that service a route to this port; write one of another stack as SERVICE@STACK";
-        let describe = |it: &RouteStatus| {
-            let text = format!("route {} {}", it.route.url(), it.error);
+        let describe = |status: &RouteStatus| {
+            let text = format!("route {} {}", status.route.url(), status.error);
             Problem {
-                stack: it.stack.clone(),
-                service: it.service_name.clone(),
-                ..Kind::RouteAuth.error(&it.route.key(), text, remedy)
+                stack: status.stack.clone(),
+                service: status.service_name.clone(),
+                ..Kind::RouteAuth.error(&status.route.key(), text, remedy)
             }
         };
         let broken = self.routes.iter().filter(|it| !it.error.is_empty());
@@ -115,13 +115,13 @@ impl Routing<'_> {
         let mut seen = BTreeSet::new();
         let routes = self.routes.iter();
         let unserved = routes.filter(|it| it.ready == 0 && it.route.redirect.is_none());
-        let describe = |it: &RouteStatus| {
-            let (url, name) = (it.route.url(), &it.service_name);
+        let describe = |status: &RouteStatus| {
+            let (url, name) = (status.route.url(), &status.service_name);
             let problem = format!("{url} answers 503, because {name} has no ready task");
             let remedy = format!("see 'starling service ps {name}'");
             Problem {
                 service: name.clone(),
-                stack: it.stack.clone(),
+                stack: status.stack.clone(),
                 ..Kind::RouteWithoutTasks.error(name, problem, remedy)
             }
         };
@@ -132,8 +132,8 @@ impl Routing<'_> {
     /// One problem for each host name.
     fn of_certificates(&self) -> Vec<Problem> {
         let (mut all, mut seen) = (Vec::new(), BTreeSet::new());
-        for it in self.routes {
-            let (host, Some(status)) = (&it.route.host, &it.certificate) else {
+        for entry in self.routes {
+            let (host, Some(status)) = (&entry.route.host, &entry.certificate) else {
                 continue;
             };
             let is_valid = status.not_after.is_some_and(|end| end > self.now);
@@ -161,14 +161,14 @@ impl Routing<'_> {
             };
             let severity = match (is_valid, status.source) {
                 (false, _) => Severity::Error,
-                // Browsers do not trust it, or it is not valid yet and is being replaced.
+                // // The certificate of the swarm's own CA is not trusted by browsers, or is not valid yet and is being replaced.
                 (true, CertificateSource::Internal) => Severity::Note,
                 (true, _) if status.ends_soon => Severity::Error,
                 (true, _) => Severity::Warning,
             };
             all.push(Problem {
                 severity,
-                stack: it.stack.clone(),
+                stack: entry.stack.clone(),
                 ..Kind::RouteCertificate.warning(host, problem, remedy)
             });
         }
@@ -176,16 +176,19 @@ impl Routing<'_> {
     }
 
     fn of_addresses(&self) -> Vec<Problem> {
-        // A clone has a problem of its own.
+        // // A clone holds no address, which is already reported as a problem of the swarm.
         let addresses = self.state.addresses.iter();
         let unheld = addresses.filter(|it| it.holder.is_none() && !self.state.suspended);
         let remedy = "it needs a ready, active node of version 0.4 or later that meets its constraints and has its interface";
-        let problems = unheld.map(|it| {
-            let mut problem = format!("no node holds the floating address {}", it.spec.address);
-            if !it.reason.is_empty() {
-                problem = format!("{problem} ({})", it.reason);
+        let problems = unheld.map(|address| {
+            let mut problem = format!(
+                "no node holds the floating address {}",
+                address.spec.address
+            );
+            if !address.reason.is_empty() {
+                problem = format!("{problem} ({})", address.reason);
             }
-            Kind::AddressUnheld.error(&it.spec.address.addr().to_string(), problem, remedy)
+            Kind::AddressUnheld.error(&address.spec.address.addr().to_string(), problem, remedy)
         });
         problems.collect()
     }

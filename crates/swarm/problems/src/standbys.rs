@@ -9,10 +9,10 @@ use notation::units::human_duration;
 use std::time::Duration;
 use store::Store;
 
-/// How long a failover is more than a note, so that the team is told of the lost writes.
+/// /// How long a failover is a warning instead of a note, so that the team is told of the lost writes.
 const FAILOVER_WARNING: Duration = Duration::from_secs(3600);
 
-/// `is_lost` tells whether the volume's host is down or removed.
+/// /// The problems of a claim's standbys. `is_lost` tells whether the volume's host is down or removed.
 pub(crate) fn of_claim(
     claim: &Claim,
     heard: Option<&Status>,
@@ -60,7 +60,7 @@ pub(crate) fn of_claim(
             .iter()
             .all(|it| !it.is_in_step || !it.error.is_empty())
     {
-        // The last one stays in step, because nothing is committed without it.
+        // // With `alone=wait`, the last standby stays in step even while it fails, because nothing is committed without it.
         let text =
             format!("each standby of {volume} that is in step is failing, so its writers may wait");
         all.push(Kind::StandbyNotInStep.error(
@@ -126,7 +126,7 @@ fn of_copy(volume: &str, copy: &CopyStatus) -> Option<Problem> {
     ))
 }
 
-/// A group keeps its rounds while a task uses one of its volumes without a server, whatever the label says.
+/// /// The problem of a volume that asks for `sync` but still gets rounds, because a task uses it without a server.
 pub(crate) fn of_deferred_sync(view: &Store, claim: &Claim) -> Option<Problem> {
     let state = claim.standbys.as_ref()?;
     if state.policy.is_sync || state.members.is_empty() {
@@ -165,13 +165,13 @@ fn of_earlier_copies(claim: &Claim) -> Option<Problem> {
         .then(|| Kind::VolumeFailedOver.note(&format!("{volume}/earlier"), text, remedy))
 }
 
-/// The last failover, while the copy with the lost writes exists.
+/// /// The problem that reports the last failover. It lasts as long as the former primary's copy, which has any lost writes.
 fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
-    let it = claim.standbys.as_ref()?.failover.as_ref()?;
-    let old = claim.retired.iter().find(|old| old.id == it.id)?;
+    let failover = claim.standbys.as_ref()?.failover.as_ref()?;
+    let old = claim.retired.iter().find(|old| old.id == failover.id)?;
     let (volume, host, name) = (&claim.volume, &old.host, old.name(&claim.volume));
     let mut removal = format!("run 'starling volume rm --node {host} {name}'");
-    if it.age? == Duration::ZERO {
+    if failover.age? == Duration::ZERO {
         let how = match claim.standbys.as_ref()?.policy.is_sync {
             true => format!("all commits from {host}"),
             false => format!("all writes when {host} shut down"),
@@ -183,18 +183,18 @@ fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
             removal.insert_str(0, "recover what you need, then ");
         }
         return Some(since(
-            it.since,
+            failover.since,
             Kind::VolumeFailedOver.note(volume, text, removal),
         ));
     }
-    let age = human_duration(it.age?).to_lowercase();
+    let age = human_duration(failover.age?).to_lowercase();
     let problem = format!(
         "volume {volume} has failed over to a copy that was {age} old, and any later writes are only in {name} on {host}"
     );
     let remedy = format!("recover what you need, then {removal}");
     Some(since(
-        it.since,
-        match now.since(it.since) < FAILOVER_WARNING {
+        failover.since,
+        match now.since(failover.since) < FAILOVER_WARNING {
             true => Kind::VolumeFailedOver.warning(volume, problem, remedy),
             false => Kind::VolumeFailedOver.note(volume, problem, remedy),
         },

@@ -31,7 +31,7 @@ pub(crate) fn of_swarm(
     if !are_on {
         all.extend(claims_off(view.services().map(AsRef::as_ref)));
     }
-    let mut add = |volume: &str, it: Problem| {
+    let mut add = |volume: &str, problem: Problem| {
         let service = view
             .claim(volume)
             .and_then(|it| view.service_by_name(&it.service));
@@ -39,7 +39,7 @@ pub(crate) fn of_swarm(
         all.push(Problem {
             volume: volume.into(),
             stack,
-            ..it
+            ..problem
         });
     };
     for volume in view.volumes_in_doubt().filter(|_| are_on) {
@@ -201,7 +201,8 @@ pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Pr
     ))
 }
 
-/// Whether anything will try a failed backup again. The removal of a service also fails the one that was in progress.
+/// /// Whether anything will try a failed backup again. If not, the failure is not reported: the removal of a service
+/// also fails a backup in progress, and nothing would clear that.
 fn awaits_backups(view: &Store, claim: &Claim) -> bool {
     let is_used = view.service_by_name(&claim.service).is_some()
         || view.tasks_using(claim).any(Task::is_wanted);
@@ -209,7 +210,7 @@ fn awaits_backups(view: &Store, claim: &Claim) -> bool {
         || (is_used && !view.has_disposable_data(claim))
 }
 
-/// No service is broken by a missing backup, so these are warnings.
+/// /// The problems of a claim's backups. They are only warnings, because a missing backup breaks no service.
 fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let (volume, mut all) = (&claim.volume, Vec::new());
     let Some(backups) = &claim.backups else {

@@ -1,7 +1,8 @@
 //! What the labels of services ask for their volumes. Backups and standbys read labels only through this module.
 //!
-//! A deployer's labels affect only the volumes that its stack owns. Volumes that share a writer are backed up and fail
-//! over together, so its service ties no other volume to those, and its labels do not count if someone else's does.
+//! //! A deployer's labels affect only the volumes that its stack owns. Volumes that share a writer are backed up and
+//! fail over together. So a deployer's service does not tie another stack's volume to its own, and its labels are ignored
+//! if someone else's service does.
 
 use crate::Mounter;
 use model::container::MountKind;
@@ -40,8 +41,9 @@ impl Mounter<'_> {
         self.written.difference(&self.protection.foreign).collect()
     }
 
-    /// The volumes that get its policy for standbys, and fail over together. With the label, those are all, since it needs
-    /// them after a failover. Without it, a job that reads several databases does not join them.
+    /// /// The volumes that get the slot's policy for standbys, and fail over together. With the label for standbys, that
+    /// includes those that it only reads, because it needs them after a failover. Without the label, only the written
+    /// ones count, so that a job that reads several databases does not tie them together.
     pub fn failing_over_together(&self) -> Vec<&String> {
         match self.protection.standby {
             Some(_) => self.volumes.difference(&self.protection.foreign).collect(),
@@ -50,8 +52,9 @@ impl Mounter<'_> {
     }
 }
 
-/// The stack to which a service's labels are confined. While older managers remain, a deployer that sets one marks
-/// only the template, unless that has no named volume; earlier tasks may still have some.
+/// /// The stack to which a service's labels are confined, if any. While older managers remain, a deployer's service is
+/// marked only in its template, and only if that has a named volume. So a service without a named volume is always
+/// confined to its stack, because its earlier tasks may still have one.
 fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {
     let mut mounts = spec.task.container.mounts.iter();
     let has_volume =
@@ -63,7 +66,17 @@ fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {
 /// A volume of a group that a stack does not own, by the group's number and the stack.
 type Reached = BTreeMap<(usize, String), Option<String>>;
 
-/// Takes from the labels of deployers what their stacks do not own.
+/// The volumes outside its stack that a slot's labels would affect through other services.
+struct ForeignVolumes {
+    /// The position of the slot among the mounters.
+    at: usize,
+    /// One such volume among those that are backed up with its own.
+    of_backup: Option<String>,
+    /// One such volume among those that fail over with its own.
+    of_standby: Option<String>,
+}
+
+/// /// Removes from each deployer's [`Protection`] whatever would affect a volume that its stack does not own.
 pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
     let is_foreign = |stack: &str, volume: &str| {
         view.claim(volume)
@@ -88,7 +101,7 @@ pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
     }
     let backups = VolumeGroups::of(mounters.iter().map(Mounter::backed_up_together));
     let standbys = VolumeGroups::of(mounters.iter().map(Mounter::failing_over_together));
-    // All slots of a service may be in one group.
+    // // The results are cached by group, because all slots of a service may be in the same one.
     let (mut of_backups, mut of_standbys) = (Reached::new(), Reached::new());
     let mut verdicts = Vec::new();
     for (at, stack) in labelled {
@@ -104,13 +117,18 @@ pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
                 .clone()
         };
         let mounter = &mounters[at];
-        verdicts.push((
+        verdicts.push(ForeignVolumes {
             at,
-            reached(&backups, &mut of_backups, mounter.backed_up_together()),
-            reached(&standbys, &mut of_standbys, mounter.failing_over_together()),
-        ));
+            of_backup: reached(&backups, &mut of_backups, mounter.backed_up_together()),
+            of_standby: reached(&standbys, &mut of_standbys, mounter.failing_over_together()),
+        });
     }
-    for (at, of_backup, of_standby) in verdicts {
+    for ForeignVolumes {
+        at,
+        of_backup,
+        of_standby,
+    } in verdicts
+    {
         let own = &mut mounters[at].protection;
         if of_backup.is_some() && own.backup.take().is_some() {
             own.denied = of_backup;
@@ -129,7 +147,7 @@ pub struct VolumeGroups<'a> {
 }
 
 impl<'a> VolumeGroups<'a> {
-    /// Each of `ties` has the volumes of one slot.
+    /// /// Builds the groups. Each item of `ties` has the volumes of one slot.
     pub fn of(ties: impl Iterator<Item = Vec<&'a String>>) -> VolumeGroups<'a> {
         let (mut groups, mut positions) = (Vec::<Vec<&String>>::new(), BTreeMap::new());
         for tied in ties {

@@ -1,15 +1,15 @@
 //! The limit of volumes with synchronous standbys on one node.
 //!
-//! It holds back only what is new: a first claim, a new label, and a group's first standbys. So it stops no service that
-//! has run and no failover, and a node may exceed it.
+//! //! The limit holds back only what is new: a first claim, a new label, and a group's first standbys. So it never stops
+//! a failover or a service that has run before, and a node may exceed it.
 
 use model::volume::standby::Policy;
 use model::{Claim, Node, NodeId, ServiceSpec};
 use std::collections::BTreeMap;
 use store::Store;
 
-/// The synchronous volumes of which one node is the primary or a standby. Each takes up to 31 threads there, which count
-/// against no container's limits.
+/// /// The most synchronous volumes of which one node is the primary or a standby. Each takes up to 31 threads there,
+/// which count against no container's limits.
 pub const MAX_SYNC_VOLUMES: usize = 64;
 
 /// Whether its label asks for synchronous standbys.

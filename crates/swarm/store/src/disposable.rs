@@ -38,7 +38,8 @@ impl Store {
         (self.cluster()).is_some_and(|it| it.users.disposable.contains_key(name))
     }
 
-    /// Whether only a disposable stack has data in the volume. That may predate the mark, so this allows no deletion.
+    /// /// Whether only a disposable stack has data in the volume. The data may be from before the stack became
+    /// disposable, so this is not enough to delete the volume.
     pub fn has_disposable_data(&self, claim: &Claim) -> bool {
         let Some(users) = self.cluster().map(|it| &it.users) else {
             return false;
@@ -80,7 +81,8 @@ impl Store {
         })
     }
 
-    /// The volume of a removed stack that a task would get under this name, if it did not wait for its deletion.
+    /// /// The volume of a removed stack that still has this name. A new task must wait for its deletion, or it would get
+    /// the old data.
     pub fn awaited_deletion(&self, volume: &str) -> Option<DueVolume<'_>> {
         (self.due_named(volume))
             .find(|it| it.claim.is_some() || it.node.status.state != NodeState::Down)

@@ -12,25 +12,25 @@ use model::{Service, ServiceId, Task, TaskId, TaskSpec};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// A list is kept if it has at most this many mounts for each template. The limit of templated volumes times tasks then
-/// bounds the memory, and any other list costs little more to expand than to copy.
+/// /// A task's expanded list is cached only if it has at most this many mounts for each template. The limit on templated
+/// volumes times tasks then bounds the cache. Any other list costs little more to expand than to copy.
 const MOUNTS_PER_TEMPLATE: usize = 8;
-/// In a shared list of more mounts, the claims are looked up once for all tasks.
+/// /// If the tasks of a spec share a list of more mounts than this, its claims are looked up once for all of them.
 const LONG_LIST: usize = 16;
-/// The slots of one service that are examined although they have no task. A job may have a million.
+/// /// The most slots of one service that are examined although they have no task. A job may have a million.
 pub const MAX_EMPTY_SLOTS: u64 = 1_000;
 
 type Volumes = Arc<[LocalVolume]>;
 
-/// The lists that are kept. Copies of the store share them.
+/// /// The cache of expanded lists of volumes. Copies of the store share the lists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Expansions {
     tasks: BTreeMap<TaskId, Arc<OnceLock<Volumes>>>,
-    /// By the number of the slot.
+    /// /// The lists of each service's slots, indexed by the number of the slot.
     slots: BTreeMap<ServiceId, Arc<[OnceLock<Volumes>]>>,
     /// The specs of stored tasks that have mounts, by their [`address`].
     specs: BTreeMap<usize, OfSpec>,
-    /// For those whose shared list is long, the volumes in it that have claims.
+    /// /// The names of the claimed volumes of each spec whose shared list is longer than [`LONG_LIST`], by its [`address`].
     claimed: BTreeMap<usize, OnceLock<Arc<[String]>>>,
 }
 
@@ -43,7 +43,7 @@ struct OfSpec {
     shared: OnceLock<Volumes>,
 }
 
-/// No other spec can have it while a task with this one is stored.
+/// /// The memory address of the task's spec, as a key. No other spec can have that address while the task is stored.
 fn address(task: &Task) -> usize {
     Arc::as_ptr(&task.spec).addr()
 }
@@ -58,7 +58,7 @@ impl PartialEq for Expansions {
 /// The number of templates in the names of its volumes.
 pub fn templated_volumes(spec: &TaskSpec) -> usize {
     let is_templated =
-        |it: &&Mount| matches!(it.kind, MountKind::Volume(_)) && it.source.contains("{{");
+        |mount: &&Mount| matches!(mount.kind, MountKind::Volume(_)) && mount.source.contains("{{");
     spec.container.mounts.iter().filter(is_templated).count()
 }
 
@@ -66,7 +66,7 @@ fn is_kept(spec: &TaskSpec, templated: usize) -> bool {
     (1..=templated * MOUNTS_PER_TEMPLATE).contains(&spec.container.mounts.len())
 }
 
-/// Whether both have the same inputs for templates. It may miss that they do.
+/// /// Whether both tasks have the same inputs for templates. It compares pointers, so it may say no for equal tasks.
 pub(crate) fn is_alike(a: &Task, b: &Task) -> bool {
     Arc::ptr_eq(&a.spec, &b.spec)
         && Arc::ptr_eq(&a.service_labels, &b.service_labels)
@@ -104,7 +104,7 @@ impl Expansions {
         }
     }
 
-    /// A claim was created or given up.
+    /// /// Clears the cached names of claimed volumes. Called when a claim is created or given up.
     pub(crate) fn forget_claims(&mut self) {
         self.claimed.values_mut().for_each(|it| drop(it.take()));
     }
@@ -129,7 +129,8 @@ impl Expansions {
 }
 
 impl Tables {
-    /// A global task has no list.
+    /// /// The list that the task shares with all tasks of its spec. There is none if the spec has templates, or for a
+    /// global task.
     fn shared_list(&self, task: &Task) -> Option<&OnceLock<Volumes>> {
         let of_spec = self.indexes.expansions.specs.get(&address(task))?;
         (of_spec.templated == 0 && task.slot > 0).then_some(&of_spec.shared)
@@ -139,7 +140,7 @@ impl Tables {
         self.shared_list(task).is_some()
     }
 
-    /// The task's volumes that have claims, if they are kept.
+    /// /// The names of the task's volumes that have claims; `None` if these are not cached for its spec.
     pub(crate) fn claimed_volumes(&self, task: &Task) -> Option<&[String]> {
         let claimed = self.indexes.expansions.claimed.get(&address(task));
         let names = claimed.filter(|_| task.slot > 0)?.get_or_init(|| {
@@ -173,8 +174,8 @@ impl Tables {
     /// Whether the task mounts this local volume, and with `to_write`, may write to it.
     pub(crate) fn mounts(&self, task: &Task, volume: &str, to_write: bool) -> bool {
         if self.kept_list(task).is_none() {
-            let is_it = |it: &Mount| {
-                it.source == volume && it.is_claimable() && !(to_write && it.read_only)
+            let is_it = |mount: &Mount| {
+                mount.source == volume && mount.is_claimable() && !(to_write && mount.read_only)
             };
             let is_plain = task.slot > 0 && !volume.contains("{{");
             if is_plain && task.spec.container.mounts.iter().any(is_it) {

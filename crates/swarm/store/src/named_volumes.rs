@@ -46,8 +46,8 @@ impl Indexes {
 }
 
 impl Store {
-    /// The nodes that have reported data under this name, which never had a claim. `volume release` has given up the copies that
-    /// earlier claims have left.
+    /// /// The nodes that have reported data under this name in a volume that never had a claim. Copies that earlier
+    /// claims have left do not count, because `volume release` has given them up.
     pub fn hosts_with_data<'a>(&'a self, volume: &str) -> impl Iterator<Item = &'a Node> {
         let ids = self.tables.indexes.data.get(volume).into_iter().flatten();
         let nodes = ids.filter_map(|id| self.node(id)).map(AsRef::as_ref);
@@ -62,7 +62,8 @@ impl Store {
     ) -> impl Iterator<Item = &'a Node> {
         let of_tasks = self.tasks_of_service(service).filter_map(|task| {
             let node: &Node = self.node(task.placed_on()?)?;
-            // A node's own report is better than history, since it also tells that the volume was removed.
+            // // Tasks that have ended count only if their node reports no volumes. A report also shows that a volume was
+            // removed.
             let has_run = task.running_at.is_some() || task.status.had_process();
             let counts = task.holds_resources() || (has_run && node.copies.named.is_none());
             counts.then_some((node, Some(task)))
@@ -88,8 +89,8 @@ impl Store {
         let node = self.node(&claim.node);
         // A volume keeps its labels through moves and failovers, whose receiver may not have reported yet.
         let mut copies = self.copies_of(&claim.volume);
-        copies.retain(|(_, it)| {
-            it.mark == claim.mark.as_str() || claim.follows.first() == Some(&it.mark)
+        copies.retain(|(_, copy)| {
+            copy.mark == claim.mark.as_str() || claim.follows.first() == Some(&copy.mark)
         });
         copies.sort_by_key(|(_, copy)| copy.mark != claim.mark.as_str());
         let unmarked = node.filter(|_| claim.state != ClaimState::Marked);

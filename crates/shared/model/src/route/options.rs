@@ -21,15 +21,21 @@ impl Rate {
     pub(super) fn read(&mut self, text: &str) -> Option<()> {
         let (requests, unit) = text.split_once('/')?;
         self.requests = requests.parse().ok()?;
-        self.seconds = PERIODS.iter().find(|it| it.0 == unit)?.1;
+        let (_, seconds) = PERIODS.iter().find(|(name, _)| *name == unit)?;
+        self.seconds = *seconds;
         Some(())
     }
 }
 
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let unit = PERIODS.iter().find(|it| it.1 == self.seconds);
-        write!(f, "{}/{}", self.requests, unit.map_or("s", |it| it.0))
+        let unit = PERIODS.iter().find(|(_, seconds)| *seconds == self.seconds);
+        write!(
+            f,
+            "{}/{}",
+            self.requests,
+            unit.map_or("s", |(name, _)| name)
+        )
     }
 }
 
@@ -44,7 +50,8 @@ pub struct ForwardAuth {
     pub port: u16,
     /// What it is asked for, with any query.
     pub path: String,
-    /// The headers of its answer that tasks get, in lower case. Those of clients are removed.
+    /// /// The headers of the server's answer that are passed to tasks, in lower case. A client's own headers of these
+    /// names are removed.
     pub headers: Vec<String>,
 }
 
@@ -61,7 +68,7 @@ impl ForwardAuth {
 
     /// What users are told about a route in the stack `own` whose server does not exist.
     pub fn absence(&self, own: &str) -> String {
-        let (name, port) = (self.server(own).1, self.port);
+        let ((_, name), port) = (self.server(own), self.port);
         format!(
             "admits nobody, because forward-auth finds no service {name} with a route to port {port}"
         )

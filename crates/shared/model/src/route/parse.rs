@@ -69,7 +69,8 @@ impl Route {
             None => format!("port={}", self.port),
         };
         let mut all = vec![self.url(), action];
-        all.extend(flags.into_iter().filter(|it| it.1).map(|it| it.0.into()));
+        let set = flags.into_iter().filter(|(_, is_set)| *is_set);
+        all.extend(set.map(|(option, _)| option.into()));
         all.extend(self.allow.iter().map(|it| format!("allow={it}")));
         all.extend(self.auth.iter().map(|it| format!("auth={}", it.name)));
         all.extend(self.cert.iter().map(|it| format!("cert={}", it.name)));
@@ -92,10 +93,12 @@ impl Route {
             all.push(format!("forward-auth={server}"));
             all.extend(server.headers.iter().map(|it| format!("auth-header={it}")));
         }
-        let quoted = all.into_iter().map(|it| match it.contains([',', '"']) {
-            true => format!("\"{}\"", it.replace('"', "\"\"")),
-            false => it,
-        });
+        let quoted = all
+            .into_iter()
+            .map(|field| match field.contains([',', '"']) {
+                true => format!("\"{}\"", field.replace('"', "\"\"")),
+                false => field,
+            });
         Vec::from_iter(quoted).join(",")
     }
 }
@@ -175,7 +178,7 @@ fn read_url(route: &mut Route, url: &str) -> Result<(), String> {
     route.host = super::normal_host(host);
     route.path = match path {
         "" | "/" => "/",
-        // Validation refuses it.
+        // // The path is kept as it is, so that validation refuses it.
         _ if path.contains("//") => path,
         _ => path.strip_suffix('/').unwrap_or(path),
     }

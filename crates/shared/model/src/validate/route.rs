@@ -18,7 +18,7 @@ const MAX_HEADER_BYTES: usize = 8 << 10;
 const MAX_EXACT_REDIRECTS: usize = 32;
 /// The maximum `rate` and `burst`, which is more than a router serves in a second.
 const MAX_RATE: u32 = 1_000_000;
-/// The router writes these into each request, so a server for forward authentication cannot.
+/// /// The router writes these headers into each request, so `auth-header` cannot pass them on from a server for authentication.
 const ROUTER_HEADERS: [&str; 6] = [
     "host",
     "x-forwarded-for",
@@ -168,7 +168,8 @@ pub(super) fn host(host: &str) -> Result<(), String> {
     )
 }
 
-/// Servers disagree on what the refused paths mean, so a request could pass one route's checks and reach another's files.
+/// /// Validates a route's path. Servers disagree on what the refused paths mean, so with one of them a request could
+/// pass one route's checks and reach another route's files.
 fn path(path: &str) -> Result<(), String> {
     ensure(
         path.len() <= MAX_URL_BYTES,
@@ -273,9 +274,10 @@ fn forward_auth(route: &Route) -> Result<(), String> {
         "auth and forward-auth both say who may log in: remove one",
     )?;
     let is_name = |it: &str| name::service_name(it).is_ok();
+    let (_, full_name) = server.server("");
     ensure(
         is_name(&server.service)
-            && is_name(&server.server("").1)
+            && is_name(&full_name)
             && server.port != 0
             && is_path_and_query(&server.path),
         "forward-auth needs a service, its port and a URL-encoded path, as in forward-auth=login:4180/check",

@@ -11,8 +11,8 @@
 //! and the store assigns no task with the volume of an unsettled copy until `leader::volumes::copies` or an operator has settled
 //! it.
 //!
-//! A standby copy is reported under the name that it gets when it is retired. Its mark is that of its source with a
-//! suffix: it comes before the source, and after all that the source succeeds.
+//! //! A standby copy is reported under the name that it gets when it is retired. Its mark is that of its source with a
+//! suffix. In the order of copies, it is older than its source, and newer than every copy that the source succeeds.
 //!
 //! For example, with each copy written as its mark and then its chain:
 //!
@@ -37,11 +37,12 @@ use std::sync::Arc;
 pub const RETIRED_LABEL: &str = "starling.retired";
 /// The label of a retired copy that was damaged, which says how.
 pub const DAMAGED_LABEL: &str = "starling.damaged";
-/// The copies that are known of one node. Its report then stays well below the largest log entry.
+/// /// The most copies that are recorded for one node. Its report then stays well below the largest log entry.
 pub const MAX_COPIES: usize = 1_000;
-/// The marks that a copy remembers. One that is further behind counts as unrelated, which leaves it to an operator.
+/// /// The most earlier marks that a copy records. A copy that is further behind counts as unrelated, so an operator has
+/// to choose.
 pub const MAX_CHAIN: usize = 16;
-/// The bytes of a mark: twice those of the longest ID.
+/// /// The maximum bytes of a mark: twice those of the longest ID.
 const MAX_MARK: usize = 64;
 /// The end of a standby copy's mark. No ID has a dot.
 const OF_STANDBY: &str = ".standby";
@@ -70,8 +71,8 @@ pub struct VolumeCopy {
     pub follows: Vec<String>,
     /// Absent until the node has measured it.
     pub usage: Option<Usage>,
-    /// Whether the swarm has decided about it. Written by the store. In a report, it says that the copy has no chain on
-    /// disk: the swarm of 0.3.0 that wrote it made its decisions without a record.
+    /// /// Whether the swarm has decided about the copy. Written by the store. In a node's report it has another meaning: the
+    /// copy has no chain on disk, because a swarm of 0.3.0 wrote it, and that version kept no record of its decisions.
     pub is_settled: bool,
 }
 
@@ -87,7 +88,7 @@ pub struct Usage {
 impl VolumeCopy {
     /// The copy that a claim stands for.
     pub fn of(claim: &Claim) -> VolumeCopy {
-        // A move that was made before the format had chains has left only this trace.
+        // // A move from before the log format had chains has left its former mark only in the list of retired copies.
         let retired = claim.retired.iter().rev().map(|it| &it.mark);
         VolumeCopy {
             name: claim.volume.clone(),
@@ -99,8 +100,8 @@ impl VolumeCopy {
         }
     }
 
-    /// A volume in the standby copy `id`. `marks` are the [marks](Self::marks) of its source; without any, it has no place
-    /// in the chain.
+    /// /// The entry for one volume in the standby copy `id`. `marks` are the [marks](Self::marks) of its source. Returns
+    /// `None` without a valid first mark, because the copy could then not be ordered among the others.
     pub fn of_standby(volume: &str, id: &str, marks: &[String]) -> Option<VolumeCopy> {
         let (source, follows) = marks.split_first()?;
         let mark = format!("{source}{OF_STANDBY}");
@@ -148,7 +149,7 @@ fn is_mark(text: &str) -> bool {
     text.len() <= MAX_MARK && text.bytes().all(is_allowed)
 }
 
-/// The chain of the copy with the mark `own`: the first of the other valid `marks`, each once.
+/// /// The chain of the copy with the mark `own`: the first [`MAX_CHAIN`] valid `marks`, without `own` and without duplicates.
 pub fn chain<'a>(own: &str, marks: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let mut seen = BTreeSet::from([own, ""]);
     let mut chain = Vec::new();
@@ -160,8 +161,9 @@ pub fn chain<'a>(own: &str, marks: impl IntoIterator<Item = &'a String>) -> Vec<
     chain
 }
 
-/// The chain of a copy that succeeds all of `earlier`. The copies that tasks could get are the last to be forgotten:
-/// after a retired `a`, `b` with the chain `a`, and `x`, it is `b, x, a`. Copies that succeed `own` are left out.
+/// /// The chain of the copy with the mark `own` if it succeeds all of `earlier`, except those that succeed `own`
+/// themselves. Copies that are not retired come first, because tasks could get them, so their marks must drop out last.
+/// For example, after a retired `a`, `b` with the chain `a`, and `x`, the chain is `b, x, a`.
 pub fn chain_after<'a>(
     own: &str,
     earlier: impl IntoIterator<Item = &'a VolumeCopy>,
@@ -200,7 +202,7 @@ impl Doubt {
 
     /// `unsettled` has the volume's unsettled copies, each with its host. Returns `None` if it is empty.
     pub fn of(claim: Option<&Claim>, unsettled: &[(&str, &VolumeCopy)]) -> Option<Doubt> {
-        let volume = &unsettled.first()?.1.volume;
+        let (_, VolumeCopy { volume, .. }) = unsettled.first()?;
         let claimed = claim.map(VolumeCopy::of);
         let describe = |(host, copy): &(&str, &VolumeCopy)| match &claimed {
             _ if copy.source().is_some() => {

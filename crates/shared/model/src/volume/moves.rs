@@ -3,9 +3,9 @@
 //! The receiver copies the volume while its tasks run, and again after they have stopped. One change then gives the claim
 //! to the receiver, with the move's ID as its mark. Until that change, a failure leaves the claim as it was.
 //!
-//! A move switches a claim in one entry, and gives it a new mark. The store refuses the last copy and the switch while
-//! a task uses the volume, assignments in between, and reports of another move or pass. A receiver deletes a verified
-//! copy only on the leader's order.
+//! //! A move switches a claim in one log entry, and gives it a new mark. The store refuses the last pass and the switch
+//! while a task uses the volume. It also refuses to assign such a task between the two, and refuses reports about another
+//! move or pass. A receiver deletes a verified copy only on the leader's order.
 
 use crate::service::RegistryAuth;
 use crate::{Claim, MoveId, NodeId, Timestamp};
@@ -42,9 +42,9 @@ pub struct Move {
     pub stopped_at: Option<Timestamp>,
     /// Why it failed, or what is wrong after the switch.
     pub error: String,
-    /// Where it failed. Absent while it has not, and if a manager of 0.4.0 or earlier remained.
+    /// /// What made the move fail. Absent if it has not failed, or if the swarm then had a manager of 0.4.0 or earlier.
     pub fault: Option<Fault>,
-    /// Set if it takes the volume back to where the last move began.
+    /// /// The earlier move that this one reverses, if it takes the volume back to that move's source.
     pub undoes: Option<Undone>,
 }
 
@@ -55,7 +55,7 @@ pub struct Undone {
     pub id: MoveId,
     /// Its receiver.
     pub node: NodeId,
-    /// Why they did not.
+    /// /// Why the tasks did not start there.
     pub error: String,
 }
 
@@ -124,8 +124,8 @@ impl Move {
         format!("on {host}: {why}")
     }
 
-    /// Whether it has failed in a way that another receiver may avoid. Once tasks were stopped for it, only the receiver's
-    /// own error is worth another pause.
+    /// /// Whether the move has failed in a way that another receiver may avoid. If tasks were already stopped for it,
+    /// only an error of the receiver itself justifies stopping them again.
     pub fn may_succeed_elsewhere(&self) -> bool {
         let of_older_manager = || match &self.error {
             error if released::move_failed_on(error, &self.to) => Fault::Receiver,
@@ -165,7 +165,8 @@ pub struct Leftover {
     pub host: String,
     /// The claim's mark before the move.
     pub mark: String,
-    /// Whether a standby has got all its writes, by a last round or with `sync=write`. No other copy is deleted without an operator.
+    /// /// Whether a standby got all writes of this copy, by a last round or with `sync=write`. Only such a copy is
+    /// deleted without an operator.
     pub is_handed_over: bool,
 }
 
@@ -184,9 +185,10 @@ pub fn retired_name(volume: &str, id: &str) -> String {
 }
 
 impl Claim {
-    /// Whether it is as the backup that was restored at `epoch` has it, so that the volume may have moved since. A switch
-    /// ends that, and so does a move that was allowed to begin: a restore ends all moves and forgets what they discarded.
-    /// Other changes, such as those of standbys and backups, say nothing about the volume's place.
+    /// /// Whether the claim's node is known only from the swarm's backup that was restored at `epoch`, so that the
+    /// volume may have moved since. A switch of the claim proves its node. So does a move that is under way or has
+    /// discarded a copy: a restore ends all moves and clears `discarded`, so that move was allowed to begin afterwards.
+    /// Other changes, such as those of standbys and backups, say nothing about where the volume is.
     pub fn is_unproven(&self, epoch: u64) -> bool {
         self.meta.version <= epoch && self.moving().is_none() && self.discarded.is_empty()
     }
@@ -205,9 +207,9 @@ impl Claim {
             backups.end_run(None, Some(WHY.into()), since.unwrap_or_default());
             backups.requested = None;
         }
-        if let Some(it) = self.moved.as_mut().filter(|it| it.is_under_way()) {
-            it.phase = Phase::Failed;
-            it.error = WHY.into();
+        if let Some(moving) = self.moved.as_mut().filter(|it| it.is_under_way()) {
+            moving.phase = Phase::Failed;
+            moving.error = WHY.into();
         }
     }
 }
@@ -339,7 +341,8 @@ pub enum Order {
         /// The volume.
         volume: String,
     },
-    /// The volume has moved away, or its source was lost in a move: if it or a sealed copy has this mark here, rename it.
+    /// /// The volume has moved away, or its source was lost during a move. If this node has the volume or a sealed copy
+    /// with this mark, rename that to `name`.
     Retire {
         /// The move.
         id: MoveId,

@@ -8,7 +8,8 @@ pub fn import_command(volume: &str) -> String {
     format!("'starling volume import --force --node NODE {volume} FILE'")
 }
 
-/// Advises to choose other data. A claim does not know all backups, so this is offered even if it knows none.
+/// /// The advice to choose a copy or a backup of the volume. It is given even if the claim records no backup, because
+/// the repository may have some that the claim does not know.
 pub fn advice(volume: &str) -> String {
     format!(
         "choose a copy or a backup from 'starling volume copies {volume}' with 'starling volume use {volume} COPY'"
@@ -66,8 +67,8 @@ impl Import<'_> {
             return Err(objection);
         }
         if claim.node == node.id {
-            // Under the same mark, the import would give way to a standby's copy of the replaced files, or to a copy
-            // that a node has yet to report after a restore.
+            // // In these cases the import needs a new mark. Under the old one, it could be replaced by a standby's copy
+            // of the former files, or by a copy that a node has yet to report after a restore.
             let mut standbys = claim.standbys.iter();
             let has_standby = standbys.any(|it| !it.members.is_empty() || !it.dropped.is_empty());
             return Ok(has_standby || self.is_in_doubt || self.awaits_nodes);

@@ -39,8 +39,8 @@ pub struct Standbys {
     pub volumes: Vec<String>,
     /// What the labels ask for.
     pub policy: Policy,
-    /// Changes with the primary and with [`Policy::allows_older_copies`]. The primary stores it in each snapshot, which so
-    /// shows what the primary knew. A restore changes it too.
+    /// /// An ID that changes with the primary, with [`Policy::allows_older_copies`], and after a restore of the swarm.
+    /// The primary stores it in each snapshot, so a snapshot shows which term the primary knew.
     pub term: String,
     /// The standbys.
     pub members: Vec<Member>,
@@ -48,7 +48,8 @@ pub struct Standbys {
     pub dropped: Vec<Member>,
     /// The current or last failover.
     pub failover: Option<Failover>,
-    /// Unlike the rest, this differs between a group's claims. Read it with [`Standbys::list`].
+    /// /// The standbys that are in step. Unlike the other fields, it differs between a group's claims. Read it with
+    /// [`Standbys::list`].
     pub in_step: Option<InStep>,
 }
 
@@ -95,8 +96,8 @@ impl Standbys {
         self.policy.is_automatic && !self.members.is_empty()
     }
 
-    /// Whether the primary was enforcing leases when it sent this snapshot, and still is. One from before the change to
-    /// `failover=auto` proves nothing: the primary may have been cut off before it heard of that.
+    /// /// Whether the primary was enforcing leases when it sent this snapshot, and still is. A snapshot from before the change
+    /// to `failover=auto` proves nothing, because the primary may have been cut off before it heard of that change.
     pub fn is_fenced_by(&self, snapshot: &Snapshot) -> bool {
         self.needs_lease() && !self.is_restored() && snapshot.term == self.term
     }
@@ -106,14 +107,16 @@ impl Standbys {
         self.term.starts_with(RESTORED)
     }
 
-    /// Prepares the state from a backup, since which the members and the policy may have changed.
+    /// /// Prepares the standbys from a backup for a restored swarm. The members and the policy may have changed since
+    /// the backup, so the term is marked for replacement and no dropped copy is deleted. A failover that was under way
+    /// fails with `why`.
     pub(crate) fn restore(&mut self, why: &str) {
         if !self.is_restored() {
             self.term.insert(0, RESTORED);
         }
         self.dropped.clear();
-        if let Some(it) = self.failover.as_mut().filter(|it| it.is_under_way()) {
-            it.error = why.into();
+        if let Some(failover) = self.failover.as_mut().filter(|it| it.is_under_way()) {
+            failover.error = why.into();
         }
     }
 }
@@ -129,7 +132,7 @@ impl Claim {
 /// A change of standbys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandbyChange {
-    /// Replaces all but the last failover and the standbys in step. Refused during a move or a failover.
+    /// /// Replaces the claim's [`Standbys`], except `failover` and `in_step`. Refused during a move or a failover.
     Set {
         /// The claim's volume.
         volume: String,
@@ -138,7 +141,7 @@ pub enum StandbyChange {
         /// The new state.
         standbys: Box<Standbys>,
     },
-    /// Replaces exactly this version of the standbys in step. Refused during a failover.
+    /// /// Replaces the list of standbys in step, if it still has the version that the request names. Refused during a failover.
     List {
         /// The claim's volume.
         volume: String,

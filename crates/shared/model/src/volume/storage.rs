@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 /// Where a mount's files are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Storage {
-    /// There are none that count: a tmpfs, a socket, a path of the system, a cache, or what the user has called disposable.
+    /// /// The mount has no files worth keeping: it is a tmpfs, a socket, a path of the system, a cache, or labelled as
+    /// disposable.
     Nothing,
     /// In a volume that lasts as long as its task.
     Anonymous,
@@ -30,7 +31,7 @@ pub struct Declared<'a> {
 }
 
 impl<'a> Declared<'a> {
-    /// Reads the two labels. Any text is valid, because earlier releases stored any.
+    /// /// Reads [`SHARED_MOUNTS_LABEL`] and [`DISPOSABLE_MOUNTS_LABEL`]. Any text is valid, because earlier releases stored any.
     pub fn of(labels: &'a Labels) -> Declared<'a> {
         let targets = |label: &str| {
             let all = labels.get(label).into_iter().flat_map(|it| it.split(','));

@@ -4,20 +4,20 @@
 //! completes the move. An address with a job is on both nodes until that has assigned it, because the provider decides
 //! which of them gets the traffic. [`super::assignment`] does that for providers, unless a manager of 0.5.0 remains.
 
-use super::{Addresses, all};
+use super::{Addresses, Seen, all};
 use crate::{Leader, Step};
 use model::address::{AddressSpec, FINISH_LIMIT, FloatingAddress, HeldAddress, PAUSE_LIMIT};
 use model::{Feature, NodeId, TaskState, Timestamp};
 use std::time::Duration;
 use store::Store;
 
-/// What the former holder gets beyond its own limits, to start routers and to report.
+/// /// The time that the former holder gets on top of [`FINISH_LIMIT`] and [`PAUSE_LIMIT`], to start routers and to report.
 const SLACK: Duration = Duration::from_millis(2500);
-/// How long the former holder keeps an address whose job does not complete. It must not outlast the time after which
-/// a holder takes an address back from a silent rival.
+/// /// How long the former holder keeps an address whose job does not complete. It must not exceed the time after which a
+/// holder takes an address back from another host that had it and has fallen silent.
 const JOB_LIMIT: Duration = Duration::from_secs(30);
-/// The generation that all holders of an address with a provider get. On a shared link, one would otherwise give way to
-/// the other before the provider has moved it.
+/// /// The generation that all holders of an address with a provider are told. With different generations on a shared
+/// link, the older holder would drop the address before the provider has moved it.
 const NO_RIVALS: u64 = 1;
 
 pub(super) struct Handover {
@@ -46,7 +46,7 @@ impl Addresses {
         self.memory.values().any(|it| it.handover.is_some())
     }
 
-    /// Whether the holder still waits for the address.
+    /// /// Whether a handover on the link is in progress, so that the new holder has not been given the address yet.
     pub(super) fn is_handed_over(&self, address: &FloatingAddress) -> bool {
         address.spec.is_on_link() && self.handover(address).is_some()
     }
@@ -87,18 +87,33 @@ impl Addresses {
 }
 
 impl Leader {
-    /// Notices the moves in the state. It must run before any node is told of them.
+    /// /// Begins a handover for each move in the state that is new and needs one. It must run before any node is told of
+    /// the move.
     pub(crate) fn begin_handovers(&mut self, step: &Step<'_>) {
         for address in all(step.view) {
             let (ip, generation) = (address.spec.address.addr(), address.generation);
             let memory = self.addresses.memory.entry(ip).or_default();
-            if memory.seen.as_ref().is_some_and(|it| it.0 == generation) {
+            if memory
+                .seen
+                .as_ref()
+                .is_some_and(|it| it.generation == generation)
+            {
                 continue;
             }
-            let seen = memory.seen.replace((generation, address.holder.clone()));
+            let seen = memory.seen.replace(Seen {
+                generation,
+                holder: address.holder.clone(),
+            });
             let was_faulty = std::mem::take(&mut memory.is_faulty);
-            // A further move does not change which node has the requests.
-            let (None, Some((generation, Some(from)))) = (&memory.handover, seen) else {
+            // // If a handover is in progress, it continues: the running requests are still on the same former holder.
+            let (
+                None,
+                Some(Seen {
+                    generation,
+                    holder: Some(from),
+                }),
+            ) = (&memory.handover, seen)
+            else {
                 continue;
             };
             let limit = match address.spec.is_on_link() {

@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 /// The characters of a MAC address.
 const MAC_CHARS: usize = 17;
 
-/// The requests that wait for a node.
+/// /// The requests to add an address that wait for a node's probe.
 #[derive(Default)]
 pub(crate) struct Probes(Vec<Probe>);
 
@@ -60,8 +60,8 @@ impl Probes {
     }
 
     pub(crate) fn abandon(&mut self, out: &mut Vec<Output>) {
-        out.extend(self.0.drain(..).map(|it| Output::Reply {
-            token: it.token,
+        out.extend(self.0.drain(..).map(|probe| Output::Reply {
+            token: probe.token,
             result: Err(ControlError::no_leader()),
         }));
     }

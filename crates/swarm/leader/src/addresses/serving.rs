@@ -1,8 +1,9 @@
 //! Finds the holders at which clients get no service, although their host is alive.
 //!
-//! A holder checks its own router. The leader also sends requests to the address, which covers the way there and a host
-//! without a daemon. Their failure counts only where one has succeeded, because a firewall may stop them. A router that
-//! answers may still pick tasks that are gone, so a holder without a daemon serves only until it misses a change.
+//! //! A holder checks its own router. The leader also sends requests to the address, which tests the network path and a
+//! host without a daemon. Failed requests count only if an earlier one has succeeded, because a firewall may block them
+//! all. A router that answers may still pick tasks that are gone, so a holder without a daemon counts as serving only
+//! until it misses a change of routes or tasks.
 
 use super::{Addresses, all};
 use crate::facts::is_well;
@@ -23,7 +24,8 @@ use store::{Changed, Event, Store};
 const PERIOD: Duration = Duration::from_millis(500);
 /// How long a fault must last, unless nodes may be silent for longer. A daemon or a router restarts well within it.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// How much longer a holder that cannot be checked may lack its daemon. It may well be serving.
+/// /// How long, beyond [`PATIENCE`], a holder that has never answered a check may lack its daemon. It may well be
+/// serving, with only the leader's checks blocked.
 const BENEFIT_OF_DOUBT: Duration = Duration::from_secs(7);
 /// Checks that must fail in a row. Time alone proves nothing: an overloaded leader sends them late.
 const FAILURES: u32 = 3;
@@ -31,11 +33,11 @@ const FAILURES: u32 = 3;
 /// Why a holder does not serve.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// Its daemon finds nothing wrong, so the leader's own link may be the cause.
+    /// /// The leader gets no answer, but the holder's daemon finds nothing wrong. So the leader's own link may be the cause.
     Unreached,
     Dead,
     Stale,
-    /// These two are found by [`super::witnesses`].
+    /// /// The witnesses get no answer. This fault and the next are found by [`super::witnesses`].
     Unseen,
     NoTask,
 }
@@ -51,7 +53,7 @@ impl Fault {
         }
     }
 
-    /// Whether only holding the address again can show that it is over.
+    /// /// Whether the fault is remembered after the address has left the node, because it can be tested only on a holder.
     pub(super) fn is_lasting(self) -> bool {
         matches!(self, Fault::Unreached | Fault::Unseen | Fault::NoTask)
     }
@@ -70,11 +72,11 @@ pub(super) struct Serving {
     is_refused: bool,
     /// Since when the holder's daemon has not been heard.
     unheard_since: Option<Timestamp>,
-    /// Whether something has changed meanwhile that decides where requests go.
+    /// /// Whether routes or their tasks have changed while the holder's daemon was not heard.
     is_behind: bool,
 }
 
-/// The holder of the address, if it is of a version that is checked and may still have it.
+/// /// The holder of the address, unless it is down, or its version does not support checks.
 pub(super) fn checked_holder<'a>(
     view: &'a Store,
     address: &FloatingAddress,
@@ -109,7 +111,8 @@ impl Addresses {
         if memory.serving.generation != address.generation {
             memory.serving = Serving {
                 generation: address.generation,
-                // Without a job, the checks keep their address, so a new holder that gives no answer is at fault.
+                // // An address on the link is checked at the same IP address after a move. If that has answered before,
+                // a new holder that gives no answer is at fault.
                 has_answered: memory.serving.has_answered && address.spec.is_on_link(),
                 ..Serving::default()
             };
@@ -275,7 +278,7 @@ impl Leader {
         if !is_absent_for(patience) {
             return None;
         }
-        // The leader may have no route to the address, and so no check that fails.
+        // // The leader may have no route to the address, in which case no check fails. So a long absence counts too.
         let is_dead = (fails && serving.is_refused) || is_absent_for(patience + BENEFIT_OF_DOUBT);
         if !serving.has_answered && is_dead && crate::routing::runs_router(view, holder) {
             return Some(Fault::Dead);

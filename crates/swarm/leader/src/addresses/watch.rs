@@ -1,8 +1,8 @@
 //! Finds the holders whose host is lost.
 //!
-//! The verdict on a node's tasks comes too late for an address: after an election, in a mass loss, and for a node that
-//! was slow before, it takes 4 to 30 s. An address on two hosts does less harm than a task that runs twice, because the
-//! old holder drops it when it hears the new one.
+//! //! An address cannot wait until its node is declared down: after an election, when many nodes are lost at once, and
+//! for a node that was slow before, that takes 4 to 30 s. An earlier decision is acceptable, because an address on two
+//! hosts does less harm than a task that runs twice: the old holder drops it when it hears the new one.
 
 use model::{Node, NodeId, Timestamp};
 use std::collections::BTreeMap;
@@ -24,7 +24,8 @@ struct Watch {
     /// The host is not lost before this.
     lost_at: Timestamp,
     failures: u32,
-    /// Whether probes are known to reach the host. Behind a firewall, its address waits for the verdict on its node.
+    /// /// Whether probes are known to reach the host. If a firewall blocks them, the address moves only when the node is
+    /// declared down.
     is_reachable: bool,
     is_lost: bool,
 }
@@ -40,7 +41,7 @@ impl Watches {
         self.0.retain(|node, _| keep(node));
     }
 
-    /// Watches a holder. `silence` is the timeout of its session; without one, it is probed at once.
+    /// /// Starts watching a holder. `silence` is the timeout of its session. A holder without a session is probed at once.
     pub(super) fn add(&mut self, node: &Node, now: Timestamp, silence: Option<Duration>) {
         let is_reachable = node.manager.is_some() || node.status.presence_port.is_some();
         if let Some(watch) = self.0.get_mut(&node.id) {
@@ -68,7 +69,8 @@ impl Watches {
         self.0.get(node).is_some_and(|it| it.is_lost)
     }
 
-    /// Records a message from a node's daemon. Probes begin so that they have failed when `silence` is over.
+    /// /// Records a message from a node's daemon. The next probes are timed so that, if the host is lost, they have
+    /// failed by the time `silence` has passed.
     pub(crate) fn heard(&mut self, node: &NodeId, now: Timestamp, silence: Duration) {
         if let Some(watch) = self.0.get_mut(node) {
             watch.probe_at = now + silence.saturating_sub(UNANSWERED).max(silence / 2);
@@ -111,9 +113,9 @@ impl Watches {
     }
 
     pub(crate) fn due(&self) -> Option<Timestamp> {
-        let due = self.0.values().map(|it| match it.has_failed() {
-            true => it.probe_at.min(it.lost_at),
-            false => it.probe_at,
+        let due = self.0.values().map(|watch| match watch.has_failed() {
+            true => watch.probe_at.min(watch.lost_at),
+            false => watch.probe_at,
         });
         due.min()
     }

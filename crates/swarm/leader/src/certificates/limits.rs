@@ -16,19 +16,21 @@ pub(super) const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 const BACKOFF_SECONDS: [u64; 6] = [10, 2 * 60, 15 * 60, 3600, 3 * 3600, 6 * 3600];
 /// After up to this many failures in a row, an operator's renewal ends the wait at once.
 const PROMPT_RENEWALS: u32 = 3;
-/// The wait that an operator's renewal leaves after more failures. Two of them exceed the hour of the limit.
+/// /// The wait that remains despite an operator's renewal, after more than [`PROMPT_RENEWALS`] failures. Two such waits
+/// exceed the hour in which Let's Encrypt counts failed validations.
 const RENEWAL_WAIT: Duration = Duration::from_secs(31 * 60);
 /// The longest `Retry-After` that is followed. No limit of Let's Encrypt lasts longer.
 const MAX_RETRY_AFTER: Duration = WEEK;
 /// The certificates that Let's Encrypt issues for one name in a week.
 pub const MAX_WEEKLY_CERTIFICATES: usize = 5;
-/// The time after which Let's Encrypt allows one more of them.
+/// /// The time after which Let's Encrypt allows one more certificate for a name that has reached the weekly limit.
 const REFILL: Duration = Duration::from_secs(34 * 3600);
 /// Certificates with a shorter lifetime come from a private CA, and are renewed however often that takes.
 const SHORT_LIFETIME: Duration = Duration::from_secs(14 * 24 * 3600);
 /// The least time between a certificate and its regular renewal, for servers whose certificates are due at once.
 pub(super) const MIN_RENEWAL_GAP: Duration = MINUTE;
-/// The new orders in [`ORDER_WINDOW`]. Let's Encrypt allows 300; the rest is for those that a new leader cannot count.
+/// /// The most new orders in [`ORDER_WINDOW`]. Let's Encrypt allows 300; the rest is a reserve for orders that a new
+/// leader cannot see in the state.
 pub const MAX_NEW_ORDERS: usize = 250;
 /// The period of [`MAX_NEW_ORDERS`].
 pub const ORDER_WINDOW: Duration = Duration::from_secs(3 * 3600);
@@ -40,7 +42,7 @@ pub(super) fn backoff(name: &str, count: u32) -> Duration {
     Duration::from_millis(millis + spread(name, count) % (millis / 4))
 }
 
-/// FNV-1a of both, which is the same in every process and release.
+/// /// The FNV-1a hash of `count` and `name`. It is the same in every process and release, so all leaders compute the same waits.
 pub(super) fn spread(name: &str, count: u32) -> u64 {
     let bytes = count.to_be_bytes().into_iter().chain(name.bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -48,8 +50,8 @@ pub(super) fn spread(name: &str, count: u32) -> u64 {
     })
 }
 
-/// The shortest pause that may lie between any number of orders. Certificates that last under two days are not from
-/// Let's Encrypt, so theirs is in proportion.
+/// /// The shortest pause between orders that can be kept up for any length of time. It is shorter for certificates that
+/// last under two days, in proportion to their lifetime, because those are not from Let's Encrypt.
 pub(super) fn pace(issued: &Issued) -> Duration {
     (lifetime(issued) / 100).clamp(Duration::from_secs(BACKOFF_SECONDS[0]), RENEWAL_WAIT)
 }
@@ -69,14 +71,16 @@ pub(super) fn own_wait(site: &SiteCertificate, count: u32, at: Timestamp) -> Dur
     backoff(&site.host, count).min(longest_wait(site, at))
 }
 
-/// The wait after a failure. With a `Retry-After` it always differs from `own`, by which [`retry_at`] knows it.
+/// /// The wait after a failure, given the swarm's `own` wait and the server's `Retry-After`. With the latter, the result
+/// always differs from `own`, which is how [`is_asked_for`] recognizes it.
 pub(super) fn wait(own: Duration, retry_after: Option<Duration>) -> Duration {
     retry_after.map_or(own, |asked| {
         asked.min(MAX_RETRY_AFTER).max(own + Duration::from_secs(1))
     })
 }
 
-/// Whether the server has asked for the wait after this failure. Version 0.4 did not shorten its own before an expiry.
+/// /// Whether the server has asked for the wait after this failure: the wait is neither of those that the swarm would
+/// choose itself. The second of them is that of version 0.4, which did not shorten waits before an expiry.
 pub(super) fn is_asked_for(site: &SiteCertificate, failure: &OrderFailure) -> bool {
     let (count, at) = (failure.count, failure.at);
     let own = [own_wait(site, count, at), backoff(&site.host, count)];
@@ -101,8 +105,8 @@ pub(super) fn own_failure<'a>(
     (site.failure.as_ref()).filter(|failure| failure.directory == directory)
 }
 
-/// The failure of the account that this name shows. It has no directory, because it does not make the name wait, and
-/// its count remains that of the name's own failures.
+/// /// The failure of the account, as it is recorded on this name for users to see. It has an empty directory, so it does
+/// not make the name wait, and its count remains that of the name's own failures.
 pub(super) fn account_failure(site: &SiteCertificate) -> Option<&OrderFailure> {
     own_failure(site, "")
 }
@@ -168,7 +172,8 @@ pub fn due_at(site: &SiteCertificate, directory: &str) -> Timestamp {
 pub struct RecentOrders(Vec<Timestamp>);
 
 impl RecentOrders {
-    /// Those that the state shows for the server in force. It lacks the failures that preceded a certificate.
+    /// /// The orders that the state shows for the ACME server in force. Failed orders that a certificate has followed
+    /// are missing.
     pub fn of(view: &Store) -> RecentOrders {
         let mut times = Vec::new();
         let directory = directory(view);

@@ -26,7 +26,9 @@ pub use steps::{Attempt, Failure, FailureKind, Step, Subject, begun, signed, sta
 use advice::Advised;
 use limits::{HOUR, WEEK};
 use model::routing::RoutingSettings;
-use model::site_certificate::{AcmeAccount, CertificateChange, OrderFailure, SiteCertificate};
+use model::site_certificate::{
+    AcmeAccount, CertificateChange, Order, OrderFailure, SiteCertificate,
+};
 use model::{Cluster, Timestamp};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -34,11 +36,11 @@ use std::time::Duration;
 use steps::{MAX_ORDER_AGE, put};
 use store::{Event, Store};
 
-/// The orders that are worked on at a time. Let's Encrypt also limits the requests in a second.
+/// /// The most orders that are worked on at a time. Let's Encrypt also limits the requests in a second.
 pub const MAX_ORDERS_AT_ONCE: usize = 4;
-/// The steps at a time that need no server. Their writes share a log entry.
+/// /// The most steps at a time that do not work on an order. Their writes share a log entry.
 const MAX_WRITES_AT_ONCE: usize = 32;
-/// The certificates without a route that are kept: some 4 MiB of the state.
+/// /// The most certificates without a route that are kept: some 4 MiB of the state.
 pub const MAX_UNUSED: usize = 1000;
 /// The failures of the account after which its back-off stops growing, at an hour, because all names wait for it.
 const MAX_ACCOUNT_FAILURES: u32 = 4;
@@ -76,10 +78,35 @@ pub struct Issuance {
     advised: Advised,
     /// The longest wait after a failure of the account that the expiry of all certificates allows.
     longest_wait: Duration,
-    /// The last failure of the account, which holds only for these settings.
-    account_failure: Option<(RoutingSettings, OrderFailure)>,
+    /// The last failure of the account.
+    account_failure: Option<AccountFailure>,
     /// The URL of an account that must be checked before it is used again.
     doubted: Option<String>,
+}
+
+/// A failure to create or update the account. It counts only while the settings stay the same.
+#[derive(Debug)]
+struct AccountFailure {
+    settings: RoutingSettings,
+    failure: OrderFailure,
+}
+
+/// A name that is due for a certificate from the ACME server.
+struct DueSite<'a> {
+    site: &'a SiteCertificate,
+    /// Its open order at that server.
+    order: Option<&'a Order>,
+    /// Since when it is due.
+    at: Timestamp,
+}
+
+/// A certificate that no route needs.
+struct UnusedSite<'a> {
+    site: &'a SiteCertificate,
+    /// Whether it comes from an ACME server.
+    is_ordered: bool,
+    /// Until when it is kept.
+    until: Timestamp,
 }
 
 /// The state of one call of [`Issuance::next`].
@@ -91,7 +118,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// Whether `at` has come. If not, it is a time to wake up.
+    /// /// Whether `at` has come. If not, the caller is asked to wake up by then.
     fn is_due(&mut self, at: Timestamp) -> bool {
         if at > self.now {
             self.next.wake = Some(self.next.wake.map_or(at, |wake| wake.min(at)));
@@ -132,7 +159,10 @@ impl Issuance {
             let mut last = shown.max_by_key(|failure| failure.at)?.clone();
             last.count = 1;
             // Settings that were written later have not been tried.
-            (last.at > cluster.meta.updated_at).then(|| (cluster.spec.routing.clone(), last))
+            (last.at > cluster.meta.updated_at).then(|| AccountFailure {
+                settings: cluster.spec.routing.clone(),
+                failure: last,
+            })
         });
         Issuance {
             running: BTreeMap::new(),
@@ -162,10 +192,10 @@ impl Issuance {
             self.recent = RecentOrders::of(view);
         }
         self.recent.clamp_times(now);
-        if let Some((_, failure)) = &mut self.account_failure {
+        if let Some(AccountFailure { failure, .. }) = &mut self.account_failure {
             failure.clamp_to(now);
         }
-        // First, because a name has one step at a time.
+        // // Future times are corrected first, because a name has only one step at a time.
         for site in (view.site_certificates()).filter_map(|it| it.with_clamped_times(now)) {
             let subject = Subject::Host(site.host.clone());
             pass.start(subject, false, || Step::Write(put(site)));
@@ -202,7 +232,7 @@ impl Issuance {
             }
             self.advised.follow(&mut pass, directory, &ordered);
         }
-        // Nodes may yet report services that the backup lacks.
+        // // Nothing is removed while a restored swarm waits for its nodes, which may yet report services that the backup lacks.
         if crate::recovery::wait_until(view).is_none() {
             remove_unused(&mut pass, view, &sources);
         }
@@ -224,8 +254,11 @@ impl Issuance {
                 }
             }
             Some(News::Failed(settings, failure)) => {
-                let earlier = self.account_failure.take().filter(|it| it.0 == *settings);
-                let count = earlier.map_or(1, |it| MAX_ACCOUNT_FAILURES.min(it.1.count + 1));
+                let earlier = self
+                    .account_failure
+                    .take()
+                    .filter(|it| it.settings == *settings);
+                let count = earlier.map_or(1, |it| MAX_ACCOUNT_FAILURES.min(it.failure.count + 1));
                 let own = limits::backoff(&settings.acme_email, count).min(self.longest_wait);
                 let failure = OrderFailure {
                     count,
@@ -234,7 +267,10 @@ impl Issuance {
                     directory: String::new(),
                     reason: failure.shown(),
                 };
-                self.account_failure = Some((*settings, failure));
+                self.account_failure = Some(AccountFailure {
+                    settings: *settings,
+                    failure,
+                });
             }
         }
     }
@@ -250,8 +286,8 @@ impl Issuance {
         });
         let ready = known
             .filter(|it| it.email == settings.acme_email && self.doubted.as_ref() != Some(&it.url));
-        (self.account_failure).take_if(|(tried, _)| ready.is_some() || tried != settings);
-        let retry_at = self.account_failure.as_ref().map(|it| it.1.retry_at);
+        (self.account_failure).take_if(|it| ready.is_some() || it.settings != *settings);
+        let retry_at = self.account_failure.as_ref().map(|it| it.failure.retry_at);
         if ready.is_none() && pass.is_due(retry_at.unwrap_or_default()) {
             pass.start(Subject::Account, false, || Step::Register {
                 settings: settings.clone(),
@@ -267,7 +303,7 @@ impl Issuance {
         directory: &str,
         sites: &[Cow<'_, SiteCertificate>],
     ) {
-        let Some((_, failure)) = &self.account_failure else {
+        let Some(AccountFailure { failure, .. }) = &self.account_failure else {
             return;
         };
         for site in sites {
@@ -296,12 +332,12 @@ impl Issuance {
             let order = site.order.as_ref().filter(|it| it.directory == *directory);
             let at = due_at(site, directory);
             if pass.is_due(at) {
-                due.push((order, at, &**site));
+                due.push(DueSite { site, order, at });
             }
         }
-        due.sort_by_key(|(order, at, _)| (order.is_none(), *at));
+        due.sort_by_key(|it| (it.order.is_none(), it.at));
         let cluster = pass.cluster;
-        for (order, _, site) in due {
+        for DueSite { site, order, .. } in due {
             let is_placed = order.is_some_and(|it| !it.url.is_empty());
             if !is_placed && !pass.is_due(self.recent.next_at()) {
                 continue;
@@ -320,7 +356,8 @@ impl Issuance {
                     is_requested: site.renew,
                     uses_dns: match is_placed {
                         true => !order.txt.is_empty(),
-                        // Only a validation shows which challenge works, so they take turns.
+                        // // Only a validation shows which kind of challenge works, so DNS-01 and HTTP-01 alternate after
+                        // failures.
                         false => {
                             cluster.routing.dns_provider(&site.host).is_some()
                                 && (site.host.starts_with('*')
@@ -361,8 +398,9 @@ fn needs_stand_in(
             issued.directory.is_empty()
                 && (issued.not_before > pass.now || pass.is_due(limits::regular_renewal(issued)))
         }
-        // Routers serve the certificate of a wildcard meanwhile, which clients may trust.
-        None => (site.host.split_once('.').filter(|it| it.0 != "*"))
+        // // A name under a routed wildcard needs none: routers serve the wildcard's certificate meanwhile, which clients
+        // may trust.
+        None => (site.host.split_once('.').filter(|(label, _)| *label != "*"))
             .is_none_or(|(_, parent)| !sources.contains_key(format!("*.{parent}").as_str())),
     }
 }
@@ -377,7 +415,8 @@ fn with_ca(pass: &mut Pass<'_>, site: &SiteCertificate, step: fn(Box<SiteCertifi
     };
 }
 
-/// Removes the objects that no route needs, once they have nothing to serve and no limit to remember.
+/// /// Removes the certificates that no route needs, once they have expired and no longer count towards a wait or a rate
+/// limit. Beyond [`MAX_UNUSED`], some are removed earlier.
 fn remove_unused(pass: &mut Pass<'_>, view: &Store, sources: &BTreeMap<&str, Source<'_>>) {
     let mut unused = Vec::new();
     for site in view.site_certificates() {
@@ -393,13 +432,17 @@ fn remove_unused(pass: &mut Pass<'_>, view: &Store, sources: &BTreeMap<&str, Sou
             ];
             let is_ordered = site.issued.iter().any(|it| !it.directory.is_empty());
             let until = ends.into_iter().flatten().max().unwrap_or_default();
-            unused.push((is_ordered, until, site));
+            unused.push(UnusedSite {
+                site,
+                is_ordered,
+                until,
+            });
         }
     }
     // Internal certificates go first, because they cost nothing to replace.
-    unused.sort_by_key(|(is_ordered, until, _)| (*is_ordered, *until));
+    unused.sort_by_key(|it| (it.is_ordered, it.until));
     let surplus = unused.len().saturating_sub(MAX_UNUSED);
-    for (position, (_, until, site)) in unused.into_iter().enumerate() {
+    for (position, UnusedSite { site, until, .. }) in unused.into_iter().enumerate() {
         if position < surplus || pass.is_due(until) {
             pass.start(Subject::Host(site.host.clone()), false, || {
                 let (expected, host) = (site.meta.changed, site.host.clone());
@@ -414,8 +457,9 @@ pub fn matters(event: &Event) -> bool {
     match event {
         Event::SiteCertificate(_) => true,
         Event::Service(changed) => {
-            let [old, new] = [&changed.old, &changed.new].map(|it| {
-                it.as_ref()
+            let [old, new] = [&changed.old, &changed.new].map(|service| {
+                service
+                    .as_ref()
                     .map(|it| it.routes_in_force())
                     .unwrap_or_default()
             });

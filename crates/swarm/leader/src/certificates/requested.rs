@@ -20,10 +20,10 @@ pub fn why_not_renewed(view: &Store, site: &SiteCertificate, now: Timestamp) -> 
     let asked = limits::own_failure(site, directory).filter(|it| limits::is_asked_for(site, it));
     let waits = [
         of_account.map(|it| (it.retry_at, it.reason.clone())),
-        asked.map(|it| {
+        asked.map(|failure| {
             (
-                it.retry_at,
-                format!("the server has asked for a pause ({})", it.reason),
+                failure.retry_at,
+                format!("the server has asked for a pause ({})", failure.reason),
             )
         }),
         Some((

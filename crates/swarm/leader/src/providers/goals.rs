@@ -18,7 +18,8 @@ pub fn matters(event: &Event) -> bool {
     matches!(event, Event::Cluster(_) | Event::Node(_)) || crate::certificates::matters(event)
 }
 
-/// One goal for each address and name. A clone has none, nor a restored swarm that waits for its nodes.
+/// /// The provider's goals, one for each address and name. Returns `None` in a clone, and while a restored swarm waits
+/// for its nodes.
 pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
     let (state, spec) = (
         &view.cluster().filter(|_| pause(view).is_none())?.routing,
@@ -35,16 +36,16 @@ pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
             .filter_map(|name| of_record(view, provider, name)),
     );
 
-    let published = provider.calls.iter().map(|it| &it.goal).filter(|it| {
-        matches!(it.purpose, Purpose::Challenge | Purpose::Cleanup)
-            && spec.zone_of(&it.subject).is_some()
+    let published = provider.calls.iter().map(|it| &it.goal).filter(|goal| {
+        matches!(goal.purpose, Purpose::Challenge | Purpose::Cleanup)
+            && spec.zone_of(&goal.subject).is_some()
     });
-    let mut challenges = BTreeMap::from_iter(published.map(|it| {
+    let mut challenges = BTreeMap::from_iter(published.map(|goal| {
         (
-            it.subject.clone(),
+            goal.subject.clone(),
             Goal {
                 purpose: Purpose::Cleanup,
-                ..it.clone()
+                ..goal.clone()
             },
         )
     }));
@@ -60,7 +61,8 @@ pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
             )
         })
     });
-    // A wildcard and its parent use the same name, and take turns. One that waits after a failure lets the other go first.
+    // // A wildcard and its parent domain need the same TXT name, so only one has it at a time. An order that waits after
+    // a failure lets the other go first.
     let mut orders = Vec::from_iter(orders);
     orders.sort_by_cached_key(|(retry_at, goal)| {
         (
@@ -69,12 +71,12 @@ pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
             provider.calls.iter().all(|it| it.goal != *goal),
         )
     });
-    orders.dedup_by(|a, b| a.1.subject == b.1.subject);
+    orders.dedup_by(|(_, a), (_, b)| a.subject == b.subject);
     for (_, goal) in orders {
         // A record that cannot be removed must not prevent the next certificate.
-        let is_free = |it: &Call| {
-            it.goal.value == goal.value
-                || (it.goal.purpose == Purpose::Cleanup && it.failure.is_some())
+        let is_free = |call: &Call| {
+            call.goal.value == goal.value
+                || (call.goal.purpose == Purpose::Cleanup && call.failure.is_some())
         };
         if provider.call(&goal.subject).is_none_or(is_free) {
             challenges.insert(goal.subject.clone(), goal);
@@ -165,14 +167,15 @@ pub(crate) fn private_record(view: &Store, spec: &ProviderSpec) -> Option<String
     })
 }
 
-/// Clients follow a record only after its TTL, so it stays while its node may serve, and while no other does.
+/// /// The goal for the DNS record `name`. Clients follow a change only after the TTL, so the record stays with its node
+/// while that may serve, and also while no other node can.
 fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
     let (settings, old) = (
         &view.cluster()?.spec.routing,
         provider.call(name).map(|it| &it.goal),
     );
     let present: Option<IpAddr> = old.and_then(|it| it.value.parse().ok());
-    // A node that lacks the label of the others has no address for clients.
+    // // Once any node has the label with a public address, only the nodes with that label count.
     let are_labelled = view
         .nodes()
         .any(|it| it.spec.labels.contains_key(PUBLIC_ADDRESS_LABEL));
@@ -186,10 +189,10 @@ fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
         let (is_present, status) = (present == Some(address), &node.status);
         let serves =
             status.state == NodeState::Ready || (is_present && status.state != NodeState::Down);
-        // A record of the other family would stand beside the old one.
+        // // The IP version must stay, because an A and an AAAA record would exist side by side.
         let fits =
             !address.is_loopback() && present.is_none_or(|it| it.is_ipv4() == address.is_ipv4());
-        // The record that it replaces at first may be that of a working site.
+        // // Without the label, the first record of a public name must be public, because it may replace that of a working site.
         let may_be_private =
             are_labelled || present.map_or(!model::route::is_public(name), |it| !is_public(it));
         let fits = fits && (may_be_private || is_public(address));

@@ -20,7 +20,7 @@ use model::provider::{Call, Goal, Provider, ProviderSpec, Purpose};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The attempts at one provider at a time.
+/// /// The most attempts at one provider at a time.
 const MAX_ATTEMPTS_AT_ONCE: usize = 4;
 /// The first pause between attempts, which doubles while their outcome stays the same.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -30,9 +30,11 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(600);
 /// The longest `Retry-After` that is obeyed. Providers count requests by the hour.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
-/// The changes in a row that a provider may accept without showing them: about 15 s.
+/// /// After a provider has accepted a change this many more times without showing it, the call counts as failing. That
+/// takes about 15 s.
 const MAX_UNSEEN: u32 = 4;
-/// How long after a change the provider may refuse its repetition. Many do while they apply it, with any status.
+/// /// For this long after a provider has accepted a change, errors for its repetition are ignored. Many providers refuse
+/// a repetition while they apply the change, and the status that they use varies.
 const APPLYING: Duration = Duration::from_secs(12);
 
 /// Whether the provider showed the goal as reached. `Ok(false)` means that it accepted a change.
@@ -53,7 +55,7 @@ pub enum Action {
 #[derive(Default)]
 pub struct Planner {
     spec: ProviderSpec,
-    /// By subject, with whether it uses `spec`.
+    /// /// The attempts in progress, by subject, each with whether it began under the present `spec`.
     running: BTreeMap<String, bool>,
     progress: BTreeMap<String, Progress>,
 }
@@ -61,10 +63,19 @@ pub struct Planner {
 struct Progress {
     call: Call,
     due: Timestamp,
-    /// Whether the last attempt found the goal reached, and how many before it did the same.
-    streak: Option<(bool, u32)>,
+    /// /// The outcome of the last attempt, and how often it has repeated.
+    streak: Option<Streak>,
     /// When the provider first accepted a change that it does not show yet.
     accepted_at: Option<Timestamp>,
+}
+
+/// The attempts in a row that had the same outcome.
+#[derive(Clone, Copy)]
+struct Streak {
+    /// Whether they found the goal reached.
+    is_reached: bool,
+    /// Their number, without the first.
+    repeats: u32,
 }
 
 impl Planner {
@@ -113,7 +124,8 @@ impl Planner {
             .progress
             .values()
             .filter(|it| !self.running.contains_key(&it.call.goal.subject));
-        // Of those that are due, a failover goes before the checks of a new leader.
+        // // Among the calls that are due, unconfirmed changes go first, so that a failover does not wait for a new
+        // leader's checks.
         let can_wait = |it: &Call| it.confirmed_at.is_some() || it.goal.purpose == Purpose::Zone;
         match idle.min_by_key(|it| (it.due.max(now), can_wait(&it.call), it.due)) {
             Some(first) if first.due <= now => {
@@ -124,7 +136,7 @@ impl Planner {
         }
     }
 
-    /// Notes the end of an attempt. That of an earlier goal or spec says nothing about the present one.
+    /// /// Notes the end of an attempt. The outcome is ignored if the goal or the spec has changed since the attempt began.
     pub fn done(&mut self, goal: &Goal, outcome: Outcome, now: Timestamp) {
         let is_current = self.running.remove(&goal.subject) == Some(true);
         let progress = self.progress.get_mut(&goal.subject);
@@ -144,9 +156,12 @@ impl Planner {
         };
         let is_reached = matches!(outcome, Ok(true));
         let repeats = streak
-            .filter(|it| it.0 == is_reached)
-            .map_or(0, |it| it.1.saturating_add(1));
-        *streak = Some((is_reached, repeats));
+            .filter(|it| it.is_reached == is_reached)
+            .map_or(0, |it| it.repeats.saturating_add(1));
+        *streak = Some(Streak {
+            is_reached,
+            repeats,
+        });
         let longest = if is_reached {
             MAX_CHECK_PAUSE
         } else {
@@ -160,7 +175,7 @@ impl Planner {
             Ok(true) => {
                 call.confirmed_at.get_or_insert(now);
                 *accepted_at = None;
-                // No late request can undo a read.
+                // // A zone is only read, so no late request can undo the result, and it needs no early check.
                 if goal.purpose == Purpose::Zone {
                     *due = now + MAX_CHECK_PAUSE;
                 }

@@ -1,4 +1,4 @@
-//! Decides when a node is looked up at its provider, so that no failover is the first to find out.
+//! //! Decides when a node is looked up at its provider, so that an unknown node is noticed before a failover needs it.
 
 use super::MAX_RETRY_AFTER;
 use crate::addresses::may_hold;
@@ -16,7 +16,7 @@ const UNKNOWN_PAUSE: Duration = Duration::from_secs(60);
 /// The pause of all lookups after an error. They share the rate limit with failovers.
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
-/// The nodes that may hold one of the provider's addresses, as far as they are looked up.
+/// /// The first [`MAX_SERVERS`] nodes that may hold one of the provider's addresses.
 pub fn possible_holders(view: &Store, provider: &Provider) -> Vec<Arc<Node>> {
     let addresses = view
         .cluster()
@@ -28,7 +28,7 @@ pub fn possible_holders(view: &Store, provider: &Provider) -> Vec<Arc<Node>> {
     nodes.take(MAX_SERVERS).cloned().collect()
 }
 
-/// The answers to store about these nodes, given the `new` ones; `None` if they are stored.
+/// /// The answers to store about these nodes, given the `new` ones; `None` if the stored answers are the same.
 pub fn to_record(provider: &Provider, nodes: &[Arc<Node>], new: &[Server]) -> Option<Vec<Server>> {
     let all = nodes.iter().filter_map(|node| {
         let new = new.iter().find(|it| it.node == node.id);
@@ -41,9 +41,15 @@ pub fn to_record(provider: &Provider, nodes: &[Arc<Node>], new: &[Server]) -> Op
 #[derive(Default)]
 pub struct Lookups {
     spec: ProviderSpec,
-    /// When each node was last looked up, and under which name.
-    last: BTreeMap<NodeId, (Timestamp, String)>,
+    /// The last lookup of each node.
+    last: BTreeMap<NodeId, Lookup>,
     paused_until: Timestamp,
+}
+
+/// When a node was looked up, and under which name.
+struct Lookup {
+    at: Timestamp,
+    name: String,
 }
 
 impl Lookups {
@@ -57,10 +63,10 @@ impl Lookups {
             *self = Lookups::default();
             self.spec = provider.spec.clone();
         }
-        self.last.retain(|id, (_, name)| {
+        self.last.retain(|id, lookup| {
             nodes
                 .iter()
-                .any(|it| it.id == *id && server_name(it) == name)
+                .any(|it| it.id == *id && server_name(it) == lookup.name)
         });
         let due = |node: &Node| {
             let pause = match provider.knows(node) {
@@ -70,7 +76,7 @@ impl Lookups {
             };
             self.last
                 .get(&node.id)
-                .map(|it| it.0 + pause)
+                .map(|it| it.at + pause)
                 .unwrap_or_default()
         };
         let node = nodes
@@ -81,8 +87,13 @@ impl Lookups {
 
     /// Notes the end of a lookup. An error says nothing about the node.
     pub fn done(&mut self, node: &Node, error: Option<&Undelivered>, now: Timestamp) {
-        self.last
-            .insert(node.id.clone(), (now, server_name(node).into()));
+        self.last.insert(
+            node.id.clone(),
+            Lookup {
+                at: now,
+                name: server_name(node).into(),
+            },
+        );
         if let Some(error) = error {
             let asked = error.retry_after.unwrap_or_default();
             self.paused_until = now + asked.clamp(ERROR_PAUSE, MAX_RETRY_AFTER);

@@ -12,13 +12,14 @@ use model::{Availability, Claim, Feature, IdSource, Intent, Node, NodeId, NodeSt
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
-/// The tasks that the drains of one dry run may copy, which takes some seconds. Later hosts are checked at their turns.
+/// /// The most tasks that the simulated drains of one dry run may copy, which takes some seconds. The hosts beyond that
+/// are checked only when their turn comes.
 const MAX_SIMULATED_TASKS: usize = 100_000;
 
 /// A forecast, and what the caller needs besides.
 pub(super) struct Prediction {
     pub(super) forecast: Forecast,
-    /// The answers that hosts still owe. A run waits for them.
+    /// /// The questions whether a task could start that hosts have not answered yet. A run waits for these answers.
     pub(super) doubts: Vec<String>,
     /// Each volume that moves, with its receiver.
     moves: Vec<(String, NodeId)>,
@@ -40,8 +41,8 @@ impl Prediction {
     }
 }
 
-/// A dry run, for which all hosts were asked. It takes each host as if it were the first, except for the volumes that
-/// it gets from earlier ones.
+/// /// The forecasts of a dry run; `facts` must have the answers of all hosts. Each host is judged as if it were rebooted
+/// first, except that the volumes which it would get from earlier hosts are counted.
 pub fn forecasts(
     view: &Store,
     facts: &Facts,
@@ -62,7 +63,7 @@ pub fn forecasts(
         view.nodes().map(AsRef::as_ref).filter(is_selected),
     );
     let simulated = MAX_SIMULATED_TASKS / (view.tasks().len() + view.nodes().len()).max(1);
-    // One search instead of one for each host.
+    // // Usually no host is absent, and this one search then saves a search for each host.
     let is_any_absent = health::absent_other(view, facts, &"".into()).is_some();
     let positions = BTreeMap::from_iter(nodes.iter().enumerate().map(|(at, node)| (&node.id, at)));
     let mut arrivals = BTreeMap::<NodeId, Vec<String>>::new();
@@ -190,7 +191,7 @@ pub(super) fn predict(
     prediction
 }
 
-/// Why the host would not obey.
+/// /// Why the host would not obey an order to reboot, if so.
 pub(super) fn refusal(facts: &Facts, node: &Node) -> Option<String> {
     if !node.has(Feature::Reboots) {
         return Some(Outdated::Node(node.hostname()).refusal(Feature::Reboots.name()));
@@ -249,7 +250,7 @@ fn receiver<'a>(
     Ok((node, crate::starts::of_mounters(view, &mounters, node)))
 }
 
-/// Returns the volumes that move.
+/// /// Adds to the prediction what happens to the node's volumes. Returns the names of those that move.
 fn add_volumes(
     prediction: &mut Prediction,
     view: &Store,
@@ -292,7 +293,8 @@ fn add_volumes(
                 prediction.moves.push((volume.clone(), receiver.id.clone()));
                 prediction.add_verdict(std::mem::replace(verdict, Verdict::Yes));
             }
-            // The run waits for the end of that operation.
+            // // A group's error is reported only once. An operation in progress is not an obstacle, because the run
+            // waits for its end.
             Err(_) if !is_first || !claim.allows(Intent::Change) => {}
             Err(why) => prediction.forecast.obstacles.push(why.clone()),
         }
@@ -302,8 +304,8 @@ fn add_volumes(
         .claims()
         .filter(|claim| claim.node == node.id || claim.standby_on(&node.id).is_some())
     {
-        let waits = claim.standbys.as_ref().is_some_and(|it| {
-            it.policy.needs_standby && (it.policy.copies == 1 || it.members.len() == 1)
+        let waits = claim.standbys.as_ref().is_some_and(|state| {
+            state.policy.needs_standby && (state.policy.copies == 1 || state.members.len() == 1)
         });
         if waits && view.tasks_using(claim).any(|task| task.is_wanted()) {
             forecast.pauses.push(format!(

@@ -1,4 +1,5 @@
-//! What a step waits for. Each function says what is missing, in words that stay the same while it is.
+//! //! What a step waits for. Each function says what is missing. Its text must not change during the wait, because each
+//! new text is written to the log.
 
 use super::Facts;
 use model::reboot::HostStatus;
@@ -46,7 +47,7 @@ pub(super) fn is_due(status: &HostStatus) -> bool {
     !status.obeyed.is_empty() && status.error.is_empty()
 }
 
-/// Only one host may be away at a time.
+/// /// Why a host other than `node` counts as away, if one does. Only one host may be away at a time.
 pub(super) fn absent_other(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
     absent_other_with_remedy(view, facts, node).map(|(why, _)| why)
 }
@@ -80,7 +81,7 @@ pub(super) fn has_standby(claim: &Claim) -> bool {
         .is_some_and(|it| !it.members.is_empty())
 }
 
-/// Concerns the volumes of which `node` is the primary or a standby.
+/// /// Names an outdated standby or an operation in progress among the volumes of which `node` is the primary or a standby.
 pub(super) fn outdated_standby(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
     let mut claims = view
         .claims()
@@ -115,7 +116,7 @@ fn outdated_copy(facts: &Facts, claim: &Claim) -> Option<String> {
     })
 }
 
-/// Concerns the volumes that have just left `node`, until they have another standby.
+/// /// Names a volume that has just left `node`, and has no current standby again yet.
 pub(super) fn missing_standby(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
     let mut left = view
         .claims()
@@ -138,7 +139,7 @@ pub(super) fn tasks_on<'a>(view: &'a Store, node: &'a NodeId) -> impl Iterator<I
         .filter(|task| task.holds_resources())
 }
 
-/// The services of those that are wanted, each once. No reboot waits for a disposable one.
+/// /// The services with active tasks on `node`, each once. Disposable ones are left out, because no reboot waits for them.
 pub(super) fn services_on<'a>(
     view: &'a Store,
     node: &'a NodeId,
@@ -149,7 +150,8 @@ pub(super) fn services_on<'a>(
     })
 }
 
-/// A drain would begin a job again, and mix its own replacements with those of an update.
+/// /// Names a job, an update or a restore that must end before `node` is drained. A drain would restart a job from the
+/// beginning, and mix its own replacements of tasks with those of an update.
 pub(super) fn unfinished_work(view: &Store, node: &NodeId) -> Option<String> {
     if crate::recovery::wait_until(view).is_some() {
         return Some("the restored swarm waits for its nodes".into());
@@ -179,7 +181,7 @@ pub(super) fn is_healthy(view: &Store, service: &Service) -> bool {
     let count = Replicas::of(service, &tasks, |id| {
         view.node(id).map(|node| node.status.state)
     });
-    // Those of a global service are not among the desired ones.
+    // // Finished slots count as healthy, except in a global service, whose desired number already leaves them out.
     let finished = match service.spec.mode.is_global() {
         true => 0,
         false => service.finished_slots(&tasks).len() as u64,
@@ -187,13 +189,14 @@ pub(super) fn is_healthy(view: &Store, service: &Service) -> bool {
     count.healthy + finished >= count.desired
 }
 
-/// Concerns these services, once `node` is back.
+/// /// Names one of `services` that is not healthy again after `node` has returned.
 pub(super) fn unhealthy_service(
     view: &Store,
     services: &[ServiceId],
     node: &Node,
 ) -> Option<String> {
-    // A global service counts only the tasks that it has been given so far.
+    // // The desired number of a global service includes only the tasks that exist, so its task on this node is checked
+    // separately.
     let lacks_task = |service: &Service| {
         service.spec.mode.is_global()
             && service.spec.stopped.is_none()

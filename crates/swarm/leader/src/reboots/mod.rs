@@ -56,7 +56,8 @@ pub enum Action {
     Order(NodeId, Order),
 }
 
-/// The nodes whose answers the next decision needs. A manager's also shows that it is up at this moment.
+/// /// The nodes whose answers the next decision needs. Managers are among them, because an answer shows that one is up
+/// right now.
 pub fn hosts_to_ask(view: &Store, now: Timestamp) -> Vec<NodeId> {
     let current = view.reboots().current();
     if current.is_none() && window::opening(view.reboots(), now).is_none_or(|at| at > now) {

@@ -22,7 +22,8 @@ pub(super) fn pauses_for_move(service: &str) -> String {
     format!("service {service} pauses while its volume moves")
 }
 
-/// Why a drain would part a task from its data, among the services that the check has not found healthy on the host.
+/// /// Why a drain would separate a task from its data, if so. The services in `checked` are skipped, because
+/// [`model::reboot::Step::Checking`] has covered them.
 pub(super) fn unchecked_data(view: &Store, node: &Node, checked: &[ServiceId]) -> Option<String> {
     let departure = Departure {
         view,

@@ -38,9 +38,9 @@ pub(super) fn begin(
 ) -> Planned {
     let view = context.view;
     let claim = known_claim(view, volume, "moved")?;
-    if let Some(it) = claim.moving()
-        && receiver.map_or(!avoid.contains(&it.receiver), |receiver| {
-            *receiver == it.receiver
+    if let Some(moving) = claim.moving()
+        && receiver.map_or(!avoid.contains(&moving.receiver), |receiver| {
+            *receiver == moving.receiver
         })
     {
         return Ok((Vec::new(), Written::Done));
@@ -114,8 +114,8 @@ pub(super) fn begin(
     Ok((vec![Change::Move(begin)], Written::Done))
 }
 
-/// A volume may have moved since the backup that its claim is from, and a new move would open its outdated copy again.
-/// A running task rules that out, because none starts with such a copy.
+/// /// Why a volume whose claim comes from a swarm's backup cannot move yet. It may have moved since that backup, and a
+/// new move would open its outdated copy again. A running task rules that out, because no task starts with such a copy.
 fn doubt_after_restore(view: &Store, claim: &Claim) -> Option<String> {
     let recovery = view.recovery().filter(|it| claim.is_unproven(it.epoch))?;
     let mut tasks = view.tasks_using(claim);
@@ -138,13 +138,13 @@ fn unsuited(node: &Node) -> Option<String> {
 
 pub(super) fn cancel(context: &RequestContext<'_>, volume: &str) -> Planned {
     let claim = known_claim(context.view, volume, "moved")?;
-    let Some(it) = claim.moving() else {
+    let Some(moving) = claim.moving() else {
         return precondition(format!(
             "volume {volume} is not being moved: it is on {}",
             claim.host
         ));
     };
-    let (id, error) = (it.id.clone(), Move::CANCELED.into());
+    let (id, error) = (moving.id.clone(), Move::CANCELED.into());
     let fail = crate::volumes::moves::failure(context.view, id, Fault::Canceled, error);
     Ok((vec![Change::Move(fail)], Written::Done))
 }

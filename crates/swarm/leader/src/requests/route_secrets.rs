@@ -64,9 +64,9 @@ pub(super) fn fit(
             return Ok(());
         }
         let largest = counted.max_by_key(|(bytes, _)| *bytes);
-        let largest = largest.map_or("this service".into(), |(_, it)| {
-            match context.may_name(it) {
-                true => format!("service {}", it.spec.name),
+        let largest = largest.map_or("this service".into(), |(_, service)| {
+            match context.may_name(service) {
+                true => format!("service {}", service.spec.name),
                 false => FOREIGN_SERVICE.to_owned(),
             }
         });

@@ -101,12 +101,13 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
     }
     let address = FloatingAddress {
         spec,
-        // A generation rises at most once in an entry, so this is above that of any holder from before a removal.
+        // // A generation rises at most once in each log entry. So the index exceeds any generation from before a removal
+        // of this address.
         generation: view.index(),
         moved_at: context.now,
         ..FloatingAddress::default()
     };
-    // Without a holder, the loop of addresses replaces the reason.
+    // // If no node can hold the address, the loop of addresses later replaces this reason.
     let first = choose(view, &address, None);
     Ok(moved(view, &address, first, "it was added", context.now))
 }
@@ -119,8 +120,8 @@ fn provider(view: &Store, state: &RoutingState, change: ProviderChange) -> Chang
                 return precondition(why);
             }
             let mut others = state.providers.iter().map(|it| &it.spec);
-            if let Some(other) = others.find(|it| {
-                it.name != spec.name && it.zones.iter().any(|it| spec.zones.contains(it))
+            if let Some(other) = others.find(|other| {
+                other.name != spec.name && other.zones.iter().any(|it| spec.zones.contains(it))
             }) {
                 return invalid(format!(
                     "provider {} has one of these zones: remove it there first",
@@ -152,7 +153,8 @@ fn provider(view: &Store, state: &RoutingState, change: ProviderChange) -> Chang
     }
 }
 
-/// The reads of the zones are committed with new settings, so that the client finds them and waits for their outcome.
+/// /// The change that adds calls to read a provider's zones. It is committed together with the new settings, so that the
+/// client finds the calls and waits for their outcome.
 fn zones_to_read(
     view: &Store,
     state: &RoutingState,

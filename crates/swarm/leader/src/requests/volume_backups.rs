@@ -22,7 +22,7 @@ pub(super) fn restart_for_sync(old: &ServiceSpec, spec: &mut Arc<ServiceSpec>) {
     }
 }
 
-/// Checks the labels of a spec. Those of the `stored` specs stay allowed.
+/// /// Checks a spec's labels for volumes. A label that one of the `stored` specs already has stays allowed.
 pub(super) fn check_labels(
     context: &RequestContext<'_>,
     spec: &ServiceSpec,
@@ -59,7 +59,8 @@ pub(super) fn check_labels(
     }
 }
 
-/// Older nodes would take the placeholder in an endpoint for a part of its host's name.
+/// /// Refuses an endpoint with the placeholder for the bucket while older nodes remain. They would take it for a part of
+/// the host name.
 fn check_endpoint(context: &RequestContext<'_>, s3: Option<&S3Access>) -> Result<(), Rejected> {
     match s3.is_some_and(|it| it.endpoint.contains(S3Access::BUCKET_HOST)) {
         true => super::networks::ensure_all_nodes_have(context, Feature::BucketHosts),
@@ -88,7 +89,7 @@ pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange)
                 .view
                 .cluster()
                 .and_then(|it| it.backups.schedule.as_ref());
-            // A paused one is that of a clone's original.
+            // // A paused schedule belongs to the swarm that this one is a clone of, and may be replaced.
             if schedule.is_some_and(|it| !it.uses_destination() && !it.paused) {
                 return precondition(
                     "the swarm's state has a schedule with keys of age: remove it with 'starling swarm backup schedule rm', or keep it and use 'starling volume backup target set'",
@@ -100,16 +101,18 @@ pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange)
     Ok((vec![Change::Backup(change)], Written::Done))
 }
 
-/// Whether the change makes a scheduled backup of the swarm due. A restore takes the destination and its credentials from that.
+/// /// Whether the change makes a scheduled backup of the swarm's state due now. A restore takes the destination and its
+/// credentials from that backup, so it must have the new ones.
 fn outdates_backups(view: &Store, change: &VolumeBackupChange) -> bool {
     let new = match change {
         VolumeBackupChange::SetDestination(destination) => Some(&**destination),
         VolumeBackupChange::RemoveDestination => None,
         _ => return false,
     };
-    view.cluster().is_some_and(|it| {
+    view.cluster().is_some_and(|cluster| {
         let goes_on = |schedule: &Schedule| !schedule.paused && !schedule.uses_destination();
-        it.volume_backups.destination.as_ref() != new && it.backups.schedule.iter().any(goes_on)
+        cluster.volume_backups.destination.as_ref() != new
+            && cluster.backups.schedule.iter().any(goes_on)
     })
 }
 
@@ -130,8 +133,8 @@ pub(super) fn write(context: &RequestContext<'_>, change: VolumeBackupChange) ->
         }
         VolumeBackupChange::Cancel(volume) => {
             let backups = known_claim(view, volume, "backed up")?.backups.as_ref();
-            if backups.is_none_or(|it| {
-                it.run.is_none() && it.requested.is_none() && !it.checks.is_requested
+            if backups.is_none_or(|backups| {
+                backups.run.is_none() && backups.requested.is_none() && !backups.checks.is_requested
             }) {
                 return precondition(format!("volume {volume} is not being backed up"));
             }

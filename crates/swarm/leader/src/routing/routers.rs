@@ -14,16 +14,17 @@ pub(super) struct Routers {
 
 #[derive(Default)]
 struct Router {
-    /// It has the state up to this index.
+    /// /// The router has the state up to this log index.
     has: u64,
-    /// The index of the last change for it. Once it has that, it has the state of all later entries.
+    /// /// The index of the last change that concerns the router. Once it has that one, it is up to date.
     needs: u64,
     is_down: bool,
     is_failing: bool,
 }
 
 impl Router {
-    /// The index that it has, if others must wait for it.
+    /// /// The index that the router has, if it is behind and others must wait for it. Nobody waits for one that is down
+    /// or failing.
     fn lag(&self) -> Option<u64> {
         (self.has < self.needs && !self.is_down && !self.is_failing).then_some(self.has)
     }

@@ -1,14 +1,19 @@
 //! Which service the routers have for each route.
 //!
-//! The state may be ahead of the entry that the table follows. A service whose route has moved by then is read together
-//! with the other one, so that no update leaves a route with two services or with none.
+//! //! The state may be ahead of the entry that the table follows. If a route has moved between two services by then,
+//! both services are read together, so that no update leaves the route with two services or with none.
 
 use model::ServiceId;
 use model::routing::RoutingKey;
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
-type HostAndPath = (String, String);
+/// What identifies a route in the swarm.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct HostAndPath {
+    host: String,
+    path: String,
+}
 
 #[derive(Default)]
 pub(super) struct Servers {
@@ -17,7 +22,8 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// Reads the routes of `services` again. Returns those, and the services to or from which one has moved.
+    /// /// Reads the routes of `services` again. Returns them together with the services to or from which one of their
+    /// routes has moved.
     pub(super) fn with_partners(
         &mut self,
         view: &Store,
@@ -38,14 +44,17 @@ impl Servers {
         let routes = view
             .service(&id)
             .map(|it| it.routes_in_force().into_owned());
-        let is = BTreeSet::from_iter(routes.into_iter().flatten().map(|it| (it.host, it.path)));
+        let is = BTreeSet::from_iter(routes.into_iter().flatten().map(|route| HostAndPath {
+            host: route.host,
+            path: route.path,
+        }));
         let was = self.by_service.remove(&id).unwrap_or_default();
         let (mut partners, mut hosts) = (Vec::new(), BTreeSet::new());
         for place in was.difference(&is) {
             if self.by_place.get(place) == Some(&id) {
                 self.by_place.remove(place);
             }
-            hosts.insert(&place.0);
+            hosts.insert(&place.host);
         }
         for host in hosts {
             partners.extend(view.services_at(host).map(|it| it.id.clone()));

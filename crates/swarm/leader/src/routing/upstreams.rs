@@ -21,14 +21,15 @@ pub(crate) fn changed<'a>(
     old: Option<&Task>,
     new: Option<&Task>,
 ) -> Option<&'a Arc<Service>> {
-    let [old, new] = [old, new].map(|it| it.filter(|it| it.may_run()));
+    let [old, new] = [old, new].map(|task| task.filter(|it| it.may_run()));
     let task = old.xor(new)?;
     let service = view.service(&task.service)?;
     let routes = Some(service.routes_in_force()).filter(|it| !it.is_empty())?;
     of_task(service, &routes, task).map(|_| service)
 }
 
-/// Tasks are listed from their creation on, so that routers know them before they serve.
+/// /// The service's tasks whose upstreams differ from those of `routes`, grouped by upstreams. Tasks are listed from
+/// their creation on, so that routers know them before they serve.
 pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> Vec<TaskUpstreams> {
     let mut versions = BTreeMap::new();
     let mut groups = BTreeMap::<Vec<Upstream>, Vec<TaskId>>::new();

@@ -1,8 +1,8 @@
 //! The copies of volumes that nodes report, and the decisions about those that are unsettled; see [`model::volume::copies`].
 //!
-//! A node's word is enough to claim a volume that has no claim. It takes a claim from another node only while a restored
-//! swarm waits for its nodes: no task has been started then, so the chain has not forked. Whatever remains in doubt is
-//! left to an operator.
+//! //! If a volume has no claim, a node's report of a copy is enough to create one. A report takes a claim from another
+//! node only while a restored swarm waits for its nodes: no task has been started then, so the volume does not have two
+//! histories. Whatever remains in doubt is left to an operator.
 
 use crate::recovery::{dismiss, freeze_mounters, is_unconfirmed};
 use model::volume::copies::{Copies, MAX_COPIES, VolumeCopy, bounded};
@@ -65,30 +65,29 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
         let all = view.copies_of(volume);
         let claim = view.claim(volume).map(AsRef::as_ref);
         let unsettled = all.iter().copied().filter(|(_, copy)| !copy.is_settled);
-        let (older, open): (Vec<Held<'_>>, Vec<Held<'_>>) = unsettled.partition(|held| {
-            all.iter().any(|(_, other)| other.succeeds(held.1))
-                || claim.is_some_and(|claim| gives_way(view, *held, claim))
+        let (older, open): (Vec<Held<'_>>, Vec<Held<'_>>) = unsettled.partition(|&(node, copy)| {
+            all.iter().any(|(_, other)| other.succeeds(copy))
+                || claim.is_some_and(|claim| gives_way(view, (node, copy), claim))
         });
         let mut changes = Vec::from_iter(settle(volume, older));
         if let Some(claim) = claim.filter(|_| !open.is_empty()) {
-            // These were assigned before the report, and would start without another decision of the scheduler.
+            // // These tasks were assigned before the report, and would start without another decision of the scheduler.
             let waits = |task: &&Task| task.is_wanted() && task.status.state < TaskState::Running;
             let waiting = view.tasks_using(claim).filter(waits);
             changes.extend(waiting.map(dismiss));
         }
-        if let ([held], true) = (open.as_slice(), changes.is_empty())
-            && !held.1.is_retired()
+        if let (&[(node, copy)], true) = (open.as_slice(), changes.is_empty())
+            && !copy.is_retired()
         {
             changes = match claim {
-                Some(claim) => follow(view, claim, *held, is_recovering),
+                Some(claim) => follow(view, claim, (node, copy), is_recovering),
                 None => {
-                    let node = &held.0.id;
-                    let on_node = || view.claims().filter(|it| it.node == *node).count();
-                    let count: &mut usize = claims.entry(node).or_insert_with(on_node);
+                    let on_node = || view.claims().filter(|it| it.node == node.id).count();
+                    let count: &mut usize = claims.entry(&node.id).or_insert_with(on_node);
                     *count += 1;
                     // A node must not fill the state with claims.
                     match *count <= MAX_COPIES {
-                        true => claim_copy(view, None, *held),
+                        true => claim_copy(view, None, (node, copy)),
                         false => Vec::new(),
                     }
                 }
@@ -105,10 +104,10 @@ fn is_running(view: &Store, claim: &Claim) -> bool {
     tasks.any(|task| task.status.state == TaskState::Running && !is_unconfirmed(view, task))
 }
 
-/// Whether the claim stands beside an unsettled copy.
+/// /// Whether an unsettled copy can be settled in favour of the claim, because it is not newer than the claimed copy.
 fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
     let claimed = VolumeCopy::of(claim);
-    // A claim that is still new would let a task create the volume that the standby has a copy of.
+    // // A new claim would let a task create an empty volume, although the standby has a copy with data.
     let is_of_new = claim.state == ClaimState::New && copy.source() == Some(&claimed.mark);
     if copy.succeeds(&claimed) || is_of_new {
         return false;
@@ -121,7 +120,7 @@ fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
                 holder.status.state == NodeState::Ready && holder.copies.is_reported && has_it
             });
     }
-    // A backup may lack the claim that came next. Any other claim that is in use has the latest writes.
+    // // A claim from the swarm's backup may have been replaced since. Any other claim with a running task has the latest writes.
     let is_from_backup = (view.recovery()).is_some_and(|it| claim.meta.version <= it.epoch);
     claimed.succeeds(copy) || (!is_from_backup && is_running(view, claim))
 }

@@ -39,16 +39,16 @@ pub struct Now {
 /// What follows from a part of a report.
 #[derive(Debug, PartialEq)]
 pub struct Decision {
-    /// One proposal. If there is one, only [`Planner::conclude`] tells the answer.
+    /// /// The changes to propose together. If there are any, the final answer comes from [`Planner::conclude`].
     pub changes: Vec<Change>,
-    /// Without one, the part must be taken again later.
+    /// /// The answer for the node. If it is absent, the caller must pass the part to [`Planner::take`] again later.
     pub answer: Option<Answer>,
 }
 
 /// The orders of all nodes at one index.
 #[derive(Debug)]
 pub struct AllOrders {
-    /// Has only the nodes with orders.
+    /// /// The orders of each node that has any.
     by_node: BTreeMap<NodeId, Orders>,
     empty: Orders,
 }
@@ -170,7 +170,8 @@ impl Planner {
         is_applied: bool,
     ) -> Option<Answer> {
         match part {
-            // The run has changed meanwhile, which need not have ended it. Only a commit may allow a prune.
+            // // The run has changed meanwhile, but may not have ended, so the part is taken again. Only a commit may
+            // allow pruning.
             Part::Backup(_) if !is_applied => return None,
             Part::Backup(report) => self.images.end(&report.id),
             // The store refuses what has become stale.
@@ -220,13 +221,14 @@ impl Planner {
         self.images.decide(view, directory, own, now.wall, ids)
     }
 
-    /// Ends that attempt, unless another has replaced it.
+    /// /// Ends the attempt `id` to store images, unless another has replaced it.
     pub fn end_images(&mut self, id: &BackupRunId) {
         self.images.end(id);
     }
 }
 
-/// While older managers remain, the log can take only some of the list, or none. The part then stays open.
+/// /// Decides about a node's list of copies. While older managers remain, the log can take only some of the list, or
+/// none. The part then gets no answer, so that it is taken again later.
 fn take_copies(view: &Store, node: &NodeId, mut copies: Copies) -> Decision {
     copies.is_reported = true;
     let is_whole =

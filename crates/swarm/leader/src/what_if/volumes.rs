@@ -90,7 +90,7 @@ impl Loss<'_> {
             return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
         }
         let (cause, remedy) = match state {
-            // A standby copies a mistake at once.
+            // // The remedy also asks for backups, because a standby copies a mistake at once.
             None if claim.backups.iter().all(|it| it.policy.every.is_none()) => (
                 "it has no standby".into(),
                 format!(
@@ -150,10 +150,10 @@ impl Loss<'_> {
         };
         let volumes = self.before.view.local_volumes(task);
         let mut written = volumes.iter().filter(|it| it.writable);
-        let volume = written.find(|it| {
+        let volume = written.find(|volume| {
             self.before
                 .view
-                .claim(&it.name)
+                .claim(&volume.name)
                 .is_some_and(|it| is_awaited(it))
         })?;
         let reason = format!("its commits wait for the standby of volume {}", volume.name);
@@ -202,7 +202,7 @@ impl Loss<'_> {
         Some(if is_listed { usual } else { usual.max(age) })
     }
 
-    /// The same for the last backup, unless there is reason to doubt it.
+    /// /// The time whose writes the last backup may lack. Returns `None` if there is no backup, or a reason to doubt it.
     fn backup_lag(&self, claim: &Claim) -> Option<Duration> {
         let (backups, now) = (claim.backups.as_ref()?, self.before.facts.now);
         crate::volumes::backups::active_destination(self.before.view)?;

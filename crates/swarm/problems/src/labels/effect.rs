@@ -17,7 +17,7 @@ use store::Store;
 struct Gap {
     why: String,
     remedy: String,
-    /// Whether it concerns only a mount that may well have no data, beside a volume that is protected.
+    /// /// Whether the gap concerns only a mount that may well have no data, while another volume of the service is protected.
     is_minor: bool,
 }
 
@@ -51,7 +51,7 @@ pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
         Ok(None) => None,
         Ok(Some(_)) => of_swarm(view, Feature::Standbys).or_else(|| of_mounts(view, service, true)),
     };
-    let problem = |(kind, what, found): (Kind, &str, Option<Gap>)| {
+    let problem = |kind: Kind, what: &str, found: Option<Gap>| {
         let Gap {
             why,
             remedy,
@@ -64,10 +64,10 @@ pub(super) fn of_service(view: &Store, service: &Service) -> Vec<Problem> {
         })
     };
     let both = [
-        (Kind::BackupLabel, "backups", of_backups),
-        (Kind::StandbyLabel, "standbys", of_standbys),
+        problem(Kind::BackupLabel, "backups", of_backups),
+        problem(Kind::StandbyLabel, "standbys", of_standbys),
     ];
-    both.into_iter().filter_map(problem).collect()
+    both.into_iter().flatten().collect()
 }
 
 fn of_swarm(view: &Store, feature: Feature) -> Option<Gap> {

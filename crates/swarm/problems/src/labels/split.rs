@@ -34,7 +34,7 @@ pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
             strays.extend(stray(mounter.service, claim, writing, left));
         }
     }
-    // Of the problems of one volume, the list keeps the first.
+    // // The caller keeps only the first problem of each volume, so the most severe one must come first.
     all.append(&mut strays);
     all.sort_by_key(|problem| problem.severity);
     all
@@ -55,7 +55,8 @@ fn of_volume(
     about(service, Problem { volume, ..problem })
 }
 
-/// The volumes of which each host of the service has its own. With a label, that is the label's problem.
+/// /// The problems of volumes of which each host of the service has its own. If the service asks for backups or
+/// standbys, a shared volume is reported as a problem of that label instead.
 fn unclaimed(view: &Store, service: &Service) -> Vec<Problem> {
     let (spec, mut all) = (&service.spec, Vec::new());
     for volume in spec.local_volumes(&service.id) {
@@ -93,7 +94,7 @@ fn unclaimed(view: &Store, service: &Service) -> Vec<Problem> {
     all
 }
 
-/// The nodes that have data under a claimed volume's name, which was never that volume.
+/// /// The nodes that have data under the name of a volume that is claimed elsewhere, if that data never had the claim.
 fn left_behind(view: &Store) -> Hosts<'_> {
     let mut hosts = Hosts::new();
     for node in view.nodes() {

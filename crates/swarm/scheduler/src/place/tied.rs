@@ -32,28 +32,31 @@ pub(super) struct PlacementTies<'a> {
     volumes: Arc<[LocalVolume]>,
 }
 
-/// What the choice of a node depends on, besides the group: the task's own node, the node and the version of its
-/// predecessor, whether it has volumes, and its new synchronous ones.
-type Likeness<'a> = (
-    Option<&'a NodeId>,
-    Option<(Option<&'a NodeId>, u64)>,
-    bool,
-    usize,
-);
+/// /// What the choice of a node depends on, besides the group. If one task is refused, so are the others with the same likeness.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Likeness<'a> {
+    /// The node that the task already has.
+    node: Option<&'a NodeId>,
+    /// The node and the spec version of its predecessor.
+    predecessor: Option<(Option<&'a NodeId>, u64)>,
+    has_volumes: bool,
+    /// The number of synchronous volumes that it would newly claim.
+    sync_volumes: usize,
+}
 
 impl<'a> PlacementTies<'a> {
-    /// Returns `None` if its predecessor has generic resources, which are its own.
+    /// /// Returns `None` if the task's predecessor has generic resources. The task may reuse those, so no other task is like it.
     fn likeness(&self, sync_volumes: usize) -> Option<Likeness<'a>> {
         let old = self
             .predecessor
             .map(|it| (it.node.as_ref(), it.spec_version));
         let is_ordinary = self.predecessor.is_none_or(|it| it.generic.is_empty());
-        is_ordinary.then_some((
-            self.task.node.as_ref(),
-            old,
-            self.volumes.is_empty(),
+        is_ordinary.then_some(Likeness {
+            node: self.task.node.as_ref(),
+            predecessor: old,
+            has_volumes: !self.volumes.is_empty(),
             sync_volumes,
-        ))
+        })
     }
 }
 
@@ -107,8 +110,16 @@ impl Spread {
     }
 }
 
-/// The chosen node with the generic resources that the task gets there, or the reason why the task waits.
-type Choice = Result<(HostNo, Arc<Node>, Vec<GenericResource>), String>;
+/// The node that was chosen for a task.
+struct Chosen {
+    no: HostNo,
+    node: Arc<Node>,
+    /// The generic resources that the task gets there.
+    given: Vec<GenericResource>,
+}
+
+/// The chosen node, or the reason why the task waits.
+type Choice = Result<Chosen, String>;
 
 impl<'a> Placer<'a> {
     /// See [`PlacementTies::volumes`].
@@ -221,7 +232,8 @@ impl<'a> Placer<'a> {
         let mut refused = BTreeMap::<_, String>::new();
         let earlier_checks = self.checks;
         for ties in tied {
-            // Each group gets a change, so that a large one does not delay the others.
+            // // Each group may make at least one change before the limit applies, so that a large group does not delay
+            // the others.
             let has_had_turn = self.checks > earlier_checks && self.checks >= MAX_CHECKS;
             if self.claim_bytes >= MAX_CLAIM_BYTES || has_had_turn {
                 return self.postponed.push(group.service.clone());
@@ -261,15 +273,15 @@ impl<'a> Placer<'a> {
                     },
                     claims => self
                         .follow(ties, claims, demand, &spread)
-                        .and_then(|it| lack(&it.1).map_or(Ok(it), Err)),
+                        .and_then(|it| lack(&it.node).map_or(Ok(it), Err)),
                 }
             });
             view.count_steps(checks);
-            // Only a change counts, or the next decision would end at the same task.
+            // // Checks count only if they change something. Otherwise each decision would reach the limit at the same task.
             if choice.as_ref().err() != Some(&ties.task.status.error) {
                 self.checks += checks;
             }
-            let (no, node, given) = match choice {
+            let Chosen { no, node, given } = match choice {
                 Ok(choice) => choice,
                 Err(why) => {
                     self.set_error(ties.task, &why);
@@ -360,7 +372,16 @@ impl<'a> Placer<'a> {
             let refused = |filter, seen: &NodeWithUsage<'_>| tally.add(filter, demand, seen);
             if let Ok(given) = self.try_host(ties, demand, spread, (no, host), refused) {
                 match lack(node) {
-                    None => best = Some((rank, (no, node.clone(), given))),
+                    None => {
+                        best = Some((
+                            rank,
+                            Chosen {
+                                no,
+                                node: node.clone(),
+                                given,
+                            },
+                        ))
+                    }
                     why => full = why,
                 }
             }
@@ -433,7 +454,11 @@ impl<'a> Placer<'a> {
                 "task {} has not stopped on that node yet",
                 old.name()
             ))),
-            None => Ok((no, node.clone(), given)),
+            None => Ok(Chosen {
+                no,
+                node: node.clone(),
+                given,
+            }),
         }
     }
 

@@ -76,8 +76,8 @@ impl Run<'_> {
         };
         let mut list = node.copies.list.to_vec();
         let is_marked = claim.state == ClaimState::Marked;
-        list.retain(|it| {
-            !(is_marked && it.name == claim.volume && claim.follows.contains(&it.mark))
+        list.retain(|copy| {
+            !(is_marked && copy.name == claim.volume && claim.follows.contains(&copy.mark))
         });
         if list.iter().any(|it| it.name == claim.volume) {
             return Ok(());

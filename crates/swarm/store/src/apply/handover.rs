@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Handovers = BTreeMap<ServiceId, Handover>;
 
-/// The handover of `old` once it has `spec`. A route that it gains is its own, and nothing passes between stacks.
+/// /// The handover of `old` after its update to `spec`. A route that the update adds no longer counts as ceded. A
+/// service that changes its stack leaves all handovers.
 pub(super) fn after_update(old: &Service, spec: &ServiceSpec) -> Handover {
     if old.handover.is_empty() || stack::of(&old.spec.labels) != stack::of(&spec.labels) {
         return Handover::default();
@@ -47,8 +48,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Follows the update or removal of `old`. A route that it no longer has goes back to a service that ceded it. Without
-    /// one it ends, unless the service has only `failed` to take it over.
+    /// /// Adjusts the handovers after the update or removal of `old`. A route that `old` no longer has returns to a service that
+    /// ceded it. If there is none, its lenders drop it too, unless `failed` says that `old` only failed to take it over.
     pub(super) fn give_up_routes(&mut self, old: &Service, failed: bool) {
         let mut all = self.handovers();
         if all.is_empty() {
@@ -56,10 +57,11 @@ impl Run<'_> {
         }
         let owned = old.spec.routes.iter().filter(|it| !old.has_ceded(it));
         for route in owned.filter(|it| self.tables.owner_of(it).is_none()) {
-            let is_lent = |it: &Handover| it.lent.iter().any(|it| it.route.is_at(route));
+            let is_lent =
+                |handover: &Handover| handover.lent.iter().any(|it| it.route.is_at(route));
             let has_it = |id: &ServiceId| {
                 let service = self.tables.services.get(id);
-                service.is_some_and(|it| it.spec.routes.iter().any(|it| it.is_at(route)))
+                service.is_some_and(|service| service.spec.routes.iter().any(|it| it.is_at(route)))
             };
             let heirs = all.iter_mut().filter(|(id, _)| has_it(id));
             if let Some((_, heir)) = heirs.max_by_key(|(_, it)| is_lent(it)) {
@@ -73,7 +75,7 @@ impl Run<'_> {
         self.settle(all);
     }
 
-    /// Follows the creation of a service.
+    /// /// Adjusts the handovers after the creation of a service.
     pub(super) fn settle_handovers(&mut self) {
         self.settle(self.handovers());
     }
@@ -83,9 +85,9 @@ impl Run<'_> {
         all.map(|it| (it.id.clone(), it.handover.clone())).collect()
     }
 
-    /// Writes `all`, with the owners' rules on lent routes, and a serving lender for each that has no owner.
+    /// /// Stores `all`. Each lent route gets the options of its owner's route. If it has no owner, one of its lenders serves it.
     fn settle(&mut self, mut all: Handovers) {
-        // Owners depend on what is ceded.
+        // // This first write is for `owner_of`, which reads the ceded routes from the tables.
         self.write_handovers(&all);
         let (mut served, mut awaited) = (BTreeSet::new(), Vec::new());
         for handover in all.values_mut() {

@@ -6,8 +6,8 @@ use model::volume::copies::VolumeCopy;
 use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Undone};
 use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
-/// The failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away for more
-/// failures keeps its copy.
+/// /// The most failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away
+/// during more failures than this keeps its copy.
 const MAX_DISCARDED: usize = 8;
 
 impl Run<'_> {
@@ -43,13 +43,13 @@ impl Run<'_> {
                 let mut claim = self.known_claim(volume)?;
                 let is_open =
                     |it: &&mut Move| it.id == *id && it.phase.pass() == Some(*pass) && !it.copied;
-                let it = claim.moved.as_deref_mut().filter(is_open);
-                let it = it.ok_or(Refusal::Invariant("the move is not in that pass"))?;
+                let moving = claim.moved.as_deref_mut().filter(is_open);
+                let moving = moving.ok_or(Refusal::Invariant("the move is not in that pass"))?;
                 ensure(
-                    *copied || it.progress != *progress,
+                    *copied || moving.progress != *progress,
                     "the move has not progressed",
                 )?;
-                (it.progress, it.copied, it.since) = (*progress, *copied, self.at);
+                (moving.progress, moving.copied, moving.since) = (*progress, *copied, self.at);
                 self.put(claim);
                 Ok(())
             }
@@ -144,7 +144,8 @@ impl Run<'_> {
         };
         ensure(is_next, "the move cannot enter that phase")?;
         match phase {
-            // A move may wait for a backup. After that, the source must not be writing to the repository at the switch.
+            // // A backup that the move has waited for must end here, so that the source is not writing to the repository
+            // at the switch.
             Phase::Copying => claim.fail_backup("a move of the volume has begun", self.at),
             Phase::Stopping => moving.stopped_at = is_in_use.then_some(self.at),
             Phase::Finishing => (moving.progress, moving.copied) = (Progress::default(), false),

@@ -23,7 +23,7 @@ impl Run<'_> {
         change: &VolumeBackupChange,
     ) -> Result<(), Refusal> {
         match change {
-            // The state's key would no longer be that of the destination's passphrase.
+            // // The swarm's own backups would keep a key that no longer matches the destination's passphrase.
             VolumeBackupChange::SetDestination(_) if self.tables.known_cluster()?.backups.use_destination() => {
                 Err(Refusal::NotNow(
                     "the swarm's state is saved to the destination too: change both with 'starling backup set'".into(),
@@ -50,9 +50,9 @@ impl Run<'_> {
                         "volume {volume} has no backup that is requested or in progress"
                     )));
                 }
-                self.write_backups(claim, |it| {
-(it.requested, it.checks.is_requested) = (None, false);
-                    it.end_run(None, Some(RunError::Canceled), now);
+                self.write_backups(claim, |backups| {
+(backups.requested, backups.checks.is_requested) = (None, false);
+                    backups.end_run(None, Some(RunError::Canceled), now);
                 });
                 Ok(())
             }
@@ -121,7 +121,7 @@ impl Run<'_> {
             (state.images, state.images_failure) = Default::default();
         }
         let (is_active, now) = (state.active_destination().is_some(), self.at);
-        // A restored swarm came from a backup, but a clone's is the original's.
+        // // A restored swarm has a backup, namely the one that it came from. In a clone, that backup belongs to the original.
         let is_restored = cluster.backups.recovery.is_some() && old.iter().any(|it| !it.paused);
         cluster.backups.predates_destination |= (cluster.backups.last_good.is_some()
             || is_restored)
@@ -130,31 +130,32 @@ impl Run<'_> {
         if new.is_none() && cluster.backups.use_destination() {
             let backups = &mut cluster.backups;
             (backups.schedule, backups.due, backups.last_run) = Default::default();
-            // The last state is still in the destination that it names.
+            // // The schedule is gone, and the last backup of the state is still in the destination that it names.
             backups.predates_destination = false;
         }
         self.put(cluster);
         for claim in self.claims_with_backups() {
-            self.write_backups(claim, |it| {
+            self.write_backups(claim, |backups| {
                 if is_elsewhere || !is_active {
-                    it.run.take_if(|run| run.phase == Phase::Checking);
-                    it.checks = Default::default();
+                    backups.run.take_if(|run| run.phase == Phase::Checking);
+                    backups.checks = Default::default();
                 }
                 if is_elsewhere {
-                    // They were about other repositories, so the first backup is due now.
-                    (it.last_good, it.failure) = (None, None);
-                    it.damage = None;
-                    it.scheduled_since = it.scheduled_since.map(|_| now);
+                    // // The recorded outcomes concern the former repositories, so they are cleared and a first backup is
+                    // due now.
+                    (backups.last_good, backups.failure) = (None, None);
+                    backups.damage = None;
+                    backups.scheduled_since = backups.scheduled_since.map(|_| now);
                 }
                 if is_elsewhere || !is_active {
                     // The text is part of the replicated state, so all versions must write the same.
-                    it.end_run(
+                    backups.end_run(
                         None,
                         Some("the target of backups was changed or removed".into()),
                         now,
                     );
                 }
-                it.requested = it.requested.filter(|_| is_active);
+                backups.requested = backups.requested.filter(|_| is_active);
             });
         }
         Ok(())
@@ -162,9 +163,9 @@ impl Run<'_> {
 
     fn set_policy(&mut self, volume: &str, policy: &Policy) -> Result<(), Refusal> {
         let (claim, now) = (self.known_claim(volume)?, self.at);
-        self.write_backups(claim, |it| {
-            it.scheduled_since = policy.every.map(|_| it.scheduled_since.unwrap_or(now));
-            it.set_policy(policy.clone());
+        self.write_backups(claim, |backups| {
+            backups.scheduled_since = policy.every.map(|_| backups.scheduled_since.unwrap_or(now));
+            backups.set_policy(policy.clone());
         });
         Ok(())
     }
@@ -207,8 +208,8 @@ impl Run<'_> {
             };
             if phase == Phase::Checking {
                 ensure(has_backup(&claim), "the volume has no backup to check")?;
-                self.write_backups(claim, |it| {
-                    (it.run, it.checks.is_requested) = (Some(run), false)
+                self.write_backups(claim, |backups| {
+                    (backups.run, backups.checks.is_requested) = (Some(run), false)
                 });
             } else {
                 self.write_backups(claim, |it| (it.run, it.requested) = (Some(run), None));
@@ -269,13 +270,14 @@ impl Run<'_> {
     pub(super) fn end_runs_on(&mut self, node: &NodeId) {
         let (claims, now) = (self.claims_with_backups(), self.at);
         for claim in claims.into_iter().filter(|it| it.node == *node) {
-            self.write_backups(claim, |it| {
-                it.end_run(None, Some("its node was removed".into()), now)
+            self.write_backups(claim, |backups| {
+                backups.end_run(None, Some("its node was removed".into()), now)
             });
         }
     }
 
-    /// Holds at once for a run that only pauses the writers, because that begins in [`Phase::Snapshot`].
+    /// /// Refuses a step while tasks that must stop for the snapshot still run. A run that only pauses the writers
+    /// always passes, because it begins in [`Phase::Snapshot`].
     fn ensure_tasks_have_stopped(
         &self,
         claim: &Claim,
@@ -315,8 +317,8 @@ impl Run<'_> {
         claims.map(|it| Claim::clone(it)).collect()
     }
 
-    /// Unlike `put`, this leaves `Meta::changed`. After a restore, that tells whether a claim is still as in the swarm's
-    /// backup, and a backup of the volume does not show that it has not moved since.
+    /// /// Changes the claim's backups. Unlike `put`, this does not update `Meta::changed`. After a restore, that field tells
+    /// whether a claim is still as in the swarm's backup, and backing up the volume does not prove that it has not moved since.
     fn write_backups(&mut self, mut claim: Claim, write: impl FnOnce(&mut ClaimBackups)) {
         let old = claim.backups.clone();
         let backups = claim.backups.get_or_insert_default();

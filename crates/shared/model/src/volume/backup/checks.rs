@@ -1,6 +1,7 @@
 //! Scheduled checks of a volume's backups, and tests of their restores.
 //!
-//! A check is a [run](super::Run) of its own, so it never meets a prune. It gives way to a move and to a requested backup.
+//! //! A check is a [run](super::Run) of its own, so it never overlaps with pruning. It is canceled if a move or a
+//! requested backup has to wait for it.
 
 use super::outcome::stored_error;
 use super::{CheckOutcome, ClaimBackups, Phase, Policy, RunError};
@@ -11,15 +12,18 @@ use std::time::Duration;
 const DEFAULT_EVERY: Duration = Duration::from_secs(7 * 86_400);
 /// The percentage of the data that a check reads by default. Backups read all of it back in a month anyway.
 const DEFAULT_PERCENT: u32 = 10;
-/// The delay after the first failed attempt. It doubles up to the interval, since each may download the whole volume.
+/// /// The delay after the first failed check. It doubles with each failure, up to the interval of checks, because each
+/// attempt may download the whole volume.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(600);
-/// The failures of a volume's first restore test that are each followed by a backup and another test. The first backups
-/// may precede the service's first writes.
+/// /// How often a volume's first restore test is repeated with a new backup after a failure. The first backups may have
+/// been made before the service wrote anything.
 const EARLY_FAILURES: u32 = 3;
-/// The delay before the first of those backups, in which a database initializes itself. It doubles each time.
+/// /// The delay before the first of these extra backups, so that a database can initialize itself. It doubles with each failure.
 const EARLY_BACKUP_DELAY: Duration = Duration::from_secs(60);
-/// The least and the most time that a check may be late before it is overdue; otherwise that is its interval.
-const GRACE: (Duration, Duration) = (Duration::from_secs(3600), Duration::from_secs(86_400));
+/// /// A check is overdue once it is late by its own interval, but not before it is this late.
+const MIN_GRACE: Duration = Duration::from_secs(3600);
+/// A check that is this late is overdue, however long its interval is.
+const MAX_GRACE: Duration = Duration::from_secs(86_400);
 
 /// What the labels ask of checks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,37 +34,37 @@ pub struct CheckPolicy {
     pub percent: u32,
     /// A shell command that must succeed on a restored copy; empty for none.
     pub command: String,
-    /// The ID of the service whose label the command is. Empty for a standalone container's.
+    /// /// The ID of the service whose label sets `command`. Empty if the label is a standalone container's.
     pub service: String,
 }
 
 /// The checks of one volume's backups. All times are the leader's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checks {
-    /// Since when it has a backup, a schedule of checks and its present command.
+    /// /// Since when the volume has had all of these: a backup, a schedule of checks, and its present test command.
     pub since: Option<Timestamp>,
     /// Whether a user has asked for a check that has not begun.
     pub is_requested: bool,
     /// When the last check that passed began.
     pub passed: Option<Timestamp>,
-    /// The same for the last one in which the command succeeded on a restored copy.
+    /// /// When the last check began in which the command succeeded on a restored copy.
     pub restored: Option<Timestamp>,
     /// The number of checks that have passed, which selects the next share of the data.
     pub passes: u32,
-    /// The checks since the last that passed, including those that were canceled.
+    /// /// The number of checks since the last one that passed, including canceled ones.
     pub attempts: u32,
-    /// When the last of those ended.
+    /// /// When the last failed or canceled check ended; absent if one has passed since.
     pub attempted: Option<Timestamp>,
-    /// Why the last of them that was not canceled has failed, if any has.
+    /// /// The error of the last failed check; absent if one has passed since. A canceled check leaves it as it is.
     pub error: Option<String>,
 }
 
 /// A part of a repository's packs, which are divided into 100 by their IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Share {
-    /// The first hundredth.
+    /// /// The first hundredth to read, from 0 to 99.
     pub first: u32,
-    /// How many follow from there, and after the last one from 0.
+    /// /// The number of hundredths to read. After 99 they continue with 0.
     pub percent: u32,
 }
 
@@ -109,7 +113,8 @@ impl ClaimBackups {
             .is_some_and(|run| run.phase == Phase::Checking)
     }
 
-    /// Replaces the policy. Another command's success says nothing about this one, but only a check ends a failure.
+    /// /// Replaces the policy. If the test command changes, a running check ends and the new command counts as untested.
+    /// A recorded error stays, because only a check that passes may clear it.
     pub fn set_policy(&mut self, policy: Policy) {
         if policy.check.command != self.policy.check.command {
             self.run.take_if(|run| run.phase == Phase::Checking);
@@ -148,7 +153,7 @@ impl ClaimBackups {
         Some((due, every))
     }
 
-    /// When the first restore test failed, if its backup may have been made too early.
+    /// /// When the volume's first restore test last failed, if the cause may be a backup from before the service's first writes.
     fn early_failure(&self, now: Timestamp) -> Option<Timestamp> {
         let checks = &self.checks;
         let is_early = !self.policy.check.command.is_empty()
@@ -161,7 +166,7 @@ impl ClaimBackups {
         self.last_good.as_ref().is_some_and(|saved| saved.at > at)
     }
 
-    /// When the schedule makes a backup out of turn, for the next attempt of the first restore test.
+    /// /// When an extra backup is due, so that the first restore test can be repeated with newer data.
     pub(super) fn backup_for_test(&self, now: Timestamp) -> Option<Timestamp> {
         let failed = self.early_failure(now)?;
         let delay = EARLY_BACKUP_DELAY * 2_u32.pow(self.checks.attempts.saturating_sub(1));
@@ -200,10 +205,10 @@ impl ClaimBackups {
     /// Whether no check has passed, long after one was due.
     pub fn is_check_overdue(&self, now: Timestamp) -> bool {
         self.check_due(now)
-            .is_some_and(|(due, every)| now > due + every.clamp(GRACE.0, GRACE.1))
+            .is_some_and(|(due, every)| now > due + every.clamp(MIN_GRACE, MAX_GRACE))
     }
 
-    /// Its part of the order for a check.
+    /// /// The entry of the volume `name` in the order for a check.
     pub fn to_check(&self, name: &str) -> CheckedVolume {
         let percent = self.policy.check_percent().min(100);
         CheckedVolume {
@@ -248,9 +253,10 @@ impl ClaimBackups {
         (checks.attempts, checks.attempted) = (checks.attempts.saturating_add(1), Some(now));
     }
 
-    /// The problem of a check that has failed or is overdue, and its remedy. Damage is a problem of its own.
+    /// /// The problem of a check that has failed or is overdue, and its remedy. Damage is left to [`super::damage_problem`].
     pub fn check_problem(&self, volume: &str, now: Timestamp) -> Option<(String, String)> {
-        // One failure with the first backup says little, and the schedule soon provides another.
+        // // The first backup may predate the service's data, and the schedule soon makes another, so one failure is not
+        // reported.
         let awaits_retest = self.checks.attempts == 1
             && self.policy.every.is_some()
             && self.early_failure(now).is_some();

@@ -34,7 +34,7 @@ pub(super) fn stored_error(text: &str) -> String {
 }
 
 impl RunError {
-    /// The same with another text, if it has one.
+    /// /// This error with `change` applied to its text. A cancellation has no text, and stays as it is.
     pub fn map_text(self, change: impl FnOnce(&str) -> String) -> RunError {
         match self {
             RunError::Canceled => RunError::Canceled,

@@ -31,7 +31,7 @@ impl Phase {
 }
 
 impl Destination {
-    /// Whether both open the same repositories. New credentials for the same bucket do.
+    /// /// Whether both destinations open the same repositories. A change of the bucket's credentials does not matter.
     pub fn has_repositories_of(&self, other: &Destination) -> bool {
         let endpoints = [self, other].map(|it| it.location.s3.as_ref().map(|s3| &s3.endpoint));
         self.location.destination == other.location.destination
@@ -100,7 +100,8 @@ impl Failure {
         })
     }
 
-    /// When the next attempt begins, at most `limit` after the failure. One that is dated in the future causes no wait.
+    /// /// When the next attempt begins, at most `limit` after the failure. Returns `None`, for no wait, if the failure
+    /// is dated in the future.
     pub fn retry_at(&self, limit: Duration, now: Timestamp) -> Option<Timestamp> {
         (!self.at.is_future(now)).then(|| self.at + self.retry_delay().min(limit))
     }
@@ -128,14 +129,15 @@ impl ClaimBackups {
         requested.into_iter().chain(scheduled).min()
     }
 
-    /// Whether a scheduled backup is missing a whole interval after it was due. A backup may take that long. One that
-    /// is dated in the future may have any age.
+    /// /// Whether a scheduled backup is still missing a whole interval after it was due, which is how long a backup may
+    /// take. If the last backup is dated in the future, its age is unknown, and the next one counts as overdue.
     pub fn is_overdue(&self, now: Timestamp) -> bool {
         (self.due(now))
             .is_some_and(|(due, every)| self.is_misdated(now) || now > due + every.max(MIN_GRACE))
     }
 
-    /// Until when the first scheduled backup waits for tasks that are starting, if it is the next one.
+    /// /// Until when the volume's first backup may wait for tasks that are starting. Returns `None` if the volume has a
+    /// backup, a request for one, or no schedule.
     pub fn awaits_tasks_until(&self, now: Timestamp) -> Option<Timestamp> {
         let is_first = self.last_good.is_none() && self.requested.is_none();
         let since = self
@@ -149,7 +151,8 @@ impl ClaimBackups {
         self.last_good.iter().any(|it| it.at.is_future(now))
     }
 
-    /// Whether the schedule wanted the run, after one that succeeded. Whoever asks for a backup expects a new one.
+    /// /// Whether the current run was due by the schedule, and the run before it succeeded. Only such a run may be
+    /// skipped, because a user who asks for a backup expects a new one.
     pub fn is_routine_run(&self) -> bool {
         let last = self.last_good.as_ref().filter(|_| self.failure.is_none());
         let due = last
@@ -177,8 +180,8 @@ impl ClaimBackups {
         self.damage.is_some() || self.checks.error.is_some()
     }
 
-    /// Which backups stay: all, after a failed check. The repository records that too, but a check may lack the right
-    /// to write, and nodes of 0.4.0 ignore that record.
+    /// /// The retention in force: after a failed check, all backups stay. The repository records the failure too, but
+    /// that is not enough, because a check may lack the right to write there, and nodes of 0.4.0 ignore the record.
     pub fn retention(&self) -> super::Retention {
         match self.has_failed_check() {
             true => self.policy.retention.unlimited(),
@@ -224,7 +227,8 @@ impl Claim {
         }
     }
 
-    /// The claim as its tasks get it. Backups and standbys do not change that, and stay with the managers.
+    /// /// The claim as it is sent with tasks: without backups and standbys, which only managers need. So a change of
+    /// those two does not change what a node gets.
     pub fn for_tasks(self: &Arc<Claim>) -> Arc<Claim> {
         let mut claim = Arc::clone(self);
         if claim.backups.is_some() || claim.standbys.is_some() {

@@ -3,9 +3,10 @@
 //! A primary runs for [`LEASE`] from the time of a request that the leader, or each of its standbys, has granted. A
 //! standby takes over only when both it and the leader have granted nothing for [`EXPIRY`].
 //!
-//! That covers leases from other sets of standbys too. The primary sends a snapshot only to a standby that it knows, so
-//! each later lease needs that standby. For the earlier ones, the standby assumes a grant when it first sees a snapshot
-//! of the term, as it does after a restart. A new leader assumes one as well.
+//! //! This also covers leases that an earlier set of standbys has granted. The primary sends a snapshot only to a
+//! standby that it knows, so each lease after that snapshot needs this standby's grant. To cover the leases before it,
+//! the standby acts as if it had granted one when it first sees a snapshot of the term, and also after a restart. A new
+//! leader likewise acts as if it had granted one when it took office.
 //!
 //! For example, the primary `a` has the standby `b`, and loses first the leader and then `b`:
 //!
@@ -24,7 +25,8 @@ use std::time::Duration;
 
 /// The length of a lease. It outlasts an election and the restart of a daemon, and is most of a failover's time.
 pub const LEASE: Duration = Duration::from_secs(15);
-/// When a grant has ended on the primary, even if the two clocks' rates differ by 5% and pausing takes half a second.
+/// /// The time after a grant by which the lease has surely ended on the primary, even if the two clocks' rates differ by
+/// 5% and pausing the writers takes half a second.
 pub const EXPIRY: Duration = Duration::from_millis(16_500);
 /// The time between two requests. Several can fail within one lease.
 pub const RENEWAL: Duration = Duration::from_secs(2);
@@ -71,13 +73,16 @@ impl Leases {
         }
     }
 
-    /// Takes the leader's answer to a call that began at `asked`. The lease counts from then, so an answer that took
-    /// 4 s leaves 11 s. No older orders may be on the disk any more: after a restart, they could name too few standbys.
+    /// /// Takes the leader's answer to a call that began at `asked`. The lease counts from then, so an answer that took
+    /// 4 s leaves 11 s. The caller must first have replaced any older orders on the disk, because after a restart those
+    /// could name too few standbys.
     pub fn follow(&mut self, orders: Orders, asked: Duration) {
         let leased = orders.primaries.iter().filter(|it| it.needs_lease);
-        self.held = BTreeMap::from_iter(leased.filter_map(|it| {
-            let end = self.end(it).max(it.is_granted.then_some(asked + LEASE))?;
-            Some((it.term.clone(), end))
+        self.held = BTreeMap::from_iter(leased.filter_map(|group| {
+            let end = self
+                .end(group)
+                .max(group.is_granted.then_some(asked + LEASE))?;
+            Some((group.term.clone(), end))
         }));
         self.granted
             .retain(|id, _| orders.standbys.iter().any(|it| it.primary.copy == *id));
@@ -128,8 +133,8 @@ impl Leases {
         is_granted
     }
 
-    /// The time since the last grant, for a report of the copy `id` with this snapshot. The first snapshot of a term counts
-    /// as one: a standby that was added at 10 s cannot know that its predecessor granted a lease at 9 s.
+    /// /// The time since the copy `id` last granted a lease, for a report with this snapshot. The first snapshot of a
+    /// term counts as a grant: a standby that was added at 10 s cannot know that its predecessor granted a lease at 9 s.
     pub fn since_grant(
         &mut self,
         id: &StandbyId,

@@ -7,14 +7,24 @@ use model::reboot::{Run, Step};
 use model::volume::moves::{Move, Phase};
 use model::{Claim, IdSource, MoveId, Task, Timestamp};
 
+/// A task whose volume has left the host.
+struct MovedTask<'a> {
+    task: &'a Task,
+    /// The claim of that volume.
+    claim: &'a Claim,
+    /// The move that took the volume away.
+    last: &'a Move,
+}
+
 impl Turn<'_> {
     pub(super) fn follow_move(&self, id: &MoveId) -> Next {
         let mut moves = self
             .view
             .claims()
             .filter_map(|claim| Some((&claim.volume, claim.moved.as_deref()?)));
-        let found =
-            moves.find(|(_, it)| it.id == *id || it.undoes.as_ref().is_some_and(|it| it.id == *id));
+        let found = moves.find(|(_, moved)| {
+            moved.id == *id || moved.undoes.as_ref().is_some_and(|it| it.id == *id)
+        });
         let Some((
             volume,
             Move {
@@ -60,8 +70,8 @@ impl Turn<'_> {
             .filter(|task| watch::is_awaited(task) && task.job_iteration.is_none())
     }
 
-    /// Those of them whose volume has left the host in this run, each with that claim and its move.
-    fn moved_tasks(&self) -> impl Iterator<Item = (&Task, &Claim, &Move)> {
+    /// /// The awaited tasks whose volume has left the host in this run.
+    fn moved_tasks(&self) -> impl Iterator<Item = MovedTask<'_>> {
         self.awaited_tasks().filter_map(|task| {
             let volumes = self.view.local_volumes(task);
             volumes.iter().find_map(|volume| {
@@ -71,7 +81,7 @@ impl Turn<'_> {
                     .as_deref()
                     .filter(|it| it.phase == Phase::Done && it.since >= self.run.began_at)?;
                 let has_left = last.from == self.node.hostname() && claim.node == last.receiver;
-                has_left.then_some((task, claim.as_ref(), last))
+                has_left.then_some(MovedTask { task, claim, last })
             })
         })
     }
@@ -80,10 +90,10 @@ impl Turn<'_> {
         watch::failure_since_run(self.view, task, since, self.facts.now)
     }
 
-    /// A move ends when its tasks have run once, or are slow. The host stays in service until they run, and gets the volume
-    /// back if they do not.
+    /// /// Waits until the tasks of the moved volumes run. A move ends once its tasks have started or are late, so they
+    /// may still fail. The host stays in service meanwhile, and gets the volume back if they do.
     pub(super) fn await_moved_tasks(&self, ids: &mut dyn IdSource) -> Result<Option<Action>, Halt> {
-        let Some((task, claim, last)) = self.moved_tasks().next() else {
+        let Some(MovedTask { task, claim, last }) = self.moved_tasks().next() else {
             return Ok(None);
         };
         let waits = format!("service {} does not run", task.service_name);
@@ -107,11 +117,12 @@ impl Turn<'_> {
         )))
     }
 
-    /// Ends the drain of a host without which a service does not run.
+    /// /// Ends the drain if a service fails on the other nodes. If its volume has moved, the run returns to
+    /// [`Step::Moving`], which brings the volume back. Otherwise the run fails.
     pub(super) fn watch_drain(&self) -> Result<Option<Action>, Halt> {
         if self
             .moved_tasks()
-            .any(|(task, _, last)| self.failure_after(task, last.since).is_some())
+            .any(|it| self.failure_after(it.task, it.last.since).is_some())
         {
             return Ok(Some(self.undrain(self.at(Step::Moving))));
         }

@@ -16,7 +16,8 @@ use store::Store;
 
 /// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads the indexes and a share of the data.
 pub const CHECK_PERIOD: Duration = Duration::from_secs(3600);
-/// The shortest such time. It applies after a backup of a volume, which a restore could not use without its image.
+/// /// The shortest time between two attempts. It applies once a volume has been backed up since the last attempt,
+/// because a restore could not use that backup without its image.
 pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 
 /// What one leader remembers.
@@ -24,7 +25,7 @@ pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 pub(crate) struct ImageBackups {
     /// The attempt in progress.
     attempt: Option<Attempt>,
-    /// When the last one began, or else when this leader first decided.
+    /// /// When the last attempt began, or else when this leader first decided.
     checked_at: Option<Timestamp>,
 }
 
@@ -35,7 +36,8 @@ struct Attempt {
     destination: Destination,
     /// All images that were pinned when it began.
     images: BTreeSet<String>,
-    /// Those that the repository had, or the node has. No attempt can store the others, so they are no failure.
+    /// /// The images that the repository had or the node has. The attempt cannot store the others, so their absence is
+    /// not a failure.
     expected: BTreeSet<String>,
     progress: Progress,
     since: Timestamp,
@@ -74,8 +76,9 @@ impl ImageBackups {
     ) -> Next {
         let state = view.cluster().map(|it| &it.volume_backups);
         let destination = state.and_then(|it| it.active_destination());
-        self.attempt.take_if(|it| {
-            destination.is_none_or(|destination| !destination.has_repositories_of(&it.destination))
+        self.attempt.take_if(|attempt| {
+            destination
+                .is_none_or(|destination| !destination.has_repositories_of(&attempt.destination))
         });
         let (Some(state), Some(destination)) = (state, destination) else {
             return Next::Wait(None);
@@ -115,7 +118,8 @@ impl ImageBackups {
                 && node.has(Feature::VolumeBackups)
                 && wanted.iter().any(|id| directory.has(&node.id, id))
         });
-        // Workers are trusted least with the key. After a failure, the next holder gets its turn.
+        // // The leader and managers come first, because the node gets the repository's key. After a failure, the next
+        // holder is tried.
         holders.sort_by_key(|node| (node.id != *own, node.role != Role::Manager));
         let Some(node) = holders.get(failures as usize % holders.len().max(1)) else {
             return Next::Wait(Some(check_at).filter(|at| *at > now));
@@ -165,10 +169,10 @@ impl ImageBackups {
         report: Report,
     ) -> Result<Option<Change>, NotOrdered> {
         let destination = active_destination(view).ok_or(NotOrdered)?;
-        let is_ordered = |it: &&mut Attempt| {
-            it.id == report.id
-                && it.node == *node
-                && destination.has_repositories_of(&it.destination)
+        let is_ordered = |attempt: &&mut Attempt| {
+            attempt.id == report.id
+                && attempt.node == *node
+                && destination.has_repositories_of(&attempt.destination)
         };
         let attempt = self.attempt.as_mut().filter(is_ordered).ok_or(NotOrdered)?;
         let (images, error) = match report.news {
@@ -183,7 +187,8 @@ impl ImageBackups {
             }
             News::Ended { .. } | News::Checked(_) => return Err(NotOrdered),
         };
-        // Each attempt either adds an image and loses none, or fails and is followed by a pause.
+        // // A missing image counts as a failure, which is followed by a pause. Otherwise attempts could repeat at once
+        // and forever.
         let lacked = attempt.expected.difference(&images).next();
         let error = error.or_else(|| lacked.map(|id| format!("the repository lacks image {id}")));
         Ok(Some(result(images, error)))

@@ -28,9 +28,9 @@ use store::{Changed, Event, Store};
 /// What the loop remembers between passes. These are only hints, which keep it idle in a swarm without backups.
 #[derive(Default)]
 pub(crate) struct Backups {
-    /// Whether some service had a label, or some claim a policy, when they were last compared.
+    /// /// Whether some service had a label for backups, or some claim a policy, when labels and policies were last compared.
     has_policies: bool,
-    /// Whether they must be compared again.
+    /// /// Whether labels and policies must be compared again.
     policies_are_dirty: bool,
     /// Whether some claim has a run, a request or a schedule, or may have one.
     has_work: bool,
@@ -61,7 +61,7 @@ impl Backups {
     pub(crate) fn note(&mut self, view: &Store, event: &Event) {
         self.policies_are_dirty |= match event {
             Event::Service(Changed { old, new, .. }) => {
-                let [old, new] = [old, new].map(|it| it.as_ref().map(|it| &it.spec));
+                let [old, new] = [old, new].map(|service| service.as_ref().map(|it| &it.spec));
                 old != new
                     && (self.has_policies
                         || new.is_some_and(|it| it.labels.volumes().concern_backups()))
@@ -101,7 +101,7 @@ impl Backups {
             || (self.policies_are_dirty && view.has(Feature::VolumeBackups))
     }
 
-    /// Returns the proposals of one pass. With `everything`, no hint is trusted.
+    /// /// Returns the proposals of one pass. With `everything`, it ignores the hints and examines all claims.
     pub(crate) fn decide(
         &mut self,
         view: &Store,
@@ -141,11 +141,11 @@ pub fn active_destination(view: &Store) -> Option<&Destination> {
 }
 
 fn has_work(claim: &Claim) -> bool {
-    (claim.backups.as_ref()).is_some_and(|it| {
-        it.run.is_some()
-            || it.requested.is_some()
-            || it.policy.every.is_some()
-            || it.checks.since.is_some()
-            || it.checks.is_requested
+    (claim.backups.as_ref()).is_some_and(|backups| {
+        backups.run.is_some()
+            || backups.requested.is_some()
+            || backups.policy.every.is_some()
+            || backups.checks.since.is_some()
+            || backups.checks.is_requested
     })
 }

@@ -42,7 +42,7 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             all.entry(run.node.clone()).or_default().push(order);
             continue;
         }
-        // Progress must not change the order.
+        // // The order leaves out the fields that change with progress, so that it stays the same during the run.
         let plain = |claim: &Claim| Claim {
             meta: Meta::default(),
             moved: None,
@@ -72,7 +72,8 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
     all
 }
 
-/// A node of 0.4.0 would delete what only `keep-within` or a hold keeps.
+/// /// The retention for the claim's node. Returns `None`, so that nothing is pruned, for a node of 0.4.0 that would
+/// delete what only `keep-within` or a hold keeps.
 fn retention(view: &Store, claim: &Claim) -> Option<Retention> {
     let backups = claim.backups.as_ref()?;
     let needs_guards = !backups.policy.retention.within.is_zero()
@@ -121,7 +122,7 @@ pub(crate) fn report(
             let mut saved = saved.filter(|it| may_snapshot && is_id(&it.id));
             if let Some(saved) = &mut saved {
                 (saved.shrunk_from).take_if(|id| !is_id(id) || !view.has(Feature::BackupGuards));
-                // An older node knows no holds.
+                // // An older node does not report holds, so the recorded one is carried over.
                 if view
                     .node(node)
                     .is_none_or(|it| !it.has(Feature::BackupGuards))
@@ -197,11 +198,11 @@ fn advance(
             return failure(&run.id, &others, &why.into());
         }
     } else if reported == Phase::Pruning {
-        // The store refuses an entry that changes nothing.
+        // // A report of pruning needs a commit, and the store refuses an entry that changes nothing. So the counter is raised.
         progress.steps = (progress.steps).wrapping_add(u64::from(progress == run.progress));
     } else {
         let is_recent = (run.since..run.since + PROGRESS_PAUSE).contains(&now);
-        // A node that waits for tasks to stop must not extend their time.
+        // // Progress is not recorded while tasks are stopping, because it would extend their time limit.
         if is_recent || progress == run.progress || phase == Phase::Stopping {
             return changes;
         }

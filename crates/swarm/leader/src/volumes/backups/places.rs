@@ -1,4 +1,5 @@
-//! A node's places for backups and checks. A command may hang for an hour, so no user gets all of them.
+//! //! Limits the backups and checks that run on a node at a time. Each run takes one *place*. A command may hang for an
+//! hour, so no user gets all places of a node.
 //!
 //! A run counts for the deployers of its volumes' stacks, so more stacks give a user no more places. All other runs count
 //! for the admins together.
@@ -17,8 +18,41 @@ pub const RUNS_PER_USER: usize = 2;
 const RUNS_PER_NODE: usize = RUNS_PER_USER + 1;
 /// How many of a user's runs may be checks, which leaves it room for backups.
 const CHECKS_PER_USER: usize = 1;
-/// The same for a node.
+/// /// How many of a node's runs may be checks.
 const CHECKS_PER_NODE: usize = CHECKS_PER_USER + 1;
+
+/// A limit on the places of one node.
+struct Limit {
+    /// Whether it counts only one user's runs.
+    is_per_user: bool,
+    /// Whether it counts and restricts only checks.
+    is_for_checks: bool,
+    places: usize,
+}
+
+/// All limits. A waiting client is told of the first one that is reached.
+const LIMITS: [Limit; 4] = [
+    Limit {
+        is_per_user: true,
+        is_for_checks: true,
+        places: CHECKS_PER_USER,
+    },
+    Limit {
+        is_per_user: true,
+        is_for_checks: false,
+        places: RUNS_PER_USER,
+    },
+    Limit {
+        is_per_user: false,
+        is_for_checks: true,
+        places: CHECKS_PER_NODE,
+    },
+    Limit {
+        is_per_user: false,
+        is_for_checks: false,
+        places: RUNS_PER_NODE,
+    },
+];
 
 /// The positions of a stack's deployers among the users; empty for the admins.
 type Owner = Rc<[usize]>;
@@ -26,7 +60,7 @@ type Owner = Rc<[usize]>;
 struct RunPlace<'a> {
     run: BackupRunId,
     is_check: bool,
-    /// A volume for each owner. Only an admin can tie those of several together.
+    /// /// One volume of the run for each of its owners. Only an admin can tie the volumes of several owners into one run.
     volumes: BTreeMap<Owner, &'a String>,
 }
 
@@ -34,20 +68,20 @@ struct RunPlace<'a> {
 pub(super) struct Places<'a> {
     view: &'a Store,
     taken: BTreeMap<&'a NodeId, Vec<RunPlace<'a>>>,
-    /// By stack.
+    /// /// A cache of each stack's owner.
     owners: RefCell<BTreeMap<&'a str, Owner>>,
 }
 
 /// The runs of which one must end before another can begin.
 pub(super) struct Holders<'a> {
-    /// Whether they fill the user's share, and not the node.
+    /// /// Whether these runs fill the user's share of places. Otherwise they fill the node's limit.
     pub(super) are_own: bool,
-    /// A volume of each.
+    /// /// One volume of each of these runs.
     pub(super) volumes: Vec<&'a String>,
 }
 
 impl<'a> Places<'a> {
-    /// `claims` must have all with a run.
+    /// /// Counts the places that are taken. `claims` must include every claim that has a run.
     pub(super) fn of(view: &'a Store, claims: &[&'a Claim]) -> Places<'a> {
         let mut places = Places {
             view,
@@ -62,7 +96,8 @@ impl<'a> Places<'a> {
         places
     }
 
-    /// The stack that a volume was created for outlasts its services, so a deployer cannot disown it.
+    /// /// The stack that a volume counts for. The node's report comes first, because it outlasts the stack's services,
+    /// so a deployer cannot escape the limit by removing one.
     fn stack_of(&self, claim: &Claim) -> Option<&'a str> {
         let view = self.view;
         let named = view
@@ -109,26 +144,22 @@ impl<'a> Places<'a> {
     /// The runs that keep a backup or a check of this volume from beginning, if it has no place.
     pub(super) fn holders(&self, claim: &Claim, is_check: bool) -> Option<Holders<'a>> {
         let (places, owner) = (self.taken.get(&claim.node)?, self.owner(claim));
-        let limits = [
-            (true, true, CHECKS_PER_USER),
-            (true, false, RUNS_PER_USER),
-            (false, true, CHECKS_PER_NODE),
-            (false, false, RUNS_PER_NODE),
-        ];
-        limits.into_iter().find_map(|(are_own, of_checks, limit)| {
+        LIMITS.into_iter().find_map(|limit| {
+            let are_own = limit.is_per_user;
             let places = places
                 .iter()
-                .filter(|it| !of_checks || (is_check && it.is_check));
-            let volumes = Vec::from_iter(places.filter_map(|it| match are_own {
-                true => it.volumes.get(&owner).copied(),
-                false => it.volumes.values().next().copied(),
+                .filter(|it| !limit.is_for_checks || (is_check && it.is_check));
+            let volumes = Vec::from_iter(places.filter_map(|place| match are_own {
+                true => place.volumes.get(&owner).copied(),
+                false => place.volumes.values().next().copied(),
             }));
-            (volumes.len() >= limit).then_some(Holders { are_own, volumes })
+            (volumes.len() >= limit.places).then_some(Holders { are_own, volumes })
         })
     }
 
-    /// Whether the check of `checked` gives way to the request for `asked`, which is on its node. That of another user
-    /// does so only for one who has no place and can get none, or requests would keep all checks from passing.
+    /// /// Whether the check of `checked` is canceled for a requested backup of `asked`, which is on the same node. A
+    /// check always yields to its own user. It yields to another user only if the node is full and that user has no
+    /// place, because requests could otherwise keep all checks from passing.
     pub(super) fn gives_way(&self, checked: &Claim, asked: &Claim) -> bool {
         let owner = self.owner(asked);
         let places = self.taken.get(&asked.node).map_or(&[][..], Vec::as_slice);

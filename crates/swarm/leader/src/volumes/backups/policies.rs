@@ -7,14 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
-/// A policy has up to 8 KiB of commands, and services can tie more volumes together than one log entry has room for.
+/// /// The most policies in one proposal. Each has up to 8 KiB of commands, and services can tie more volumes together
+/// than one log entry has room for.
 const POLICIES_PER_PROPOSAL: usize = 100;
 
-/// The longest interval at which a stack's volumes are taken together. Snapshots that are so frequent are short.
+/// /// A stack's volumes share one snapshot only if their backups are at least this frequent. Such snapshots are short,
+/// so the shared pause is too.
 const FREQUENT: Duration = Duration::from_secs(5 * 60);
 
-/// A slot's service, the policy of its labels, and the claims that it writes to.
-type Slot<'a> = (&'a Service, Option<Policy>, Vec<&'a Claim>);
+/// /// A slot of a service that mounts local volumes.
+struct Slot<'a> {
+    service: &'a Service,
+    /// The policy of the service's labels.
+    policy: Option<Policy>,
+    /// The claims that the slot writes to.
+    claims: Vec<&'a Claim>,
+}
 
 /// Who writes to the claimed volumes.
 pub(super) struct Writers<'a> {
@@ -36,7 +44,11 @@ impl<'a> Writers<'a> {
                 let positions = of_volume.entry(claim.volume.as_str()).or_default();
                 positions.push(slots.len());
             }
-            slots.push((mounter.service, mounter.protection.backup, claims));
+            slots.push(Slot {
+                service: mounter.service,
+                policy: mounter.protection.backup,
+                claims,
+            });
         }
         Writers { slots, of_volume }
     }
@@ -55,7 +67,7 @@ impl<'a> Writers<'a> {
             let slots = self
                 .slots_of(next)
                 .filter(|it| seen.insert(std::ptr::from_ref(*it)));
-            for other in slots.flat_map(|(.., claims)| claims) {
+            for other in slots.flat_map(|it| &it.claims) {
                 if other.node == *node && tied.insert(&other.volume, other).is_none() {
                     left.push(other);
                 }
@@ -66,18 +78,19 @@ impl<'a> Writers<'a> {
 
     /// The other groups of tied volumes that are saved with `tied`, so that a stack's volumes on a node have one moment.
     ///
-    /// None of them imposes anything on another: all are the stack's own, have the same interval and options, and neither stop a task nor
-    /// run a command. A group whose last backup has failed goes alone, so that it does not fail the others.
+    /// /// No group may impose anything on another. So all must be the stack's own, have the same interval and options,
+    /// and neither stop a task nor run a command. A group whose last backup has failed is saved alone, so that it does
+    /// not fail the others.
     pub(super) fn of_same_stack(&self, view: &Store, tied: &[&'a Claim]) -> Vec<Vec<&'a Claim>> {
         let of_first = |first: &'a Claim| {
-            let stack = stack::of(&self.slots_of(first).next()?.0.spec.labels)?;
+            let stack = stack::of(&self.slots_of(first).next()?.service.spec.labels)?;
             Some((stack, &first.backups.as_ref()?.policy))
         };
         let found = tied.first().and_then(|first| of_first(first));
-        let is_fit = |it: &Policy| {
-            it.every.is_some_and(|it| it <= FREQUENT)
-                && !it.snapshot.stop
-                && it.snapshot.before.is_empty()
+        let is_fit = |policy: &Policy| {
+            policy.every.is_some_and(|it| it <= FREQUENT)
+                && !policy.snapshot.stop
+                && policy.snapshot.before.is_empty()
         };
         let Some((stack, policy)) = found.filter(|(_, it)| is_fit(it)) else {
             return Vec::new();
@@ -98,8 +111,8 @@ impl<'a> Writers<'a> {
         let slots = self
             .slots
             .iter()
-            .filter(|it| stack::of(&it.0.spec.labels) == Some(stack));
-        for claim in slots.flat_map(|(.., claims)| claims) {
+            .filter(|it| stack::of(&it.service.spec.labels) == Some(stack));
+        for claim in slots.flat_map(|it| &it.claims) {
             if !seen.contains(&claim.volume) && joins(claim) {
                 let group = self.tied(claim);
                 seen.extend(group.iter().map(|it| &it.volume));
@@ -113,22 +126,27 @@ impl<'a> Writers<'a> {
     pub(super) fn of_same_slot(&self, claim: &'a Claim, service: &str) -> Vec<&'a Claim> {
         let slot = self
             .slots_of(claim)
-            .find(|(own, ..)| own.id.as_str() == service);
-        let mut claims = slot.map_or_else(|| vec![claim], |(.., claims)| claims.clone());
+            .find(|it| it.service.id.as_str() == service);
+        let mut claims = slot.map_or_else(|| vec![claim], |it| it.claims.clone());
         claims.retain(|other| other.node == claim.node);
         claims
     }
 
-    /// The policies of the services that write to one of `claims` and have a label, by name.
+    /// /// The policies of the services that write to one of `claims` and whose labels satisfy `has`, sorted by the
+    /// service's name.
     fn policies(&self, claims: &[&Claim], has: fn(&VolumeLabels) -> bool) -> Vec<Policy> {
         let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
-        let slots = slots.filter(|(service, ..)| has(service.spec.labels.volumes()));
-        let by_name = BTreeMap::from_iter(slots.filter_map(|(service, policy, _)| {
-            let mut policy = policy.clone()?;
-            policy.snapshot.before_service = service.id.to_string();
-            policy.check.service = service.id.to_string();
-            Some((&service.spec.name, policy))
-        }));
+        let slots = slots.filter(|it| has(it.service.spec.labels.volumes()));
+        let by_name = BTreeMap::from_iter(slots.filter_map(
+            |Slot {
+                 service, policy, ..
+             }| {
+                let mut policy = policy.clone()?;
+                policy.snapshot.before_service = service.id.to_string();
+                policy.check.service = service.id.to_string();
+                Some((&service.spec.name, policy))
+            },
+        ));
         by_name.into_values().collect()
     }
 
@@ -200,7 +218,7 @@ fn keep_both(a: Retention, b: Retention) -> Retention {
 
 /// Proposes the policies that differ from the recorded ones. Returns whether there are any labels or policies.
 ///
-/// They also apply to a run in progress, so that it prunes nothing that the labels now keep.
+/// /// New policies also apply to a run in progress, so that it prunes nothing that the labels now keep.
 pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
     let none = Policy::default();
     let has = |claim: &Claim, policy: &Policy| {
@@ -225,7 +243,7 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
         let mut changes = Vec::new();
         for claim in tied {
             let mut policy = writers.policy(claim, snapshot.clone());
-            // Releases up to 0.3.0 have accepted any label.
+            // // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
             if policy.has_guards() && !view.has(Feature::BackupGuards) {
                 (policy.retention, policy.check) = Default::default();
             }

@@ -74,7 +74,8 @@ pub fn obstacle(view: &Store, claim: &Claim) -> Option<String> {
     refusal(view, claim).or_else(|| delay(view, claim))
 }
 
-/// The same for a check. One that is overdue no longer waits for a task: its failure then keeps the older backups.
+/// /// Why no check of this volume begins now. A restore test waits for a running task only until it is overdue. It then
+/// runs and fails, which keeps the older backups from being pruned.
 pub fn check_obstacle(view: &Store, claim: &Claim, now: Timestamp) -> Option<String> {
     obstacle(view, claim).or_else(|| {
         let (volume, node) = (&claim.volume, view.node(&claim.node)?);
@@ -101,7 +102,7 @@ fn check_of(claim: &Claim) -> Option<&CheckPolicy> {
         .map(|it| &it.policy.check)
 }
 
-/// The volumes of a check that may begin now. A command needs all of its task's.
+/// /// The volumes to check together with `claim`, if the check may begin now. A test command needs all volumes of its task.
 fn to_check<'a>(
     view: &Store,
     claim: &'a Claim,
@@ -143,6 +144,13 @@ fn run(id: BackupRunId, claims: &[&Claim]) -> VolumeBackupChange {
     }
 }
 
+/// A backup or a check that has been due since `at`.
+struct DueRun<'a> {
+    at: Timestamp,
+    claim: &'a Claim,
+    is_check: bool,
+}
+
 /// Begins runs for those of `claims` whose time has come: requests first, then the longest due.
 pub(super) fn begin(
     view: &Store,
@@ -163,21 +171,25 @@ pub(super) fn begin(
                 (backups.next_check(now), true),
             ];
             for (at, is_check) in both {
-                due.extend(
-                    at.filter(|at| decided.has_come(*at, now))
-                        .map(|at| (at, claim, is_check)),
-                );
+                due.extend(at.filter(|at| decided.has_come(*at, now)).map(|at| DueRun {
+                    at,
+                    claim,
+                    is_check,
+                }));
             }
         }
     }
-    due.sort_by_key(|(at, claim, is_check)| (*is_check || !is_requested(claim), *at));
+    due.sort_by_key(|it| (it.is_check || !is_requested(it.claim), it.at));
     let writers = LazyCell::new(|| Writers::of(view));
     let mut begun = BTreeSet::new();
-    // What one volume waits for, those that are tied to it wait for too.
+    // // If one volume has to wait, so do those that are tied to it. This set saves finding that out again for each.
     let mut waiting = BTreeSet::new();
-    for (_, claim, is_check) in due {
+    for DueRun {
+        claim, is_check, ..
+    } in due
+    {
         if let Some(why) = refusal(view, claim) {
-            // A schedule just waits, so that no pause after a failure delays the backup when the node is back.
+            // // Only a request fails. A scheduled backup just waits, so that no retry delay holds it up when the node is back.
             if !is_check && is_requested(claim) && claim.moving().is_none() {
                 decided.proposals.push(match claim.state {
                     ClaimState::New => vec![VolumeBackupChange::Cancel(claim.volume.clone())],
@@ -221,15 +233,16 @@ pub(super) fn begin(
             }
             continue;
         }
-        let is_ready = |it: &&Claim| {
-            !begun.contains(&it.volume)
-                && it.allows(Intent::Backup)
-                && obstacle(view, it).is_none()
-                && waits_until(it).is_none_or(|until| until <= now)
+        let is_ready = |other: &&Claim| {
+            !begun.contains(&other.volume)
+                && other.allows(Intent::Backup)
+                && obstacle(view, other).is_none()
+                && waits_until(other).is_none_or(|until| until <= now)
         };
         let others = writers.of_same_stack(view, &tied).into_iter();
         let others = Vec::from_iter(others.filter(|group| group.iter().all(is_ready)).flatten());
-        // While all of them are stopped, a restore may be switching one after the other.
+        // // The stack's other volumes join only while one is in use. If all are stopped, a restore may be replacing them
+        // one by one.
         let is_in_use = |it: &&Claim| view.tasks_using(it).any(Task::is_wanted);
         if tied.iter().chain(&others).any(is_in_use) {
             tied.extend(others);

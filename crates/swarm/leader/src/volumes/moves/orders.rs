@@ -49,8 +49,9 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 add(&copy.node, order);
             }
         }
-        // This order lets containers use a volume again after its last copy. Neither a backup nor a deposed leader that
-        // has stopped the tasks can tell whether that copy has become the volume.
+        // // `Order::Own` lets containers use a volume again after a last pass. It is withheld while the tasks are
+        // stopped for a move, and for a claim from a backup: neither a deposed leader nor a backup can tell whether the
+        // receiver's copy has become the volume.
         let is_leaving = matches!(claim.paused_for(), Some(Operation::Move(_)));
         if !is_leaving && !epoch.is_some_and(|it| claim.is_unproven(it)) {
             let (volume, mark) = (volume(), claim.mark.to_string());
@@ -64,12 +65,13 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 },
             );
         }
-        let Some((it, pass)) = claim.moving().and_then(|it| Some((it, it.phase.pass()?))) else {
+        let Some((moving, pass)) = claim.moving().and_then(|it| Some((it, it.phase.pass()?)))
+        else {
             continue;
         };
         let send = Order::Send {
-            id: it.id.clone(),
-            // Progress must not change the order.
+            id: moving.id.clone(),
+            // // The order leaves out the fields that change with progress, so that it stays the same during the pass.
             claim: Arc::new(Claim {
                 meta: Meta::default(),
                 moved: None,
@@ -79,12 +81,12 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 standbys: None,
                 ..Claim::clone(claim)
             }),
-            receiver: it.receiver.clone(),
+            receiver: moving.receiver.clone(),
             pass,
         };
         add(&claim.node, send);
-        // A standby gets the passes as rounds.
-        if claim.standby_on(&it.receiver).is_some() {
+        // // A receiver that is a standby gets the passes as rounds, through its orders about standbys.
+        if claim.standby_on(&moving.receiver).is_some() {
             continue;
         }
         let address = view
@@ -92,11 +94,11 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
             .and_then(|node| node.status.addr.parse().ok());
         let addr = address.zip(ports.get(&claim.node));
         let receive = Order::Receive {
-            id: it.id.clone(),
+            id: moving.id.clone(),
             volume: volume(),
             source: Source {
                 node: claim.node.clone(),
-                hostname: it.from.clone(),
+                hostname: moving.from.clone(),
                 addr: addr.map(|(address, port)| SocketAddr::new(address, *port)),
             },
             pass,
@@ -109,7 +111,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 Pass::Last => Vec::new(),
             },
         };
-        add(&it.receiver, receive);
+        add(&moving.receiver, receive);
     }
     all
 }
@@ -155,10 +157,10 @@ pub(crate) fn report(view: &Store, node: &NodeId, report: Report) -> Option<Chan
             }
         }
         News::Failed(why) => {
-            let it = moving.filter(|it| [&it.receiver, &claim.node].contains(&node))?;
-            let (fault, host) = match it.receiver == *node {
-                true => (Fault::Receiver, &it.to),
-                false => (Fault::Source, &it.from),
+            let moving = moving.filter(|it| [&it.receiver, &claim.node].contains(&node))?;
+            let (fault, host) = match moving.receiver == *node {
+                true => (Fault::Receiver, &moving.to),
+                false => (Fault::Source, &moving.from),
             };
             super::failure(view, id, fault, Move::error_on(host, &reason(&why)))
         }

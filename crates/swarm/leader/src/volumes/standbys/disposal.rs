@@ -14,11 +14,12 @@ use store::Store;
 
 /// How long a primary's report allows a deletion: until its next one is due.
 const CONFIRMATION_LIFE: Duration = RENEWAL;
-/// How much the reported ages of one snapshot differ between two standbys, by the delays of calls. A primary's snapshots
-/// are at least five times as far apart.
+/// /// How much the ages that two standbys report for the same snapshot may differ, because of the delays of calls. A
+/// primary's snapshots are at least five times as far apart.
 const SAME_SNAPSHOT: Duration = Duration::from_millis(100);
 
-/// Whether the member's copy is of a volume that the claims do not succeed. A restored swarm may not know that volume.
+/// /// Whether the member's copy may be newer than the claimed volumes, because those do not succeed it. That happens if
+/// a restored swarm does not know the copy's source.
 pub(super) fn is_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
     let copies = |node| view.node(node).into_iter().flat_map(|it| &*it.copies.list);
     claims.iter().any(|claim| {
@@ -31,7 +32,7 @@ pub(super) fn is_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool
     })
 }
 
-/// Whether that is so, or its node has yet to tell after a restore.
+/// /// Whether the member [is ahead](is_ahead), or its node has not reported its copies since a restore of the swarm.
 pub(super) fn may_be_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
     let is_awaited = view.recovery().is_some()
         && view.has(Feature::Copies)
@@ -47,7 +48,8 @@ fn is_settled(view: &Store, claim: &Claim) -> bool {
 }
 
 impl Coordinator {
-    /// Decides about the copies of a node that is not their member.
+    /// /// Decides whether to retire or delete the standby copies that a node has reported, but of whose groups it is not
+    /// a member.
     pub(super) fn dispose(
         &self,
         view: &Store,
@@ -114,8 +116,8 @@ impl Coordinator {
         group.claims.iter().filter_map(name).collect()
     }
 
-    /// The retired volumes that a member may compare with its copy, which then has what the primary has. That of the last
-    /// move to another node than a standby stays, so that an operator can undo that move.
+    /// /// The retired volumes that a member in step may compare with its standby copy, which has the primary's data. The copy
+    /// that the last move has left is excluded unless that move went to a standby, so that an operator can still undo the move.
     pub(super) fn comparable(
         &self,
         view: &Store,
@@ -143,10 +145,10 @@ impl Coordinator {
         names
     }
 
-    /// Whether a dropped copy has no write that the group needs it for.
+    /// /// Whether a dropped copy can be deleted, because the group has all of its writes elsewhere.
     ///
-    /// The primary may lose its volumes just after any confirmation. So a group with members also needs one whose copy
-    /// is as young.
+    /// /// The primary may lose its volumes just after it has confirmed them. So if the group has members, one of them
+    /// must also have a copy that is at least as young.
     fn is_spare(
         &self,
         view: &Store,
@@ -155,8 +157,9 @@ impl Coordinator {
         copy: &CopyReport,
         now: Duration,
     ) -> bool {
-        let is_confirmed = self.groups.get(&group.state.term).is_some_and(|it| {
-            it.outlived.contains(member) && it.intact.is_some_and(|at| now < at + CONFIRMATION_LIFE)
+        let is_confirmed = self.groups.get(&group.state.term).is_some_and(|notes| {
+            notes.outlived.contains(member)
+                && notes.intact.is_some_and(|at| now < at + CONFIRMATION_LIFE)
         });
         let age = copy.snapshot.as_ref().map_or(Duration::MAX, |it| it.age);
         let has_all = |other: &Member| {
@@ -180,7 +183,7 @@ impl Coordinator {
         age: Duration,
         now: Duration,
     ) -> Vec<Change> {
-        // A primary that still reports may send another round at any time.
+        // // A primary that still reports may send another round at any time, so no other copy is then known to be older.
         let condition = self.condition(view, group, now);
         let is_quiet = matches!(condition, Condition::Down | Condition::Silent);
         let reported_in = std::mem::take(&mut self.notes(group).reported_in);

@@ -9,7 +9,7 @@ use super::groups::{Group, Wanted};
 use super::in_step::not_in_step;
 use super::members::Pass;
 use super::primary::{Condition, is_ready, shuts_down};
-use super::{Coordinator, is_down};
+use super::{Coordinator, SeenFailover, is_down};
 use crate::recovery::dismiss;
 use model::start::Verdict;
 use model::volume::moves::Move;
@@ -22,9 +22,10 @@ use store::Store;
 
 /// How long a standby has to reserve its copy, for which it may have to finish applying a round.
 const RESERVE_LIMIT: Duration = Duration::from_secs(60);
-/// The same for one that reports no error, if no other could do better. It links each file, and may have millions.
+/// /// Replaces [`RESERVE_LIMIT`] for a standby that reports no error, if no other standby could be faster. Reserving
+/// links each file, and a copy may have millions.
 const LONG_RESERVE_LIMIT: Duration = Duration::from_secs(15 * 60);
-/// The least time from the failure of one failover to the next automatic one. A client that waits sees the failure.
+/// /// The least time from the failure of one failover to the next automatic one, so that a waiting client can see the failure.
 const BEGIN_AGAIN: Duration = Duration::from_secs(5);
 
 impl Coordinator {
@@ -44,11 +45,13 @@ impl Coordinator {
             _ => Vec::new(),
         };
         notes.obstacle = match reasons.first() {
-            Some(error) if !group.state.needs_lease() => format!("{error}; failover is manual"),
-            _ => String::new(),
+            Some(error) if !group.state.needs_lease() => {
+                Some(format!("{error}; failover is manual"))
+            }
+            _ => None,
         };
         let is_idle = |claim: &&Claim| claim.allows(Intent::Change);
-        let is_too_soon = (notes.failover.as_ref()).is_some_and(|it| now < it.1 + BEGIN_AGAIN);
+        let is_too_soon = (notes.failover.as_ref()).is_some_and(|it| now < it.at + BEGIN_AGAIN);
         if !is_due || is_too_soon || !group.claims.iter().all(is_idle) {
             return None;
         }
@@ -70,7 +73,8 @@ impl Coordinator {
             match misfit.map_or_else(|| self.eligible_age(pass, group, member), Err) {
                 Ok(age) => ranked.push((
                     has_failed(member),
-                    // No answer is worth the writes that an older copy lacks.
+                    // // Having all commits ranks above the verdict on whether the services can start, because lost
+                    // writes weigh more.
                     !self.has_all(view, group, member, now),
                     rank,
                     age,
@@ -81,7 +85,7 @@ impl Coordinator {
             }
         }
         let Some((.., standby)) = ranked.into_iter().min() else {
-            self.notes(group).obstacle = reasons.join("; ");
+            self.notes(group).obstacle = Some(reasons.join("; ")).filter(|it| !it.is_empty());
             return None;
         };
         let (id, standby) = (MoveId::generate(pass.ids), standby.clone());
@@ -113,7 +117,7 @@ impl Coordinator {
                 _ if now < since + group.state.policy.failover_after => false,
                 Condition::Broken(_) => true,
                 _ if self.has_lost_stream(view, group, now) => true,
-                // It runs on while all standbys grant it leases.
+                // // A primary that the leader does not hear keeps running as long as all standbys grant it leases.
                 Condition::Silent => members().any(has_expired),
                 Condition::Down => self.since_grant(group, now) >= EXPIRY,
             }
@@ -189,7 +193,7 @@ impl Coordinator {
         if !is_in_step && !group.state.policy.allows_older_copies() {
             return Err(not_in_step(member));
         }
-        // A shutdown also saves the writes that were not synced, which a standby in step may lack.
+        // // Even a standby in step waits for a host that shuts down, whose disk also has the writes that were not synced.
         if let Some(why) = self.awaited_reboot(pass, group, member) {
             return Err(why);
         }
@@ -217,21 +221,25 @@ impl Coordinator {
         now: Duration,
         wall: Timestamp,
     ) -> Vec<Change> {
-        let Some(it) = group.failing_over() else {
+        let Some(failover) = group.failing_over() else {
             return Vec::new();
         };
-        let id = it.id.clone();
-        match self.takeover_age(view, group, it, now) {
+        let id = failover.id.clone();
+        match self.takeover_age(view, group, failover, now) {
             Ok(None) => Vec::new(),
             Err(error) => {
-                self.notes(group).failover = Some((id.clone(), now));
+                self.notes(group).failover = Some(SeenFailover {
+                    id: id.clone(),
+                    at: now,
+                });
                 vec![Change::Standbys(StandbyChange::Fail { id, error })]
             }
             Ok(Some(age)) => {
                 let claims = group.claims.iter();
                 let tasks = claims.flat_map(|claim| view.tasks_using(claim));
                 let tasks = BTreeMap::from_iter(tasks.map(|it| (&it.id, it)));
-                // If the primary returned before the orchestrator's next pass, that would let them run on.
+                // // The tasks are dismissed here. If the primary returned before the orchestrator's next pass, they
+                // would otherwise run on.
                 let wanted = tasks.values().filter(|it| it.is_wanted());
                 let mut changes = Vec::from_iter(wanted.map(|it| dismiss(it)));
                 if !is_down(view, group.node()) {
@@ -239,20 +247,20 @@ impl Coordinator {
                 }
                 let may_lack_writes = view.has(Feature::UnsyncedWrites)
                     && !group.state.policy.each_write
-                    && !self.has_last_round(view, group, &it.to, now);
+                    && !self.has_last_round(view, group, &failover.to, now);
                 changes.push(Change::Standbys(StandbyChange::TakeOver {
                     id,
                     age,
                     may_lack_writes,
                 }));
-                if !self.has_all(view, group, &it.to, now) {
+                if !self.has_all(view, group, &failover.to, now) {
                     // A synchronous copy is younger than its last round, by an unknown time.
                     let age = if group.state.policy.is_sync {
                         Duration::MAX
                     } else {
                         age
                     };
-                    changes.extend(self.spare_younger(view, group, it, age, now));
+                    changes.extend(self.spare_younger(view, group, failover, age, now));
                 }
                 changes
             }
@@ -264,22 +272,26 @@ impl Coordinator {
         &mut self,
         view: &Store,
         group: &Group<'_>,
-        it: &Failover,
+        failover: &Failover,
         now: Duration,
     ) -> Result<Option<Duration>, String> {
-        let (notes, host) = (self.notes(group), &it.to.host);
-        notes.failover.take_if(|(id, _)| *id != it.id);
-        let began = notes.failover.get_or_insert((it.id.clone(), now)).1;
-        if self.keeps_volumes(view, group, it, now) {
-            return Err(format!("{} is up, and keeps the volume", it.from));
+        let (notes, host) = (self.notes(group), &failover.to.host);
+        notes.failover.take_if(|it| it.id != failover.id);
+        let seen = SeenFailover {
+            id: failover.id.clone(),
+            at: now,
+        };
+        let began = notes.failover.get_or_insert(seen).at;
+        if self.keeps_volumes(view, group, failover, now) {
+            return Err(format!("{} is up, and keeps the volume", failover.from));
         }
-        if is_down(view, &it.to.node) {
+        if is_down(view, &failover.to.node) {
             return Err(format!("node {host} is down"));
         }
-        let report = self.current_report(view, &it.to, now);
+        let report = self.current_report(view, &failover.to, now);
         let reserved = report
             .as_ref()
-            .filter(|report| report.reserved_for.as_ref() == Some(&it.id));
+            .filter(|report| report.reserved_for.as_ref() == Some(&failover.id));
         let Some((report, snapshot)) = reserved.and_then(|it| Some((it, it.snapshot.as_ref()?)))
         else {
             // A copy that turns out to be damaged is reported without a snapshot.
@@ -302,18 +314,20 @@ impl Coordinator {
                 error.as_deref().unwrap_or("it took too long")
             ));
         };
-        if self.is_in_step(view, group.state, &it.to, now) {
+        if self.is_in_step(view, group.state, &failover.to, now) {
             return Ok(Some(Duration::ZERO));
         }
-        if !it.is_forced && !group.state.is_fenced_by(snapshot) {
-            return Err(unfenced(group, &it.to));
+        if !failover.is_forced && !group.state.is_fenced_by(snapshot) {
+            return Err(unfenced(group, &failover.to));
         }
-        if self.has_last_round(view, group, &it.to, now) {
+        if self.has_last_round(view, group, &failover.to, now) {
             return Ok(Some(Duration::ZERO));
         }
-        if !it.is_forced && !group.state.policy.allows_older_copies() && group.state.policy.is_sync
+        if !failover.is_forced
+            && !group.state.policy.allows_older_copies()
+            && group.state.policy.is_sync
         {
-            return Err(not_in_step(&it.to));
+            return Err(not_in_step(&failover.to));
         }
         let since_grant = self.since_grant(group, now).min(report.since_grant);
         let may_run = group.state.needs_lease() && since_grant < EXPIRY;
@@ -331,7 +345,7 @@ impl Coordinator {
         let works = self.condition(view, group, now) == Condition::Up && is_ready(view, group);
         let mut claims = group.claims.iter();
         let is_in_use = claims.any(|claim| view.tasks_using(claim).next().is_some());
-        // A disk that hangs causes no fault, but no round either.
+        // // A disk that hangs causes no fault, but it stops the rounds. So an overdue copy counts as a sign of it.
         let snapshot = self.report_of(&failover.to, now).and_then(|it| it.snapshot);
         let is_overdue = snapshot.is_some_and(|it| it.age > group.state.policy.max_loss);
         let loses_no_commit = self.is_in_step(view, group.state, &failover.to, now);

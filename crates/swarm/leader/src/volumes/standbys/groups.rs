@@ -9,7 +9,7 @@ use store::Store;
 /// The claims that have the same standbys.
 pub(super) struct Group<'a> {
     pub(super) state: &'a Standbys,
-    /// Not empty. It lacks those of the state's volumes whose claims were given up or replaced.
+    /// /// The group's claims; never empty. A volume in `state` is missing here if its claim was given up or replaced.
     pub(super) claims: Vec<&'a Claim>,
 }
 
@@ -23,7 +23,7 @@ impl<'a> Group<'a> {
     }
 }
 
-/// The state of a claim that has standbys, should have, or has yet to delete some.
+/// /// The claim's standbys, if it has members, its policy asks for some, or dropped copies have yet to be deleted.
 pub(super) fn active(claim: &Claim) -> Option<&Standbys> {
     (claim.standbys.as_deref())
         .filter(|it| it.policy.copies > 0 || !it.members.is_empty() || !it.dropped.is_empty())
@@ -33,7 +33,8 @@ pub(super) fn recorded(view: &Store) -> Vec<Group<'_>> {
     let mut groups = BTreeMap::new();
     for claim in view.claims() {
         if let Some(state) = active(claim) {
-            // Other volumes get another term, so the lists, which each claim has whole, are compared only after a restore.
+            // // Groups with different volumes have different terms, except after a restore. Only then are the whole
+            // lists compared.
             let volumes = state.is_restored().then_some(&state.volumes);
             let group = groups.entry((state.volumes.first(), &state.term, volumes));
             group
@@ -77,14 +78,21 @@ impl<'a> Wanted<'a> {
     }
 }
 
+/// A slot, with the volumes that it needs together after a failover.
+struct Slot<'a> {
+    mounter: &'a Mounter<'a>,
+    volumes: Vec<&'a String>,
+}
+
 /// The groups that have a policy or standbys.
 pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wanted<'a>> {
-    let slots = mounters
-        .iter()
-        .map(|it| (it, it.protection.standby, it.failing_over_together()));
+    let slots = mounters.iter().map(|mounter| Slot {
+        mounter,
+        volumes: mounter.failing_over_together(),
+    });
     let slots = Vec::from_iter(slots);
     let mut of_volume = BTreeMap::<&String, Vec<usize>>::new();
-    for (at, (_, _, volumes)) in slots.iter().enumerate() {
+    for (at, Slot { volumes, .. }) in slots.iter().enumerate() {
         for volume in volumes.iter().filter(|it| view.claim(it).is_some()) {
             of_volume.entry(volume).or_default().push(at);
         }
@@ -103,20 +111,25 @@ pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wa
             claims.push(claim);
             for at in of_volume.get(&claim.volume).into_iter().flatten() {
                 if tying.insert(*at) {
-                    left.extend(slots[*at].2.iter().filter_map(|name| view.claim(name)));
+                    left.extend(
+                        slots[*at]
+                            .volumes
+                            .iter()
+                            .filter_map(|name| view.claim(name)),
+                    );
                 }
             }
         }
         let policy = tying
             .iter()
-            .filter_map(|at| slots[*at].1)
+            .filter_map(|at| slots[*at].mounter.protection.standby)
             .reduce(Policy::and)
-            // Releases up to 0.3.0 have accepted any label.
+            // // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
             .filter(|it| !it.is_sync || view.has(Feature::SyncStandbys))
             .filter(|it| !it.has_failover_options() || view.has(Feature::FailoverOptions));
         if policy.is_some() || claims.iter().any(|it| active(it).is_some()) {
             claims.sort_by_key(|it| &it.volume);
-            let mounters = tying.iter().map(|at| slots[*at].0).collect();
+            let mounters = tying.iter().map(|at| slots[*at].mounter).collect();
             all.push(Wanted {
                 claims,
                 mounters,

@@ -21,8 +21,8 @@ pub(crate) fn is_listed(view: &Store, state: &Standbys, member: &Member) -> bool
             .all(|volume| of(volume).is_some_and(|it| it.lists(member)))
 }
 
-/// The changes for a manager that continues without the majority, which may have let a primary go on alone. No standby
-/// then counts as in step until its server asks again.
+/// /// The changes that empty all lists of standbys in step, for a manager that forces a new cluster. The lost majority
+/// may have let a primary go on alone, so no standby counts as in step until its server asks again.
 pub fn empty_lists(view: &Store) -> Vec<Change> {
     let mut changes = Vec::new();
     for claim in view.claims() {
@@ -31,8 +31,8 @@ pub fn empty_lists(view: &Store) -> Vec<Change> {
         else {
             continue;
         };
-        let fail = claim.failing_over().map(|it| StandbyChange::Fail {
-            id: it.id.clone(),
+        let fail = claim.failing_over().map(|failover| StandbyChange::Fail {
+            id: failover.id.clone(),
             error: "the swarm has lost most of its managers".into(),
         });
         changes.extend(fail.filter(|it| !changes.contains(it)));
@@ -58,7 +58,8 @@ pub(super) fn order(claim: &Claim) -> Option<Serve> {
 }
 
 impl Coordinator {
-    /// Notes a server's request. Returns its order if it needs no standbys.
+    /// /// Records a server's request for a new list. If the volume has no synchronous standbys and need not wait for
+    /// any, returns the order that lets the server run alone.
     pub(super) fn take_served(
         &mut self,
         view: &Store,
@@ -87,7 +88,8 @@ impl Coordinator {
         None
     }
 
-    /// One proposal for each request. A server repeats one that is lost.
+    /// /// One proposal for each list that a server has requested. A lost request needs no retry here, because the server
+    /// repeats it.
     pub(super) fn requested_lists(&mut self) -> Vec<Vec<Change>> {
         let requests = std::mem::take(&mut self.requests).into_iter();
         requests
@@ -128,14 +130,14 @@ impl Coordinator {
             .filter(|it| !self.is_complete(view, group.state, it, now));
         let orders = group.claims.iter().filter_map(|it| order(it));
         orders
-            .map(|it| Serve {
+            .map(|serve| Serve {
                 incomplete: incomplete.clone().map(|it| it.id.clone()).collect(),
-                ..it
+                ..serve
             })
             .collect()
     }
 
-    /// Whether such a member hears nothing of its primary.
+    /// /// Whether a member that is in step hears nothing from its primary.
     pub(super) fn has_lost_stream(&self, view: &Store, group: &Group<'_>, now: Duration) -> bool {
         let restarts = view
             .node(group.node())
@@ -144,7 +146,7 @@ impl Coordinator {
         let is_silent = |member: &Member| {
             self.copies
                 .get(&member.id)
-                .is_some_and(|(_, it)| it.silence >= limit)
+                .is_some_and(|it| it.report.silence >= limit)
         };
         group
             .state

@@ -16,11 +16,12 @@ use store::Store;
 
 /// How long a standby may be away before another node gets a copy. It outlasts a reboot.
 const REPLACE_AFTER: Duration = Duration::from_secs(300);
-/// The same for one whose return is not worth waiting for, unless it is down sooner. It outlasts a daemon's restart.
+/// /// Replaces [`REPLACE_AFTER`] for a standby whose return is not worth waiting for. It outlasts a daemon's restart.
+/// Such a standby is replaced even sooner if its node is declared down.
 const REPLACE_SOON: Duration = Duration::from_secs(10);
-/// The members of a group, with those that are being replaced: twice the most that a policy asks for.
+/// /// The most members of a group, including those that are being replaced: twice the most that a policy asks for.
 const MAX_MEMBERS: usize = 8;
-/// The dropped members that are remembered. The copy of an earlier one is retired instead of deleted.
+/// /// The most dropped members that are remembered. The copy of an earlier one is retired instead of deleted.
 const MAX_DROPPED: usize = 16;
 
 /// The context of one decision about all groups.
@@ -55,7 +56,7 @@ pub(crate) fn misfit<'a>(
     scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
 }
 
-/// What `node` has answered about the same services.
+/// /// What `node` has answered about starting those of `mounters` that ask for standbys.
 pub(crate) fn verdict<'a>(
     view: &Store,
     mounters: impl Iterator<Item = &'a Mounter<'a>>,
@@ -110,7 +111,8 @@ impl<'a> Pass<'a> {
         verdict(self.view, wanted.mounters.iter().copied(), node)
     }
 
-    /// Whether the services cannot start on `node`, but on enough others. Otherwise its copy is better than none.
+    /// /// Whether the services cannot start on `node`, but can on enough other nodes to replace it. Without those, a
+    /// copy on `node` is better than none.
     fn is_outdone(&self, wanted: &Wanted<'_>, node: &Node) -> bool {
         let is_able = |other: &Node| {
             other.id != wanted.claims[0].node
@@ -139,7 +141,7 @@ impl<'a> Pass<'a> {
             let mut state = claim.standbys.iter().filter(|it| it.policy.is_sync);
             state.any(|it| !it.members.is_empty() || it.failover.is_some() || claim.moved.is_some())
         };
-        // Only an earlier release has accepted a group above the limit.
+        // // A group above the limit is exempt, because only an earlier release can have accepted it.
         let is_exempt = wanted.claims.iter().any(has_had_one)
             || wanted.policy.is_some_and(|it| it.needs_standby)
             || volumes > scheduler::MAX_SYNC_VOLUMES;
@@ -153,7 +155,8 @@ impl<'a> Pass<'a> {
         lack
     }
 
-    /// `is_urgent` says that writers wait for it, or that it has no copy to return with.
+    /// /// Whether another node should take the member's place. `is_urgent` says that writers wait for the member, or
+    /// that it has no copy which would make its return useful.
     fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member, is_urgent: bool) -> bool {
         let Some(node) = self.view.node(&member.node) else {
             return true;
@@ -180,11 +183,14 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// A new member: the fitting node with the fewest standby copies, and then the fewest tasks. Workers come first,
-    /// because they still grant leases when the managers are lost. A primary that a reboot has replaced precedes all,
-    /// because it has nearly all of the data. One that a synchronous standby has just replaced is last, because it may be
-    /// lost although it is not down yet. Above all that, it avoids nodes on which the services cannot start, and those
-    /// that are rebooted after the primary.
+    /// /// Chooses a new member among the nodes that fit. The criteria, most important first:
+    ///
+    /// 1. The services can start on the node.
+    /// 2. The node is not rebooted after the primary in the current run.
+    /// 3. It is the former primary and is being rebooted, because it then has nearly all of the data.
+    /// 4. It is not the primary that a synchronous standby has just replaced, which may be lost although it is not down yet.
+    /// 5. It is a worker, because workers still grant leases when the managers are lost.
+    /// 6. It has the fewest standby copies, and then the fewest tasks.
     fn choose(&mut self, wanted: &Wanted<'_>, members: &[Member]) -> Result<Member, String> {
         let (view, primary) = (self.view, &wanted.claims[0].node);
         if let Some(why) = view
@@ -206,15 +212,15 @@ impl<'a> Pass<'a> {
             .reboots()
             .current()
             .filter(|(_, host)| host.node == *primary);
-        nodes.sort_by_cached_key(|it| {
+        nodes.sort_by_cached_key(|node| {
             (
-                self.verdict(wanted, it).refusal().is_some(),
-                run.is_some_and(|(run, _)| run.is_later(&it.id)),
-                former != Some(&it.id),
-                failed.is_some_and(|copy| copy.node == it.id),
-                it.manager.is_some(),
-                self.load.get(&it.id).copied(),
-                view.node_usage(&it.id).active,
+                self.verdict(wanted, node).refusal().is_some(),
+                run.is_some_and(|(run, _)| run.is_later(&node.id)),
+                former != Some(&node.id),
+                failed.is_some_and(|copy| copy.node == node.id),
+                node.manager.is_some(),
+                self.load.get(&node.id).copied(),
+                view.node_usage(&node.id).active,
             )
         });
         let mut unfit = members
@@ -243,8 +249,8 @@ impl<'a> Pass<'a> {
 }
 
 impl Coordinator {
-    /// Keeps the rounds of a group that asks for `sync`, while a task uses one of its volumes without a server. No stream
-    /// could begin, so the group would have no standby at all.
+    /// /// Keeps the former policy with rounds for a group that now asks for `sync`, while a task uses one of its volumes
+    /// without a server. No stream could begin yet, so the group would otherwise have no standby at all.
     pub(super) fn defer_sync(&self, view: &Store, wanted: &mut Wanted<'_>) {
         let Some(Group { state, claims }) = wanted.recorded() else {
             return;
@@ -284,21 +290,21 @@ impl Coordinator {
             let node = pass.view.node(&member.node);
             wanted.policy.is_some() && node.is_some_and(|it| it.has(Feature::ConvertedCopies))
         };
-        let old = wanted.recorded().map(|it| it.state).filter(|it| {
-            it.policy.is_sync == wanted.is_sync()
-                || (is_intact && !it.members.is_empty() && it.members.iter().all(converts))
+        let old = wanted.recorded().map(|it| it.state).filter(|state| {
+            state.policy.is_sync == wanted.is_sync()
+                || (is_intact && !state.members.is_empty() && state.members.iter().all(converts))
         });
         let mut new = match old {
             Some(old) => old.clone(),
             None if is_intact => regrouped(claims),
             None => return Vec::new(),
         };
-        // Standbys in step need no lease, and a new term would end their listing.
-        let of_term = |it: &Standbys| {
+        // // The term changes only with these. Standbys in step need no lease, and a needless new term would empty their list.
+        let of_term = |state: &Standbys| {
             (
-                it.policy.allows_older_copies(),
-                it.policy.is_sync,
-                it.members.is_empty(),
+                state.policy.allows_older_copies(),
+                state.policy.is_sync,
+                state.members.is_empty(),
             )
         };
         let before = of_term(&new);
@@ -326,19 +332,19 @@ impl Coordinator {
         claims.iter().map(set).map(Change::Standbys).collect()
     }
 
-    /// Returns why there are too few, if so.
+    /// /// Adds, replaces and drops members in `state`. Returns why there are too few, if so.
     fn adjust_members(
         &self,
         pass: &mut Pass<'_>,
         wanted: &Wanted<'_>,
         state: &mut Standbys,
         is_intact: bool,
-    ) -> String {
+    ) -> Option<String> {
         let (view, now, copies) = (pass.view, pass.now, state.policy.copies as usize);
         let sync = state.policy.is_sync.then(|| state.clone());
-        let has_copy = |it: &Member| match &sync {
-            Some(state) => self.is_in_step(view, state, it, now),
-            None => self.has_copy(view, it, now),
+        let has_copy = |member: &Member| match &sync {
+            Some(state) => self.is_in_step(view, state, member, now),
+            None => self.has_copy(view, member, now),
         };
         state.members.retain(|it| view.node(&it.node).is_some());
         state
@@ -346,7 +352,8 @@ impl Coordinator {
             .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
         (state.members).retain(|it| !disposal::is_ahead(view, &wanted.claims, it));
         let mut kept = state.members.clone();
-        // A reboot has chosen its host, which may have no room for a copy beside the retired one.
+        // // After a failed reboot, its host may have no room for a standby copy beside the retired one. It is replaced
+        // if its copy fails.
         let failed = view
             .reboots()
             .run
@@ -363,7 +370,8 @@ impl Coordinator {
                         && !report.error.is_empty())
             })
         };
-        let is_failing = |it: &Member| self.report_of(it, now).is_some_and(|it| it.is_failing);
+        let is_failing =
+            |member: &Member| self.report_of(member, now).is_some_and(|it| it.is_failing);
         let is_urgent = |member: &Member| {
             let is_empty = || {
                 self.report_of(member, now)
@@ -377,26 +385,28 @@ impl Coordinator {
         kept.truncate(copies);
         let is_complete = kept.len() == copies && kept.iter().all(has_copy);
         if is_intact && (is_complete || state.members.len() >= MAX_MEMBERS) {
-            let others = state.members.extract_if(.., |it| {
-                !kept.contains(it) && (is_complete || !failing.contains(it))
+            let others = state.members.extract_if(.., |member| {
+                !kept.contains(member) && (is_complete || !failing.contains(member))
             });
             state.dropped.splice(..0, others);
             state.dropped.truncate(MAX_DROPPED);
         }
         let room = MAX_MEMBERS.saturating_sub(state.members.len());
-        // Each attempt reads the whole volume, so one that fits nowhere must not be sent to every node.
+        // // Each new member reads the whole volume. The attempts are limited, so that a volume that fits nowhere is not
+        // sent to every node.
         let attempts = (2 * copies).saturating_sub(kept.len() + failing.len());
         for _ in 0..room.min(attempts).min(copies - kept.len()) {
             match pass.choose(wanted, &state.members) {
                 Ok(member) => state.members.push(member),
-                Err(why) => return why,
+                Err(why) => return Some(why),
             }
         }
-        String::new()
+        None
     }
 }
 
-/// The state of claims that were in other groups or in none. Their former copies have other volumes.
+/// /// The new state for claims that were in other groups or in none. All former members are dropped, because their
+/// copies have another set of volumes.
 fn regrouped(claims: &[&Claim]) -> Standbys {
     let states = claims.iter().filter_map(|it| it.standbys.as_deref());
     let members = states.clone().flat_map(|it| &it.members);

@@ -31,7 +31,7 @@ use store::Store;
 const REPORT_LIFE: Duration = Duration::from_secs(10);
 /// The time between decisions without an event, since reports and time limits cause none.
 const DECIDE_AGAIN: Duration = Duration::from_secs(5);
-/// The same while a failover is under way or may begin, which it delays.
+/// /// Replaces [`DECIDE_AGAIN`] while a failover is under way or may begin, because this time adds to the outage.
 const DECIDE_SOON: Duration = Duration::from_millis(200);
 
 const REGROUPED: &str = "the services have changed since the last copy";
@@ -39,10 +39,10 @@ const REGROUPED: &str = "the services have changed since the last copy";
 /// What one leader has heard and granted.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinator {
-    /// By the term of the group.
+    /// /// The notes about each group, by its term.
     groups: BTreeMap<String, Notes>,
     /// The last report of each member, with its time.
-    copies: BTreeMap<StandbyId, (Duration, CopyReport)>,
+    copies: BTreeMap<StandbyId, TimedReport>,
     /// The members that are in [`model::volume::standby::Report::unconfirmed`].
     unconfirmed: BTreeSet<StandbyId>,
     /// The dropped members whose nodes no longer have their copies.
@@ -62,17 +62,35 @@ struct Notes {
     intact: Option<Duration>,
     /// The dropped members at the primary's last report.
     dropped: Vec<Member>,
-    /// Those at the report before. A node makes one call at a time, so it has checked its volumes after their drop.
+    /// /// The dropped members at the primary's report before the last. A node makes one call at a time, so its last
+    /// report has checked the volumes after these were dropped.
     outlived: Vec<Member>,
     /// The failover during which each member has last reported.
     reported_in: BTreeMap<StandbyId, MoveId>,
-    /// The last failover, and when it was first seen or has failed.
-    failover: Option<(MoveId, Duration)>,
-    /// Whether a standby has taken too long to reserve its copy. The others have as many files.
+    /// /// The last failover.
+    failover: Option<SeenFailover>,
+    /// /// Whether a standby has taken too long to reserve its copy. The others have as many files, so they get a longer limit.
     was_too_slow: bool,
     images: Vec<Image>,
-    shortage: String,
-    obstacle: String,
+    /// See [`Status::shortage`].
+    shortage: Option<String>,
+    /// See [`Status::obstacle`].
+    obstacle: Option<String>,
+}
+
+/// A member's report, and when it arrived.
+#[derive(Clone, Debug)]
+struct TimedReport {
+    at: Duration,
+    report: CopyReport,
+}
+
+/// A failover that this leader has seen.
+#[derive(Debug)]
+struct SeenFailover {
+    id: MoveId,
+    /// When it was first seen, or when it failed if it has.
+    at: Duration,
 }
 
 /// The result of [`Planner::decide_standbys`](super::orders::Planner::decide_standbys).
@@ -117,9 +135,9 @@ impl Coordinator {
             return decided;
         }
         for group in &groups {
-            // This remains for a group that the services no longer ask for.
+            // // `begin_failover` replaces this obstacle below, unless the group no longer matches what the services ask for.
             let is_waiting = group.state.needs_lease() && is_down(view, group.node());
-            self.notes(group).obstacle = if is_waiting { REGROUPED } else { "" }.into();
+            self.notes(group).obstacle = is_waiting.then(|| REGROUPED.into());
         }
         let mounters = scheduler::all_mounters(view);
         let mut pass = members::Pass::new(view, &groups, now, wall, ids);
@@ -146,7 +164,7 @@ impl Coordinator {
                 && (!primary::is_ready(view, group)
                     || notes.primary.has_fault()
                     || has_lost_stream)
-                && notes.obstacle.is_empty();
+                && notes.obstacle.is_none();
             if may_begin || group.failing_over().is_some() {
                 decided.again_in = Some(DECIDE_SOON);
             }
@@ -181,8 +199,8 @@ impl Coordinator {
             Status {
                 volumes: state.volumes.clone(),
                 copies: state.members.iter().map(copy).collect(),
-                shortage: notes.map(|it| it.shortage.clone()).unwrap_or_default(),
-                obstacle: notes.map(|it| it.obstacle.clone()).unwrap_or_default(),
+                shortage: notes.and_then(|it| it.shortage.clone()).unwrap_or_default(),
+                obstacle: notes.and_then(|it| it.obstacle.clone()).unwrap_or_default(),
             }
         };
         groups::recorded(view).into_iter().map(status).collect()
@@ -202,7 +220,7 @@ impl Coordinator {
         }
     }
 
-    /// For a simulation that skips time, in which reports would have arrived.
+    /// /// Assumes that reports have arrived without a gap until `now`. For simulations that skip time.
     pub(crate) fn skip_to(&mut self, now: Duration) {
         self.reception.assume_until(now);
     }
@@ -242,7 +260,7 @@ impl Coordinator {
 
     /// The last report of a member, with its durations as they are now if nothing has happened since.
     fn report_of(&self, member: &Member, now: Duration) -> Option<CopyReport> {
-        let (at, mut report) = self.copies.get(&member.id)?.clone();
+        let TimedReport { at, mut report } = self.copies.get(&member.id)?.clone();
         let passed = now.saturating_sub(at);
         report.since_grant += passed;
         if let Some(snapshot) = &mut report.snapshot {
@@ -258,7 +276,7 @@ impl Coordinator {
 
     fn current_report(&self, view: &Store, member: &Member, now: Duration) -> Option<CopyReport> {
         let is_current =
-            now < self.copies.get(&member.id)?.0 + REPORT_LIFE && !is_down(view, &member.node);
+            now < self.copies.get(&member.id)?.at + REPORT_LIFE && !is_down(view, &member.node);
         self.report_of(member, now).filter(|_| is_current)
     }
 }

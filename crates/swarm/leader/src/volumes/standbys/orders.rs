@@ -1,7 +1,7 @@
 //! Answers a node's report with its orders, and grants leases.
 
 use super::groups::{self, Group};
-use super::{Coordinator, disposal, in_step, is_recovering};
+use super::{Coordinator, TimedReport, disposal, in_step, is_recovering};
 use crate::volumes::moves::reason;
 use model::volume::standby::{
     CopyReport, Job, Member, Orders, Peer, Primary, Report, Standby, Volume,
@@ -52,8 +52,8 @@ fn primary(view: &Store, ports: &Ports, group: &Group<'_>) -> Primary {
 }
 
 fn job(group: &Group<'_>, member: &Member) -> Job {
-    if let Some(it) = group.failing_over().filter(|it| it.to.id == member.id) {
-        return Job::Reserve(it.id.clone());
+    if let Some(failover) = group.failing_over().filter(|it| it.to.id == member.id) {
+        return Job::Reserve(failover.id.clone());
     }
     let moving = group
         .claims
@@ -137,10 +137,17 @@ impl Coordinator {
                     continue;
                 }
                 if let Some(copy) = copy {
-                    if let Some(it) = group.failing_over() {
-                        (self.notes(group).reported_in).insert(member.id.clone(), it.id.clone());
+                    if let Some(failover) = group.failing_over() {
+                        (self.notes(group).reported_in)
+                            .insert(member.id.clone(), failover.id.clone());
                     }
-                    self.copies.insert(member.id.clone(), (now, bounded(copy)));
+                    self.copies.insert(
+                        member.id.clone(),
+                        TimedReport {
+                            at: now,
+                            report: bounded(copy),
+                        },
+                    );
                     match report.unconfirmed.contains(&member.id) {
                         true => self.unconfirmed.insert(member.id.clone()),
                         false => self.unconfirmed.remove(&member.id),

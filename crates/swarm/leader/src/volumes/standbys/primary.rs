@@ -14,7 +14,8 @@ use store::Store;
 /// How long a primary must report a fault. A volume is briefly missing while a move or an import puts it in place.
 const FAULT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// A time without any report that shows a lost quorum, or a stall of the leader itself: a standby in step has missed one.
+/// /// If no node reports for this long, a standby in step has missed a report. That shows a lost quorum or a stall of
+/// the leader itself.
 const REPORT_GAP: Duration = SYNC_REPORTS.saturating_mul(2);
 
 /// Whether a primary can serve its volumes.
@@ -37,16 +38,34 @@ pub(super) struct Heard {
     at: Option<Duration>,
     /// Since when its node is ready. A daemon that has just connected gets time for its first report.
     ready_since: Option<Duration>,
-    /// Since when it reports a fault, and the last one.
-    fault: Option<(Duration, String)>,
-    /// Since when it reports a last round, and the standbys that have it.
-    complete: Option<(Duration, Vec<StandbyId>)>,
+    /// /// The fault in its last report.
+    fault: Option<ReportedFault>,
+    /// /// The last round in its last report.
+    complete: Option<LastRound>,
     /// The volumes that have servers.
     served: BTreeSet<String>,
 }
 
-/// The time in which reports have reached the leader without a gap. Each needs a quorum, so before that, a primary's
-/// silence says nothing about the primary.
+/// Why a primary cannot use its volumes.
+#[derive(Debug)]
+struct ReportedFault {
+    /// Since when each of its reports has had some fault.
+    since: Duration,
+    /// The error in the last report.
+    error: String,
+}
+
+/// The last round of a primary that shuts down.
+#[derive(Debug)]
+struct LastRound {
+    /// Since when the primary reports it.
+    since: Duration,
+    /// The standbys that have it.
+    standbys: Vec<StandbyId>,
+}
+
+/// /// The period in which reports have reached the leader without a gap. Each report needs a quorum, so a primary's
+/// silence before this period says nothing about the primary.
 #[derive(Debug, Default)]
 pub(super) struct Reception {
     since: Duration,
@@ -74,15 +93,18 @@ impl Reception {
 
 impl Heard {
     pub(super) fn take(&mut self, group: &Group<'_>, report: &Report, now: Duration) {
-        fn first<T>(old: &Option<(Duration, T)>, now: Duration) -> Duration {
-            old.as_ref().map_or(now, |(since, _)| *since)
-        }
         let fault = report.faults.iter().find(|it| it.term == group.state.term);
         let members = group.state.members.iter().map(|it| it.id.clone());
         let complete = Vec::from_iter(members.filter(|id| report.complete.contains(id)));
         self.at = Some(now);
-        self.fault = fault.map(|it| (first(&self.fault, now), reason(&it.error)));
-        self.complete = (!complete.is_empty()).then_some((first(&self.complete, now), complete));
+        self.fault = fault.map(|fault| ReportedFault {
+            since: self.fault.as_ref().map_or(now, |it| it.since),
+            error: reason(&fault.error),
+        });
+        self.complete = (!complete.is_empty()).then_some(LastRound {
+            since: self.complete.as_ref().map_or(now, |it| it.since),
+            standbys: complete,
+        });
         let served = report.served.iter().map(|it| &it.volume);
         self.served = served
             .filter(|it| group.state.volumes.contains(it))
@@ -97,7 +119,7 @@ impl Heard {
     /// The beginning of its fault or its silence.
     pub(super) fn unwell_since(&self, condition: &Condition) -> Duration {
         match (condition, &self.fault) {
-            (Condition::Broken(_), Some((since, _))) => *since,
+            (Condition::Broken(_), Some(fault)) => fault.since,
             _ => self.at.max(self.ready_since).unwrap_or_default(),
         }
     }
@@ -143,18 +165,18 @@ impl Coordinator {
         match &heard.fault {
             _ if is_down(view, group.node()) => Condition::Down,
             _ if now >= last_sign + patience => Condition::Silent,
-            Some((since, error)) if heard.at >= Some(*since + FAULT_PATIENCE) => {
+            Some(ReportedFault { since, error }) if heard.at >= Some(*since + FAULT_PATIENCE) => {
                 Condition::Broken(error.clone())
             }
             _ => Condition::Up,
         }
     }
 
-    /// Whether the member has all writes of a primary that has shut down, which has so given up its leases.
+    /// /// Whether the member has all writes of a primary that has shut down, and has thereby given up its leases.
     ///
-    /// A primary that starts again gets a lease from the leader only by a report that ends this. Without the leader it
-    /// needs a grant of this member, which the member's report shows. This assumes that a call is not on its way for
-    /// longer than a reboot takes.
+    /// /// A primary that starts again gets a lease from the leader only by a report, which also clears the record of its
+    /// last round. Without the leader it needs a grant of this member, which the member's report shows. This assumes that
+    /// no call is in transit for longer than a reboot takes.
     pub(super) fn has_last_round(
         &self,
         view: &Store,
@@ -163,14 +185,15 @@ impl Coordinator {
         now: Duration,
     ) -> bool {
         let notes = self.groups.get(&group.state.term);
-        let Some((since, complete)) = notes.and_then(|it| it.primary.complete.as_ref()) else {
+        let Some(LastRound { since, standbys }) = notes.and_then(|it| it.primary.complete.as_ref())
+        else {
             return false;
         };
         // The two clocks' rates may differ by 5%.
         let elapsed = now.saturating_sub(*since).mul_f64(1.06);
         let report = self.current_report(view, member, now);
         shuts_down(view, group)
-            && complete.contains(&member.id)
+            && standbys.contains(&member.id)
             && report.is_some_and(|it| it.since_grant >= elapsed)
     }
 }
