@@ -75,17 +75,19 @@ pub(crate) fn route(status: RouteStatus) -> json::Route {
         },
         ready: status.ready,
         error: status.error,
-        certificate: status.certificate.map(|it| json::RouteCertificate {
-            source: match it.source {
-                CertificateSource::Internal => "internal",
-                CertificateSource::Acme => "acme",
-                CertificateSource::Secret => "secret",
-            }
-            .into(),
-            expires_at: it.not_after.map(timestamp),
-            problem: it.problem,
-            retry_at: it.retry_at.map(timestamp),
-        }),
+        certificate: status
+            .certificate
+            .map(|certificate| json::RouteCertificate {
+                source: match certificate.source {
+                    CertificateSource::Internal => "internal",
+                    CertificateSource::Acme => "acme",
+                    CertificateSource::Secret => "secret",
+                }
+                .into(),
+                expires_at: certificate.not_after.map(timestamp),
+                problem: certificate.problem,
+                retry_at: certificate.retry_at.map(timestamp),
+            }),
     }
 }
 
@@ -106,7 +108,7 @@ pub(super) fn settings_out(settings: &RoutingSettings) -> StarlingSwarmSpec {
     }
 }
 
-/// The settings after an update. Docker's client omits them all, which keeps them.
+/// The settings after an update. A setting that is omitted keeps its value, and Docker's client omits them all.
 pub(super) fn settings(
     sent: StarlingSwarmSpec,
     base: &RoutingSettings,
@@ -141,7 +143,7 @@ pub(super) fn settings(
     Ok(spec.routing)
 }
 
-/// The binding after an update. Clients send back the ID that they have read, which keeps its key.
+/// The ACME account binding after an update. If a client sends back the known ID without a key, the known key is kept.
 fn binding(
     id: Change<String>,
     key: &str,
@@ -158,7 +160,7 @@ fn binding(
             // Some CAs show the key with padding, or in the standard alphabet.
             let text = key.trim().trim_end_matches('=');
             let key = BASE64_URL_SAFE_NO_PAD.decode(text.replace('+', "-").replace('/', "_"));
-            // The decoder's error quotes a byte of the key.
+            // The decoder's error is dropped, because it quotes a byte of the key.
             let key =
                 key.map_err(|_| refused("the key must be in base64url, as the CA shows it"))?;
             Ok(Some(AccountBinding { id, key }))

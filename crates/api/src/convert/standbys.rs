@@ -5,28 +5,32 @@ use api_types::standby::{StandbyMember, VolumeFailover, VolumeStandbys};
 use model::volume::standby::{Failover, Member, Standbys, Status};
 
 /// Returns `None` if the volume neither has nor wants a standby, and has never failed over.
-pub(crate) fn standbys(it: &Standbys, status: Option<&Status>) -> Option<VolumeStandbys> {
-    if it.policy.copies == 0 && it.members.is_empty() && it.failover.is_none() {
+pub(crate) fn standbys(standbys: &Standbys, status: Option<&Status>) -> Option<VolumeStandbys> {
+    if standbys.policy.copies == 0 && standbys.members.is_empty() && standbys.failover.is_none() {
         return None;
     }
     let unheard = Status::default();
     let status = status.unwrap_or(&unheard);
     Some(VolumeStandbys {
-        copies: it.policy.copies,
-        every: nanos(it.policy.every),
-        max_loss: nanos(it.policy.max_loss),
-        automatic: it.policy.is_automatic,
-        sync: match (it.policy.is_sync, it.policy.each_write) {
+        copies: standbys.policy.copies,
+        every: nanos(standbys.policy.every),
+        max_loss: nanos(standbys.policy.max_loss),
+        automatic: standbys.policy.is_automatic,
+        sync: match (standbys.policy.is_sync, standbys.policy.each_write) {
             (false, _) => String::new(),
             (true, false) => "commit".into(),
             (true, true) => "write".into(),
         },
-        needs_standby: it.policy.needs_standby,
-        volumes: it.volumes.clone(),
+        needs_standby: standbys.policy.needs_standby,
+        volumes: standbys.volumes.clone(),
         shortage: status.shortage.clone(),
         obstacle: status.obstacle.clone(),
-        members: it.members.iter().map(|it| member(it, status)).collect(),
-        failover: it.failover.as_ref().map(failover),
+        members: standbys
+            .members
+            .iter()
+            .map(|it| member(it, status))
+            .collect(),
+        failover: standbys.failover.as_ref().map(failover),
     })
 }
 
@@ -44,19 +48,19 @@ fn member(member: &Member, status: &Status) -> StandbyMember {
     }
 }
 
-fn failover(it: &Failover) -> VolumeFailover {
-    let phase = match it.age {
+fn failover(failover: &Failover) -> VolumeFailover {
+    let phase = match failover.age {
         Some(_) => "done",
-        None if it.is_under_way() => "waiting",
+        None if failover.is_under_way() => "waiting",
         None => "failed",
     };
     VolumeFailover {
-        id: it.id.to_string(),
-        from: it.from.clone(),
-        to: it.to.host.clone(),
+        id: failover.id.to_string(),
+        from: failover.from.clone(),
+        to: failover.to.host.clone(),
         phase: phase.into(),
-        at: timestamp(it.since),
-        age: it.age.map(nanos),
-        error: it.error.clone(),
+        at: timestamp(failover.since),
+        age: failover.age.map(nanos),
+        error: failover.error.clone(),
     }
 }

@@ -18,27 +18,27 @@ pub(crate) async fn list(call: Call) -> Result<Response<Body>, ApiError> {
     let nodes = call.api.swarm.query(Query::Nodes(Selector::All));
     let (nodes, cluster) = tokio::join!(nodes, swarm::cluster(&call.api));
     let (nodes, cluster) = (nodes?.nodes, cluster?);
-    let shown = |it: &FloatingAddress| {
+    let shown = |floating: &FloatingAddress| {
         let mut nodes = nodes.iter().map(|found| &found.node);
-        let holder = nodes.find(|node| Some(&node.id) == it.holder.as_ref());
+        let holder = nodes.find(|node| Some(&node.id) == floating.holder.as_ref());
         Address {
             spec: AddressSpec {
-                address: it.spec.address.to_string(),
-                interface: it.spec.interface.clone(),
-                constraints: it.spec.constraints.clone(),
-                on_move: it.spec.on_move.clone(),
-                provider: it.spec.provider.clone(),
+                address: floating.spec.address.to_string(),
+                interface: floating.spec.interface.clone(),
+                constraints: floating.spec.constraints.clone(),
+                on_move: floating.spec.on_move.clone(),
+                provider: floating.spec.provider.clone(),
             },
-            node_id: it
+            node_id: floating
                 .holder
                 .as_ref()
                 .map(ToString::to_string)
                 .unwrap_or_default(),
             hostname: holder.map(|node| hostname(node)).unwrap_or_default(),
-            since: (it.moved_at.0 != 0)
-                .then(|| api_types::Timestamp::from_unix_nanos(it.moved_at.0)),
-            reason: it.reason.clone(),
-            pending: !it.former_holders.is_empty(),
+            since: (floating.moved_at.0 != 0)
+                .then(|| api_types::Timestamp::from_unix_nanos(floating.moved_at.0)),
+            reason: floating.reason.clone(),
+            pending: !floating.former_holders.is_empty(),
             suspended: cluster.routing.suspended,
         }
     };

@@ -18,11 +18,11 @@ use std::time::Duration;
 
 /// The largest archive that is accepted: several times the limit of a cluster's state.
 const MAX_ARCHIVE_BYTES: usize = 2 << 30;
-/// The longest description of a destination. Most of it are the authorities of an S3 server.
+/// The most bytes in the description of a destination. Most of them are the CA certificates of an S3 server.
 const MAX_DESTINATION_BYTES: usize = 1 << 20;
-/// Names have the time in seconds, and a run takes up to a few.
+/// The shortest time between two backups. Their names have the time in whole seconds, and a run takes up to a few seconds.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
-/// A file's header has a part for each, and so has the cluster object.
+/// The most recipients of a schedule. Each takes space in the header of every backup, and in the cluster object.
 const MAX_RECIPIENTS: usize = 32;
 /// The default time that a recovery waits for its nodes. They return within seconds unless something must be repaired.
 const NODE_WAIT: Duration = Duration::from_secs(120);
@@ -96,7 +96,7 @@ pub(super) fn s3_access(s3: types::S3) -> S3Access {
     }
 }
 
-/// The server, without the keys.
+/// The settings of an S3 server as clients see them, without the credentials.
 pub(super) fn s3_shown(s3: &S3Access) -> types::S3 {
     types::S3 {
         endpoint: s3.endpoint.clone(),
@@ -209,7 +209,7 @@ pub(crate) async fn restore(call: Call) -> Result<Response<Body>, ApiError> {
     Ok(json(&restored))
 }
 
-/// Removes the first line of a body, which has credentials and so cannot be in the query.
+/// Takes the destination from the first line of the body. It is sent there instead of in the query, because it has credentials.
 fn take_location(body: &mut Vec<u8>) -> Result<Location, ApiError> {
     let end = body
         .iter()

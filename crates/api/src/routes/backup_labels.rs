@@ -6,11 +6,11 @@ use model::control::Query;
 use model::{ServiceId, ServiceSpec};
 use problems::disposable;
 
-/// The volumes that a warning names.
+/// The most volumes that a warning names.
 const MAX_NAMED: usize = 5;
 
-/// For each service, the listed problems that concern it and none before it. The write has already succeeded, so if the
-/// cluster does not respond, only the warnings are lost.
+/// The warnings for each service. A problem that concerns several services is reported only for the first. The write has
+/// already succeeded, so if the cluster does not respond, only the warnings are lost.
 pub(super) async fn warnings(
     api: &Api,
     services: &[(&ServiceId, &ServiceSpec)],

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The status of a claim whose node no longer exists.
 const REMOVED: &str = "removed";
-/// The slots of one service whose volumes' names are expanded. A job may have a million.
+/// The most slots of one service for which the names of volumes are expanded. A job may have a million slots.
 const MAX_SLOTS: u64 = 1_000;
 
 /// Route `volume.release_claim`: Gives up a volume's claim. To remove a copy, use `DELETE /nodes/NODE/engine/volumes/NAME`.
@@ -55,7 +55,7 @@ pub(super) async fn list(api: &Api) -> Result<StarlingVolumeList, ControlError> 
     })
 }
 
-/// The names of the volumes that tie the slots of a service to their claims.
+/// The names of the local volumes that the slots of a service mount. A claim on such a volume ties the slot to a node.
 pub(super) fn mounted_by(service: &Service) -> BTreeSet<String> {
     let (spec, id) = (&service.spec, &service.id);
     let total = (spec.completions()).map_or(spec.replicas(), |(_, total)| total);
@@ -120,12 +120,12 @@ fn shown(found: &Found, here: &str, api: &Api) -> Vec<VolumeClaim> {
             })),
             services: Vec::new(),
             unprotected: problems::is_unprotected(claim),
-            backups: (claim.backups.as_deref()).map(|it| State {
+            backups: (claim.backups.as_deref()).map(|backups| State {
                 waits_for: waits
                     .get(&claim.volume)
-                    .map(|it| waits_for(it))
+                    .map(|wait| waits_for(wait))
                     .unwrap_or_default(),
-                ..super::volume_backups::shown(it, now)
+                ..super::volume_backups::shown(backups, now)
             }),
             standbys: (claim.standbys.as_deref())
                 .and_then(|it| crate::convert::standbys(it, heard.get(&claim.volume).copied())),

@@ -50,7 +50,7 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
             ..measured(copy.usage)
         }
     };
-    // These are not retired, and are shown with their claims.
+    // The copies of standbys are left out. They are not retired, and are shown with their claims.
     let is_standby = |copy: &VolumeCopy| {
         let state = claim_of(found, &copy.volume).and_then(|it| it.standbys.as_deref());
         let mut members = (state.into_iter()).flat_map(|it| it.members.iter().chain(&it.dropped));
@@ -60,8 +60,8 @@ pub(super) fn shown(found: &Found, here: &str) -> Vec<json::VolumeCopy> {
     copies.map(show).collect()
 }
 
-/// How a copy relates to the claimed one. The chain alone cannot say that it is older: the copy that a failover leaves
-/// comes earlier in the chain, but may have later writes.
+/// Whether a copy is `older` or `newer` than the claimed one; empty if that is unknown. The chain of marks alone cannot
+/// show that a copy is older: the copy that a failover leaves behind comes earlier in the chain, but may have later writes.
 fn relation(claim: &Claim, node: &Node, copy: &VolumeCopy) -> &'static str {
     if !copy.is_settled && copy.follows.iter().any(|mark| mark == claim.mark.as_str()) {
         return "newer";
@@ -141,12 +141,12 @@ fn findings(found: &Found) -> Vec<Problem> {
     findings
 }
 
-/// The same as warnings of `info`, which has read the `nodes` already.
+/// The [`findings`] as warnings for `info`, which has read the `nodes` already.
 pub(super) async fn warnings(api: &Api, nodes: &[FoundNode]) -> Vec<String> {
     if all(nodes).all(|(_, copy)| copy.is_settled) {
         return Vec::new();
     }
-    // The rest of `info` says so if the leader is gone.
+    // An error is ignored, because the rest of `info` reports a missing leader.
     let found = claims::query(api).await.unwrap_or_default();
     findings(&found)
         .into_iter()
@@ -191,9 +191,10 @@ pub(crate) async fn claim(call: Call, volume: &str) -> Result<Response<Body>, Ap
         mark,
         replace: true,
     };
-    // Only a new mark can succeed a newer copy, or open one that was left in the middle of a move. Without a doubt to
-    // end, that is what the operator is asking for. The leader refuses a new mark while a task runs, and the choice then
-    // holds without it.
+    // The claim gets a new mark in two cases. If another copy is newer, only a new mark can succeed that copy's. If the
+    // claim stays and no copy is in doubt, the operator must be asking to reopen a copy that an interrupted move has left
+    // closed, which also takes a new mark. The leader refuses a new mark while a task runs, and the claim is then written
+    // with `mark`.
     let is_in_doubt = all(&found.nodes).any(|(_, it)| it.volume == volume && !it.is_settled);
     let is_kept = claim.is_some_and(|it| it.mark == mark);
     let is_behind = all(&found.nodes)

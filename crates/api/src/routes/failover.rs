@@ -69,8 +69,8 @@ fn choose<'a>(
     node: Option<&NodeId>,
 ) -> Result<(&'a Member, Option<Duration>), String> {
     let is_wanted = |it: &Member| node.is_none_or(|node| it.node == *node);
-    if let Some(it) = claim.failing_over().filter(|it| is_wanted(&it.to)) {
-        return Ok((&it.to, None));
+    if let Some(failover) = claim.failing_over().filter(|it| is_wanted(&it.to)) {
+        return Ok((&failover.to, None));
     }
     let volume = &claim.volume;
     let Some(standbys) = claim.standbys.as_ref().filter(|it| !it.members.is_empty()) else {

@@ -5,7 +5,8 @@ use model::NetworkSpec;
 use model::control::{Query, Selector, Write};
 use std::sync::Arc;
 
-/// Creates it, because clients expect it once `swarm init` has returned. If that fails, the first published port does.
+/// Creates the ingress network, because clients expect it once `swarm init` has returned. If that fails, it is created for
+/// the first published port.
 pub(super) async fn create(api: &Api) {
     let write = Write::CreateNetwork(Arc::new(NetworkSpec::default_ingress()));
     if let Err(error) = api.write(write).await {
@@ -13,7 +14,7 @@ pub(super) async fn create(api: &Api) {
     }
 }
 
-/// Creates it after `--force-new-cluster`, unless the recovered state has one.
+/// Creates the ingress network after `--force-new-cluster`, unless the recovered state has one.
 pub(super) async fn create_if_absent(api: &Api) {
     let found = api.swarm.query(Query::Networks(Selector::All)).await;
     if found.is_ok_and(|found| !found.networks.iter().any(|it| it.spec.ingress)) {

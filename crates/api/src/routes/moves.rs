@@ -9,7 +9,7 @@ use http::{Response, StatusCode};
 use model::control::{ControlError, Query, Write};
 use model::volume::moves::Move;
 
-/// Older leaders refuse the dry run of a move.
+/// The warning for a move that could not be checked in advance, because an older leader refuses its dry run.
 const NOT_ASKED: &str = "WARNING: it is unknown whether its services can start there: the leader runs an older version of starling";
 
 /// Route `volume.move`: Starts to move a claimed volume. Follow it in the claim's `Move` in `GET /volumes?claims=1`.
@@ -34,18 +34,18 @@ pub(crate) async fn begin(call: Call, volume: &str) -> Result<Response<Body>, Ap
     let warnings = match call.api.swarm.query(plan).await {
         Ok(found) => found.plan.unwrap_or_default().notes,
         Err(ControlError::InvalidArgument(_)) => vec![NOT_ASKED.into()],
-        // The write gets the same refusal.
+        // Any other error is reported by the write below, which fails in the same way.
         Err(_) => Vec::new(),
     };
     call.api.write(write).await?;
     let claims = call.api.swarm.query(Query::Claims).await?.claims;
     let claim = claims.iter().find(|claim| claim.volume == volume);
-    let Some(it) = claim.and_then(|claim| claim.moved.as_ref()) else {
+    let Some(moved) = claim.and_then(|claim| claim.moved.as_ref()) else {
         return Err(ApiError::not_found(format!(
             "volume {volume} has been given up"
         )));
     };
-    let id = it.id.to_string();
+    let id = moved.id.to_string();
     Ok(body::json_with(
         StatusCode::ACCEPTED,
         &MoveBegun { id, warnings },
@@ -59,31 +59,31 @@ pub(crate) async fn cancel(call: Call, volume: &str) -> Result<Response<Body>, A
     Ok(body::empty(StatusCode::NO_CONTENT))
 }
 
-pub(super) fn shown(it: &Move) -> VolumeMove {
-    let pause = it.pause().unwrap_or_default();
+pub(super) fn shown(moved: &Move) -> VolumeMove {
+    let pause = moved.pause().unwrap_or_default();
     VolumeMove {
-        id: it.id.to_string(),
-        from: it.from.clone(),
-        to: it.to.clone(),
-        avoid: match &it.undoes {
+        id: moved.id.to_string(),
+        from: moved.from.clone(),
+        to: moved.to.clone(),
+        avoid: match &moved.undoes {
             Some(undone) => undone.node.to_string(),
-            None if it.may_succeed_elsewhere() => it.receiver.to_string(),
+            None if moved.may_succeed_elsewhere() => moved.receiver.to_string(),
             None => String::new(),
         },
-        undoes: it
+        undoes: moved
             .undoes
             .as_ref()
-            .map(|it| it.id.to_string())
+            .map(|undone| undone.id.to_string())
             .unwrap_or_default(),
-        undone_because: it
+        undone_because: moved
             .undoes
             .as_ref()
-            .map(|it| it.error.clone())
+            .map(|undone| undone.error.clone())
             .unwrap_or_default(),
-        phase: it.phase.name().into(),
-        bytes: it.progress.bytes,
-        total: it.progress.total,
-        error: it.error.clone(),
+        phase: moved.phase.name().into(),
+        bytes: moved.progress.bytes,
+        total: moved.progress.total,
+        error: moved.error.clone(),
         pause: i64::try_from(pause.as_nanos()).unwrap_or(i64::MAX),
     }
 }

@@ -15,7 +15,7 @@ use model::reboot::{
 };
 use std::time::Duration;
 
-/// The leader refuses a negative one as too short.
+/// A duration from a request. A negative one becomes zero, which the leader refuses as too short.
 fn duration(nanos: Option<i64>, default: Duration) -> Duration {
     nanos.map_or(default, |nanos| {
         Duration::from_nanos(nanos.max(0).cast_unsigned())
@@ -64,11 +64,11 @@ pub(crate) async fn status(call: Call) -> Result<Response<Body>, ApiError> {
         }
         false => Vec::new(),
     };
-    let asking = Vec::from_iter(requests.into_iter().map(|it| AskingHost {
-        node_id: it.host.node.to_string(),
-        host: it.host.name,
-        since: time(it.since),
-        obstacle: it.obstacle,
+    let asking = Vec::from_iter(requests.into_iter().map(|request| AskingHost {
+        node_id: request.host.node.to_string(),
+        host: request.host.name,
+        since: time(request.since),
+        obstacle: request.obstacle,
     }));
     Ok(json(&RebootStatus {
         window,

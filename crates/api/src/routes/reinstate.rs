@@ -78,7 +78,8 @@ pub(crate) async fn reinstate(mut call: Call, name: &str) -> Result<Response<Bod
     }))
 }
 
-/// The volume that a node has retired. Its status has said that the copy is in place, so the claim follows in any case.
+/// Reads the name of the retired volume from a node's answer. An unreadable answer is not an error: its status has said
+/// that the copy is in place, so the claim must be made in any case.
 async fn retired_by(answer: Body) -> Option<String> {
     let bytes = Limited::new(answer, MAX_ANSWER_BYTES)
         .collect()
@@ -88,7 +89,7 @@ async fn retired_by(answer: Body) -> Option<String> {
     Some(answer.retired).filter(|name| is_volume_name(name))
 }
 
-/// Refuses what would fail only after the node has renamed its volumes, or would leave the tasks without a node.
+/// Refuses a request before the node renames its volumes, if it would fail afterwards or leave the tasks without a node.
 async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError> {
     let refuse = |why: String| Err(ApiError::new(StatusCode::CONFLICT, why));
     let named = call.query.get("node");
@@ -135,7 +136,8 @@ async fn admit(call: &Call, name: &str, is_renamed: bool) -> Result<(), ApiError
     }
 }
 
-/// The leader would keep the claim where it is, after the copy has got a mark that succeeds it.
+/// Fails if a task on the claim's node still uses the volume. The leader would then refuse to move the claim, but only
+/// after the copy has got a mark that succeeds the claim's.
 async fn ensure_unused(api: &Api, claim: &Claim) -> Result<(), ApiError> {
     let on_node = TaskSelector::Nodes(vec![claim.node.clone()]);
     let found = api.swarm.query(Query::Tasks(on_node)).await?;

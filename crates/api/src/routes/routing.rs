@@ -77,7 +77,11 @@ pub(super) async fn warning(
     old: Option<&ServiceSpec>,
     new: &ServiceSpec,
 ) -> Option<String> {
-    let decrypts = |it: &ServiceSpec| it.routes.iter().any(|it| it.https && it.redirect.is_none());
+    let decrypts = |spec: &ServiceSpec| {
+        spec.routes
+            .iter()
+            .any(|it| it.https && it.redirect.is_none())
+    };
     if !decrypts(new) || old.is_some_and(decrypts) {
         return None;
     }

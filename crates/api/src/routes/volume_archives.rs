@@ -20,9 +20,9 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// The header in which a manager tells a node the mark of the volume's claim.
 const MARK_HEADER: &str = "starling-claim";
-/// The header with the marks that it succeeds, separated by spaces. Nodes up to 0.3.0 ignore it.
+/// The header with the earlier marks that the claim's mark succeeds, separated by spaces. Nodes up to 0.3.0 ignore it.
 const CHAIN_HEADER: &str = "starling-chain";
-/// The header that says that the claim comes from another node. Nodes up to 0.4.0 ignore it.
+/// The header that tells a node that the volume was claimed on another node until now. Nodes up to 0.4.0 ignore it.
 const ARRIVES_HEADER: &str = "starling-claim-arrives";
 
 /// The node that a request is for, and the volume's claim on any node.
@@ -34,7 +34,7 @@ struct Destination {
 }
 
 impl Destination {
-    /// Returns `None` if the request is for this host, and the swarm has no say in it.
+    /// Finds the node and the claim for a request. Returns `None` if this host handles the request without consulting the swarm.
     async fn of(call: &Call, name: &str) -> Result<Option<Destination>, ApiError> {
         let (local, named) = (call.api.swarm.local(), call.query.get("node"));
         let ignores_claim = call.query.flag("noClaim");
@@ -95,7 +95,8 @@ impl Destination {
         import.replaces_claim().map_err(conflict)
     }
 
-    /// The chain of a volume that gets a new claim with this mark.
+    /// The earlier marks that a new claim with this mark succeeds: those of the present claim, and of all known copies of
+    /// the volume.
     fn chain(&self, name: &str, mark: &str) -> Vec<String> {
         let claimed = self.claim.as_deref().map(VolumeCopy::of);
         let known = copies::all(&self.found.nodes).map(|(_, copy)| copy);
@@ -202,7 +203,8 @@ impl Import {
         Import::begin(call, name, false).await
     }
 
-    /// The same for files that always get a new claim, and replace none. The caller has checked the present claim.
+    /// As [`Import::prepare`], but the volume always gets a new claim, as when an old copy is reinstated. The caller has
+    /// checked that the present claim may be replaced.
     pub(super) async fn with_new_claim(call: &mut Call, name: &str) -> Result<Import, ApiError> {
         Import::begin(call, name, true).await
     }
@@ -277,7 +279,7 @@ impl Import {
             .find(|copy| copy.name == name)
     }
 
-    /// Claims the volume and tells its backups, once its files are in place.
+    /// Claims the volume, and records in its repository that its files were replaced. Call this once the files are in place.
     pub(super) async fn finish(self, replacement: Replacement) -> Result<VolumeImported, ApiError> {
         let claimed = self.claim().await;
         let warnings = replacement.end().await;
@@ -299,7 +301,8 @@ impl Import {
             replace: to.claim.is_some(),
         };
         self.api.write(claim).await.map_err(|error| {
-            // While a manager or that node runs 0.3.0, the swarm knows no copy that could be claimed.
+            // While a manager or that node runs 0.3.0, the node's copies are not reported, so `volume use` could not choose
+            // this one.
             let remedy = match to.node.copies.is_reported {
                 true => format!("then run 'starling volume use {name} {host}'"),
                 false => format!(
@@ -334,7 +337,8 @@ pub(super) fn import_options(call: &Call) -> VolumeImport {
     }
 }
 
-/// Why an imported volume gets no claim, if so. A claim would gather replicas that now have a volume on each host.
+/// Why an imported volume must not get a claim, if there is a reason. If the replicas of a service each have the volume on
+/// their own host, a claim would move them all to one host.
 async fn objection_to_claim(api: &Api, name: &str) -> Result<Option<String>, ApiError> {
     let cluster = api.swarm.query(Query::Cluster).await?.cluster;
     if !cluster.is_some_and(|cluster| cluster.spec.volume_claims) {

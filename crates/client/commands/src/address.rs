@@ -94,7 +94,7 @@ fn with_prefix(text: &str) -> std::result::Result<IpNet, String> {
         .map_err(|_| "write an address with its prefix length, such as 192.0.2.10/24".to_owned())
 }
 
-/// Drops the prefix length, which `address ls` shows.
+/// Parses an address. A prefix length is accepted and dropped, because `address ls` shows one.
 fn address(text: &str) -> std::result::Result<String, String> {
     let plain = text.parse::<IpAddr>().ok();
     let address = plain.or_else(|| Some(text.parse::<IpNet>().ok()?.addr()));
@@ -106,7 +106,8 @@ fn address(text: &str) -> std::result::Result<String, String> {
 pub fn run<'a>(session: &'a mut Session, command: &'a AddressCommand) -> BoxedFuture<'a, ()> {
     const WHAT: &str = "'starling address'";
     Box::pin(async move {
-        // This one prints the error of each address itself.
+        // `address rm` prints the error of each address itself, so `unless_too_old` could not replace it. The daemon's
+        // version is checked beforehand instead.
         if matches!(command, AddressCommand::Rm { .. }) {
             crate::route::require(session, WHAT).await?;
         }
@@ -165,22 +166,22 @@ async fn execute(session: &mut Session, command: &AddressCommand) -> Result<()> 
     }
 }
 
-fn address_row(mut it: Address) -> Row {
-    if it.pending {
-        it.reason += "; the provider has yet to move it";
+fn address_row(mut address: Address) -> Row {
+    if address.pending {
+        address.reason += "; the provider has yet to move it";
     }
-    let since = it
+    let since = address
         .since
         .map(|at| notation::time::format(at.unix_seconds(), 0));
     row([
-        ("ID", it.spec.address.clone().into()),
-        ("Address", it.spec.address.into()),
-        ("Node", it.hostname.into()),
+        ("ID", address.spec.address.clone().into()),
+        ("Address", address.spec.address.into()),
+        ("Node", address.hostname.into()),
         ("Since", since.unwrap_or_default().into()),
-        ("Reason", it.reason.into()),
-        ("Interface", it.spec.interface.into()),
-        ("Constraints", it.spec.constraints.join(",").into()),
-        ("OnMove", it.spec.on_move.into()),
-        ("Provider", it.spec.provider.into()),
+        ("Reason", address.reason.into()),
+        ("Interface", address.spec.interface.into()),
+        ("Constraints", address.spec.constraints.join(",").into()),
+        ("OnMove", address.spec.on_move.into()),
+        ("Provider", address.spec.provider.into()),
     ])
 }

@@ -120,7 +120,7 @@ fn unless_older(error: Error) -> Error {
     }
 }
 
-/// Whether the daemon is in no swarm. A user whose role may not ask is in one.
+/// Whether the daemon is in no swarm. If the user's role may not read `/info`, it is in one, because only a swarm has roles.
 async fn is_alone(session: &Session) -> Result<bool> {
     match session.client.get::<Info>("/info", &[]).await {
         Ok(info) => Ok(info.swarm.local_node_state == "inactive"),

@@ -73,7 +73,7 @@ pub enum RouteCommand {
     Resume,
 }
 
-/// Also takes a URL, which is how `route ls` shows a route.
+/// Parses a host name. It also accepts a URL, which is how `route ls` shows a route.
 fn host_name(text: &str) -> std::result::Result<String, String> {
     let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
     match rest.split('/').next().unwrap_or_default() {
@@ -110,8 +110,8 @@ async fn execute(session: &mut Session, command: &RouteCommand) -> Result<()> {
             let query = [("host", host.as_deref()), ("tail", tail.as_deref())];
             let query = Vec::from_iter(query.into_iter().filter_map(|(key, it)| Some((key, it?))));
             let log: AccessLog = session.client.get("/routes/logs", &query).await?;
-            for it in log.lines {
-                let line = format!("{} {}", it.hostname, it.line);
+            for entry in log.lines {
+                let line = format!("{} {}", entry.hostname, entry.line);
                 session.console.line(notation::text::printable(&line))?;
             }
             for node in log.unanswered {
@@ -163,7 +163,8 @@ pub fn require<'a>(session: &'a Session, what: &'a str) -> BoxedFuture<'a, ()> {
             Err(Error::Api {
                 status: 404, code, ..
             }) => code != Some(Code::NotFound),
-            // Only admins are told that a path is unknown, and only monitors are refused this one.
+            // An older daemon answers 403 for an unknown path, except to admins. A daemon that knows this path refuses it
+            // only to monitors.
             Err(Error::Api { status: 403, .. }) => {
                 let caller: Caller = session.client.get("/whoami", &[]).await?;
                 caller.spec.role != "monitor"

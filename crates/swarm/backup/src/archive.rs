@@ -94,7 +94,8 @@ impl<'a> Archive<'a> {
         let verified = || {
             let (content, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>()?;
             (Sha256::digest(content)[..] == checksum[..]).then_some(())?;
-            let (header, state) = line(line(content)?.1)?;
+            let (_, after_format) = line(content)?;
+            let (header, state) = line(after_format)?;
             let header = serde_json::from_slice(header).ok()?;
             Some(Archive { header, state })
         };

@@ -8,7 +8,7 @@ use model::volume::backup::Location;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The file that shows whether a destination can be used. It ends with the cluster's ID.
+/// The start of the name of the file that tests a destination. The cluster's ID follows.
 const PROBE: &str = "starling-probe-";
 
 /// A directory or a folder of a bucket.
@@ -75,7 +75,8 @@ impl DestinationClient {
         DestinationClient::new(&location.destination, s3)
     }
 
-    /// Repeats requests for minutes, and also after a lost connection: for work that is costly to begin again.
+    /// Makes the client repeat failed requests for minutes, also after a lost connection. It is for work that is costly to
+    /// begin again.
     pub fn patient(mut self) -> DestinationClient {
         if let Kind::S3(folder) = &mut self.0 {
             folder.retries.is_patient = true;
@@ -83,7 +84,7 @@ impl DestinationClient {
         self
     }
 
-    /// The files that schedules with keys of age have written, oldest first.
+    /// The backups that a schedule has encrypted with age, oldest first.
     ///
     /// # Errors
     /// If they cannot be listed.

@@ -14,7 +14,7 @@ const PRIVATE_KEY: &str = "AGE-SECRET-KEY-";
 /// What a backup is encrypted to.
 pub struct Lock {
     recipients: Vec<Box<dyn age::Recipient + Send + Sync>>,
-    /// age refuses to mix such recipients with others, which would undo their protection.
+    /// Whether the recipients are post-quantum keys. age refuses to mix those with other keys, which would undo their protection.
     is_post_quantum: bool,
 }
 
@@ -105,7 +105,7 @@ impl Lock {
         Key(vec![Box::new(identity)])
     }
 
-    /// The file for an archive.
+    /// Encrypts an archive, and returns the content of the backup's file.
     pub fn encrypt(&self, archive: &[u8]) -> Vec<u8> {
         let recipients = self
             .recipients
@@ -158,7 +158,7 @@ impl Key {
         Key(vec![Box::new(identity)])
     }
 
-    /// The archive in a file.
+    /// Decrypts the content of a backup's file, and returns the archive.
     ///
     /// # Errors
     /// If the key is wrong, or the file is not complete and unchanged.

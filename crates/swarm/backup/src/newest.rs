@@ -23,14 +23,15 @@ pub struct BackupFile {
 /// The backup that a restore uses unless one is named.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Chosen {
-    /// Its file. It is dated in the future only if all are.
+    /// The name of its file. A file that is dated in the future is chosen only if all files are.
     pub name: String,
-    /// The last file, if that was passed over because it is dated in the future, which says nothing about its age.
+    /// The name of the file with the latest time, if that was not chosen because the time is in the future and so says
+    /// nothing about its age.
     pub future: Option<String>,
 }
 
 impl BackupFile {
-    /// The backups among files with their sizes, oldest first. `folder` is empty or ends with a slash.
+    /// Picks the backups out of a list of names and sizes, and sorts them oldest first. `folder` is empty or ends with a slash.
     pub(crate) fn among(
         files: impl IntoIterator<Item = (String, u64)>,
         folder: &str,
@@ -51,8 +52,8 @@ impl BackupFile {
     }
 }
 
-/// The newest of `files`, or the newest up to the time `until`; `None` if there are no files. Times are Unix times, and
-/// `files` is in their order.
+/// Chooses the newest of `files`, or the newest up to the time `until`. Returns `None` if there are no files. Times are
+/// Unix times, and `files` must be sorted oldest first.
 ///
 /// # Errors
 /// If the files are those of several swarms, or none is old enough.

@@ -1,16 +1,17 @@
-//! The folder that has the repositories of volumes.
+//! Opens a destination, which is the folder that has the repositories of volumes, and derives its key from the passphrase.
 
 use crate::repository_key::{KeyFile, SALT_BYTES, random, stretch};
 use crate::{DestinationClient, DestinationError, file_id};
 use futures_util::future::BoxFuture;
 use model::volume::backup::{Access, Destination, Location};
 
-/// The file with the salt. With it, hosts that set a destination before it has a repository still derive the same keys. It also
-/// shows that a host sees the directory for which the destination was set.
+/// The file with the destination's salt. It lets hosts derive the same keys even before the destination has a repository.
+/// It also shows that a host sees the directory for which the destination was set.
 pub(crate) const SALT_FILE: &str = ".salt";
 /// The bytes of the largest key file that is read. Ours have up to 600.
 pub(crate) const MAX_KEY_FILE_BYTES: usize = 16 << 10;
-/// The key files of one repository that a passphrase is tried on. It has two during a change, and each takes a while.
+/// The most key files of one repository on which a passphrase is tried, because each try takes a while. A repository has
+/// two while the passphrase is being changed.
 const MAX_TRIED: usize = 8;
 /// The directory of ext4 that only root can read.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -105,7 +106,7 @@ pub fn repositories(location: &Location) -> BoxFuture<'static, Result<Vec<String
         for name in folders(&client).await? {
             let mut files = client.files(&format!("{name}/config")).await?;
             if files.is_empty() {
-                // With backups it is damaged, which must not pass for absent.
+                // A repository with backups but without a `config` is damaged, and must not be taken for absent.
                 files = client.files(&format!("{name}/snapshots")).await?;
             }
             names.extend(files.first().map(|_| name));
@@ -140,7 +141,7 @@ pub(crate) async fn key_files(
     Ok(found)
 }
 
-/// The first repository that has any.
+/// The name and the key files of the first repository that has key files of ours.
 async fn first_keys(
     client: &DestinationClient,
 ) -> Result<Option<(String, Vec<(String, KeyFile)>)>> {

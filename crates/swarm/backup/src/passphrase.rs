@@ -2,7 +2,7 @@
 //!
 //! The old passphrase and the old salt would still yield that key. So every copy of that salt is replaced: in the key
 //! files, in the states and in `.salt`. The new keys follow from the new passphrase, so a change that was interrupted can
-//! be repeated. Until then, each file opens with one of the two.
+//! be repeated. Until it is complete, each file opens with either the old or the new passphrase.
 
 use crate::opening::{MAX_KEY_FILE_BYTES, SALT_FILE, folders, key_files};
 use crate::repository_key::stretch;
@@ -14,12 +14,13 @@ use model::volume::backup::{Destination, KeyBytes};
 use ring::hmac;
 use std::collections::BTreeSet;
 
-/// It has only a key file, so that the destination's key is stored although there may be no repository yet.
+/// A folder that has only a key file, so that the destination's key is stored even if there is no repository yet.
 const ROOT_FOLDER: &str = ".root";
 
 type Result<T> = std::result::Result<T, DestinationError>;
 
-/// A change after which the new passphrase opens everything. Its keys must be stored before [`NewPassphrase::finish`].
+/// A change of the passphrase that has begun: the new passphrase opens everything, and the old key files still exist. The
+/// caller must store the new keys before it calls [`NewPassphrase::finish`].
 pub struct NewPassphrase {
     /// The destination with its new keys.
     pub destination: Destination,
@@ -42,7 +43,7 @@ pub async fn has_former_salt(client: &DestinationClient, salt: &[u8]) -> Result<
     Ok(!client.files(&mark_of(salt)).await?.is_empty() && !has_salt(client, salt).await?)
 }
 
-/// A write with such a salt would let the old passphrase open the destination again.
+/// Fails if this salt has been replaced. A file that is written with it would let the old passphrase open the destination again.
 pub(crate) async fn refuse_former(client: &DestinationClient, salt: &[u8]) -> Result<()> {
     match has_former_salt(client, salt).await? {
         true => Err(DestinationError("the passphrase of the destination was changed: run 'starling backup passphrase' with the new one".into())),
@@ -65,7 +66,8 @@ pub(crate) async fn write_and_compare(
 }
 
 impl NewPassphrase {
-    /// This blocks. The salt goes through scrypt too, or it would be a quick test of guesses for whoever has the destination's key.
+    /// Derives the new salt and the new keys. This blocks. The salt is derived with scrypt too: otherwise whoever has the
+    /// destination's key could use it to test guesses of the passphrase quickly.
     fn derive(
         old: Destination,
         old_state_key: KeyBytes,
@@ -110,7 +112,8 @@ impl NewPassphrase {
                 }));
             }
             client.create_folder(ROOT_FOLDER).await?;
-            // This comes first, so that only the same passphrase can continue the change.
+            // The salt is replaced before anything is converted, so that only the same new passphrase can continue an
+            // interrupted change.
             client.write(&mark_of(&old.salt), Vec::new()).await?;
             write_and_compare(&client, SALT_FILE, new.salt.clone()).await?;
             change.convert(&client, false).await?;
@@ -118,7 +121,8 @@ impl NewPassphrase {
         })
     }
 
-    /// Converts what was written meanwhile, and removes the old key files. Returns what does not have the new passphrase.
+    /// Converts what was written since [`NewPassphrase::begin`], and removes the old key files. Returns the names of the
+    /// repositories and states that could not be converted.
     ///
     /// # Errors
     /// If the destination cannot be changed.

@@ -20,7 +20,9 @@ const KEY_BYTES: usize = 64;
 /// The bytes of the nonce that precedes encrypted data.
 const NONCE_BYTES: usize = 16;
 /// scrypt's log2(N), r and p: 32 MiB and a quarter of a second. Other values would yield other keys.
-const COST: (u8, u32, u32) = (15, 8, 3);
+const SCRYPT_LOG_N: u8 = 15;
+const SCRYPT_R: u32 = 8;
+const SCRYPT_P: u32 = 3;
 /// The user's name in our key files, which tells them from those that `restic key add` writes.
 const USER: &str = "starling";
 
@@ -61,17 +63,18 @@ pub fn file_id(content: &[u8]) -> String {
     notation::text::hex(ring::digest::digest(&ring::digest::SHA256, content).as_ref())
 }
 
-/// The destination's key. This blocks.
+/// Derives a key from a passphrase with scrypt. This blocks.
 pub(crate) fn stretch(passphrase: &str, salt: &[u8]) -> Option<KeyBytes> {
     let (cost, mut key) = (
-        scrypt::Params::new(COST.0, COST.1, COST.2).ok()?,
+        scrypt::Params::new(SCRYPT_LOG_N, SCRYPT_R, SCRYPT_P).ok()?,
         [0; KEY_BYTES],
     );
     scrypt::scrypt(passphrase.as_bytes(), salt, &cost, &mut key).ok()?;
     Some(KeyBytes(key.to_vec()))
 }
 
-/// What a node needs for the repository `name`. It is the same each time, so a repository gets one key file.
+/// Derives what a node needs to open the repository `name`. The result is the same each time, so a repository gets only one
+/// key file.
 pub fn repository_access(destination: &Destination, name: &str) -> Access {
     let key = hmac::Key::new(hmac::HMAC_SHA512, &destination.key.0);
     let derive = |purpose: &str| hmac::sign(&key, format!("{purpose}\0{name}").as_bytes());
@@ -83,7 +86,8 @@ pub fn repository_access(destination: &Destination, name: &str) -> Access {
         text(&master[32..48]),
         text(&master[48..]),
     );
-    // Written out, because the nonce is fixed: the same name must always give the same bytes.
+    // The JSON is written by hand, so that the same name always gives the same bytes. The nonce is fixed, and must not
+    // encrypt two different texts.
     let plain = format!(r#"{{"mac":{{"k":"{k}","r":"{r}"}},"encrypt":"{encrypt}"}}"#);
     let wrapping = RepositoryKey::new(&destination.wrapping_key.0);
     let root = wrapping.as_ref().and_then(|key| {
@@ -99,7 +103,7 @@ pub fn repository_access(destination: &Destination, name: &str) -> Access {
     let data = data.and_then(|key| key.encrypt_with(nonce, plain.as_bytes()));
     // Without a valid key there is no key file, and `repository` refuses the access.
     let key_file = data.map(|data| {
-        let (n, (_, r, p)) = (1_u32 << COST.0, COST);
+        let (n, r, p) = (1_u32 << SCRYPT_LOG_N, SCRYPT_R, SCRYPT_P);
         let (salt, data) = (text(&destination.salt), text(&data));
         format!(
             r#"{{"username":"{USER}","kdf":"scrypt","N":{n},"r":{r},"p":{p},"salt":"{salt}","data":"{data}"{root}}}"#
@@ -119,7 +123,7 @@ pub(crate) struct KeyFile {
     pub(crate) salt: Vec<u8>,
     /// The encrypted master key.
     data: Vec<u8>,
-    /// The encrypted key of the destination, if the passphrase is not the first.
+    /// The destination's key, encrypted with the wrapping key. It is present only after the passphrase has been changed.
     root: Option<Vec<u8>>,
 }
 

@@ -32,8 +32,9 @@ pub(crate) fn parse<'a>(name: &'a str, ending: &str) -> Option<(&'a str, i64)> {
     (!cluster.contains('/') && stem(cluster, seconds) == name).then_some((cluster, seconds))
 }
 
-/// The names to delete so that `keep` remain. `verified` always remains. It is the newest, so a later name comes from
-/// a clock that was ahead, and goes first: it would otherwise pass for the newest backup.
+/// Returns the names to delete so that `keep` backups remain. `verified` is the backup that was just made, and always
+/// remains. A name that sorts after it comes from a clock that was ahead. Such a backup is deleted first, because it would
+/// otherwise be taken for the newest.
 pub(crate) fn expired(
     cluster: &str,
     mut names: Vec<String>,

@@ -34,7 +34,7 @@ const MAX_MESSAGE_BYTES: usize = 64 << 10;
 const MAX_LIST_BYTES: usize = 32 << 20;
 /// The bytes that an entry of a list takes besides its name.
 const ENTRY_BYTES: usize = 40;
-/// The pages of a list. S3 puts 1,000 files on each, so only a server that never ends its list reaches this.
+/// The most pages of a list. S3 puts 1,000 files on each, so only a server that never ends its list reaches this.
 const MAX_PAGES: usize = 1000;
 
 /// How to reach an S3 server.
@@ -280,7 +280,8 @@ impl S3Folder {
         }
     }
 
-    /// Errors quote neither the URL nor the server's text, because both contain the access key.
+    /// The error for an answer that is not a success. It quotes neither the URL nor the server's text, because both contain
+    /// the access key.
     fn refused(&self, verb: &str, key: &str, answer: &Answer) -> DestinationError {
         let region = self.bucket.region();
         let why = answer::refusal(answer.status, &answer.headers, &answer.text(), region);

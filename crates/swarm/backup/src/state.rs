@@ -3,8 +3,9 @@
 //! A file has the line `starling-state 1`, the destination's salt, a check of the key, and the encrypted [archive](crate::Archive).
 //! So the passphrase alone opens it.
 //!
-//! The state's key is scrypt of the passphrase with a salt of its own. Neither a repository's key nor the destination's key leads
-//! to it, and workers may have both: the latter if they backed up to this destination before they joined.
+//! The state's key is derived from the passphrase by scrypt, with a salt of its own. It cannot be derived from a
+//! repository's key or from the destination's key, because a worker may have both. A worker has the destination's key if it
+//! backed up to this destination before it joined.
 //!
 //! Workers can write to the destination. So the encryption is symmetric and authenticated, and depends on the file's name:
 //! they can neither forge a state, nor pass off an old one as new.
@@ -26,13 +27,13 @@ pub const STATE_ENDING: &str = ".state";
 const MAGIC: &[u8] = b"starling-state ";
 /// The rest of that line.
 const FORMAT: &[u8] = b"1\n";
-/// The bytes that tell a wrong passphrase from a damaged file.
+/// The bytes of the check of the key, which tells a wrong passphrase from a damaged file.
 const CHECK_BYTES: usize = 16;
 const HEAD_BYTES: usize = MAGIC.len() + FORMAT.len() + SALT_BYTES + CHECK_BYTES;
 /// The number of newest states that stay. A burst of deploys displaces only these.
 const KEEP_LAST: usize = 20;
-/// The newest state of each of 24 hours and of 30 days stays too: the seconds of a period, and the number of periods with
-/// states.
+/// The newest state of each of 24 hours and of 30 days stays too. Each pair has the length of a period in seconds, and the
+/// number of such periods. Periods without a state do not count.
 const KEEP_PERIODS: [(i64, usize); 2] = [(3600, 24), (24 * 3600, 30)];
 
 type Result<T> = std::result::Result<T, DestinationError>;
@@ -74,7 +75,8 @@ fn check_of(key: &KeyBytes) -> Vec<u8> {
     sign(key, "check").as_ref()[..CHECK_BYTES].to_vec()
 }
 
-/// The key of one file. Only the last part of its path counts, so that a copy elsewhere opens.
+/// The key of one file, which depends on the file's name. The folder does not count, so that a copy in another folder still
+/// opens.
 fn file_key(key: &KeyBytes, path: &str) -> Option<RepositoryKey> {
     let name = path.rsplit('/').next()?;
     RepositoryKey::new(sign(key, &format!("file\0{name}")).as_ref())
@@ -156,7 +158,7 @@ impl DestinationClient {
         ))
     }
 
-    /// The head of the newest state that has an intact one.
+    /// The first `HEAD_BYTES` of the newest state in which they are intact.
     async fn newest_head(&self) -> Result<Option<Vec<u8>>> {
         for state in self.states().await?.iter().rev().take(KEEP_LAST) {
             let head = self.read_range(&state.name, 0, HEAD_BYTES).await?;
@@ -247,7 +249,7 @@ impl DestinationClient {
         Ok(others)
     }
 
-    /// Deletes the swarm's states that are not kept. That of the Unix time `verified` has just been stored.
+    /// Deletes the swarm's states that are not kept. `verified` is the Unix time of the state that has just been stored.
     ///
     /// # Errors
     /// If they cannot be listed or deleted.
@@ -259,7 +261,8 @@ impl DestinationClient {
     }
 }
 
-/// States that are dated after the verified one neither count nor expire, because either clock may have been wrong.
+/// The names of the swarm's states to delete. States that are dated after `verified` neither count nor expire, because it
+/// is unknown which clock was wrong.
 fn expired(mut states: Vec<BackupFile>, swarm: &str, verified: i64) -> Vec<String> {
     states.retain(|state| state.swarm == swarm && state.seconds <= verified);
     let mut kept = BTreeSet::new();

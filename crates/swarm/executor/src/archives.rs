@@ -35,7 +35,7 @@ impl Archives {
         }
     }
 
-    /// Adds the content of an archive. Errors have none of it.
+    /// Adds the files of an archive to `injected`, below `target`. No error quotes the archive's content, which is secret.
     pub(crate) fn unpack(
         &mut self,
         target: &Path,
@@ -59,10 +59,10 @@ impl Archives {
         if entries.len() > MAX_ARCHIVE_ENTRIES {
             return refused(format!("it has more than {MAX_ARCHIVE_ENTRIES} files"));
         }
-        // What the task mounts further down has precedence.
+        // The task's other mounts below `target` take precedence over the archive's files.
         let deeper = self.targets.iter();
         let deeper = Vec::from_iter(deeper.filter(|it| it.starts_with(target) && *it != target));
-        // The number of each directory's tree.
+        // For each directory, the index of its tree in `injected.trees`.
         let mut directories = BTreeMap::<PathBuf, usize>::new();
         for mut entry in entries {
             let path = PathBuf::from_iter(target.components().chain(entry.path.components()));

@@ -32,7 +32,9 @@ pub(crate) async fn secure(
         let (engine, claim) = (engine.clone(), Arc::clone(claim));
         let checked = isolation::spawn_blocking(move || {
             let failed = |error: io::Error| ExecError::transient(error.to_string());
-            // The task may bring the news of a failed move before the leader's order. A claim from a backup lists none.
+            // A move marks the volume as leaving. If the move has failed, the task's claim may say so before the leader's
+            // order arrives, so the marker is removed here. A claim that was restored from a backup lists no discarded
+            // copies.
             let mark = claim.mark.as_str();
             if claim.discarded.iter().any(|copy| copy.mark == mark) {
                 engine.cancel_leaving(&claim.volume, mark).map_err(failed)?;
@@ -67,7 +69,7 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
     let mark = claim.mark.as_str();
     let record_chain = || engine.record_chain(volume, mark, &claim.follows);
     let found = engine.volume_mark(volume).map_err(failed)?;
-    // An operator has chosen this copy, whatever has become of its move.
+    // An operator has chosen this copy, so it may be used again even if a move has marked it as leaving.
     if let (VolumeMark::Marked(has), ClaimState::Adopted) = (&found, claim.state)
         && claim.follows.contains(has)
     {
@@ -89,12 +91,12 @@ pub fn check_claim(engine: &Engine, claim: &Claim) -> Result<(), ExecError> {
 /// Checks that no global task runs with a volume that is to move. The leader stops only the tasks that follow a claim.
 ///
 /// # Errors
-/// When one does, or the volume is missing.
+/// When a global task uses the volume, or the volume is missing.
 pub fn check_no_global_task(engine: &Engine, volume: &str) -> io::Result<()> {
     let users = engine.volume(volume).map_err(io::Error::other)?.users;
     for container in users.iter().filter_map(|id| engine.inspect(id).ok()) {
         let config = &container.record.config;
-        // Its name has the node's ID in place of a slot.
+        // The name of a global task has the node's ID in place of a slot.
         let slot = config.name.rsplit('.').nth(1);
         let is_global = slot == config.labels.get(NODE_ID_LABEL).map(String::as_str);
         if config.managed && is_global && container.state.is_up() {

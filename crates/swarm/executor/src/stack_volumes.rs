@@ -1,4 +1,4 @@
-//! Keeps the task of a deployer to the plain volumes of its own stack.
+//! Restricts a deployer's task to the volumes that belong to its stack and have no driver options, or are shared with that stack.
 
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeError};
@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 const COMPOSE_SERVICE: &str = "com.docker.compose.service";
 const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
 
-/// Makes the volumes that the container creates belong to the task's stack. Returns the names of those to [`check`].
+/// Labels the container's volumes, so that any that it creates belong to the task's stack. Returns the names of the volumes
+/// to [`check`].
 pub(crate) fn label(spec: &TaskSpec, config: &mut ContainerConfig) -> Vec<String> {
     let mut names = Vec::new();
     for mount in &mut config.mounts {
@@ -22,7 +23,7 @@ pub(crate) fn label(spec: &TaskSpec, config: &mut ContainerConfig) -> Vec<String
     names
 }
 
-/// Checks those of the volumes that exist.
+/// Fails if one of these volumes exists, and the deployer of the task's stack may not mount it.
 pub(crate) fn check(engine: &Engine, spec: &TaskSpec, names: &[String]) -> Result<(), ExecError> {
     let Some(stack) = &spec.volumes_of else {
         return Ok(());
@@ -46,7 +47,8 @@ pub(crate) fn check(engine: &Engine, spec: &TaskSpec, names: &[String]) -> Resul
     Ok(())
 }
 
-/// Lets the task wait while Compose runs the same service on one of its volumes, as before a stack replaces a project.
+/// Makes the task wait while a Compose container of the same service writes to one of its volumes. That happens when a
+/// stack is deployed to replace a Compose project that still runs.
 pub(crate) fn check_no_twin(
     engine: &Engine,
     service: &str,
@@ -58,7 +60,8 @@ pub(crate) fn check_no_twin(
     }
     for view in engine.list().iter().filter(|it| it.state.is_up()) {
         let other = &view.record.config;
-        // Tasks inherit Compose's other labels from an image that it has built.
+        // Only `COMPOSE_ONE_OFF` shows that Compose runs the container. A task inherits Compose's other labels from an
+        // image that Compose has built.
         let name = other
             .labels
             .get(COMPOSE_SERVICE)

@@ -1,5 +1,5 @@
-//! Stamps the volumes that are created for a disposable stack, and takes the stamp from those that anyone else uses; see
-//! [`model::stack::disposable`].
+//! Stamps the volumes that are created for a disposable stack, so that they are deleted with it. A volume loses its stamp
+//! when anyone else uses it. See [`model::stack::disposable`].
 
 use agent::ExecError;
 use engine::{ContainerConfig, Engine, MountKind, VolumeError, VolumeRequest};
@@ -10,9 +10,9 @@ use std::sync::Arc;
 /// A named volume of a task.
 struct Use {
     request: VolumeRequest,
-    /// Empty unless the stack is disposable, and declares the volume as its own.
+    /// The stamp for the volume. It is empty unless the stack is disposable, and declares the volume as its own.
     stamp: String,
-    /// False if a claim says that it must exist.
+    /// Whether the volume may be created. It may not if a claim says that it exists already.
     may_create: bool,
 }
 
@@ -20,7 +20,7 @@ struct Use {
 pub(crate) struct Stamps(Arc<[Use]>);
 
 impl Stamps {
-    /// `config` begins with the task's mounts, in their order.
+    /// Collects the named volumes of a task. The mounts of `config` must begin with those of the task, in the same order.
     pub(crate) fn of(task: &AssignedTask, config: &ContainerConfig) -> Stamps {
         let own = stack::of(&task.service_labels);
         let mounts = task.spec.container.mounts.iter().zip(&config.mounts);
@@ -48,19 +48,19 @@ impl Stamps {
         Stamps(uses.collect())
     }
 
-    /// Call it before anything else creates the volumes, and again once the container has them: another task may have
-    /// created one in between.
+    /// Records the use of each volume, and creates those that get a stamp. Call this before anything else creates the
+    /// volumes, and again once the container has them, because another task may have created one in between.
     pub(crate) async fn apply(&self, engine: &Engine) -> Result<(), ExecError> {
         if self.0.is_empty() {
             return Ok(());
         }
         let (engine, uses) = (engine.clone(), Arc::clone(&self.0));
         let applied = isolation::blocking::<_, VolumeError>(move || {
-            for it in &*uses {
-                // First, so that no older volume of this name is deleted after it was found to exist.
-                engine.note_volume_use(&it.request.name, &it.stamp)?;
-                if it.may_create && !it.stamp.is_empty() {
-                    engine.create_stamped(it.request.clone(), &it.stamp)?;
+            for volume in &*uses {
+                // The use is noted first, so that an older volume of this name cannot be deleted after it was found to exist.
+                engine.note_volume_use(&volume.request.name, &volume.stamp)?;
+                if volume.may_create && !volume.stamp.is_empty() {
+                    engine.create_stamped(volume.request.clone(), &volume.stamp)?;
                 }
             }
             Ok(())

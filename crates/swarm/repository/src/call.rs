@@ -1,4 +1,4 @@
-//! The daemon's side: starts a child for each call, and follows it.
+//! The daemon's side of a call: starts a child process, sends it the request, and reads its progress and its outcome.
 
 use crate::protocol::{self, DATA, DATA_BYTES, GRACE, Input, MESSAGE, Message, Request, Work};
 use crate::{Backup, Description, Error, File, Inventory, OnProgress, Refreshed, Result, Source};
@@ -27,7 +27,7 @@ const UNEXPECTED: &str = "the repository's process sent unexpected data";
 
 type Reader = Box<dyn AsyncRead + Send + Unpin>;
 
-/// Stores a backup. It creates the repository if that is certainly absent.
+/// Stores a backup. The repository is created first if it certainly does not exist.
 ///
 /// # Errors
 /// If anything cannot be read, verified or stored. There is then no backup.
@@ -85,11 +85,12 @@ pub fn refresh(
     Box::pin(async move { Ok(run(access, work, None, progress).await?.refreshed) })
 }
 
-/// Checks that the repository has all of the last backup of a served volume, which has this ID. It writes nothing, not
-/// even a lock.
+/// Checks that the repository still has all data of the backup `id`, which is the last one of a served volume. Nothing is
+/// written, not even a lock.
 ///
 /// # Errors
-/// If a new backup is needed to know that, as it is once in each hour.
+/// If only a new backup could show that the data is there. That is the case if the repository has lost or changed a file,
+/// and once in each hour, when the indexes must be read again.
 pub fn confirm(
     access: Access,
     live: std::path::PathBuf,
@@ -115,8 +116,8 @@ pub fn inventory(access: Access) -> BoxFuture<'static, Result<Inventory>> {
     Box::pin(run(access, Work::List, None, Arc::new(drop)))
 }
 
-/// As [`inventory`], but only the backups that are complete, and any damage. Like a backup, it reads back the share of
-/// the data that belongs to the time after `since`.
+/// As [`inventory`], but returns only the backups that are complete, and reports any damage. Like a backup, it also
+/// verifies the packs whose turn to be read back has come since the time `since`.
 ///
 /// # Errors
 /// If the repository is in use, or cannot be read.
@@ -131,8 +132,8 @@ pub fn examine(
 /// Deletes these backups, and then the data that no backup needs.
 ///
 /// # Errors
-/// If the repository is in use, or cannot be changed. The other backups stay intact. If they lack data, or a check has
-/// failed, none is deleted.
+/// If the repository is in use, or cannot be changed. The backups that are not named stay intact. If one of them lacks
+/// data, or a check has failed, nothing is deleted.
 pub fn forget(
     access: Access,
     ids: Vec<String>,
@@ -159,7 +160,7 @@ pub fn check(
     check_share(access, Share { first: 0, percent }, progress)
 }
 
-/// As [`check`], with a share of the data.
+/// As [`check`], but reads only the packs that belong to the given share.
 ///
 /// # Errors
 /// As [`check`].
@@ -220,7 +221,7 @@ pub fn read_path(
     )
 }
 
-/// As [`read`], for a tar in which whatever is at this path in the volume has the name `entry`.
+/// As [`read`], but returns a tar with only the file or directory at this path in the volume, under the name `entry`.
 ///
 /// # Errors
 /// As [`read_path`].
@@ -244,10 +245,11 @@ pub fn files(
     })
 }
 
-/// Gives these backups a manual hold, or lifts one: that for a shrink first.
+/// Gives these backups a manual hold, or without `is_held` lifts one hold of each. If a backup has several,
+/// [`crate::Hold::Shrunk`] is lifted first.
 ///
 /// # Errors
-/// If one that is to be held does not exist, or the repository is being pruned.
+/// If a backup that is to be held does not exist, or the repository is being pruned.
 pub fn hold(access: Access, ids: Vec<String>, is_held: bool) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
         run(access, Work::Hold { ids, is_held }, None, Arc::new(drop))
@@ -256,10 +258,10 @@ pub fn hold(access: Access, ids: Vec<String>, is_held: bool) -> BoxFuture<'stati
     })
 }
 
-/// Holds the backups that a restore passes over. Like the restore, this does without a lock if need be.
+/// Holds the backups that a restore passes over. Like the restore itself, this proceeds without a lock if it cannot get one.
 ///
 /// # Errors
-/// If the repository cannot be changed. The first ones may be held then.
+/// If the repository cannot be changed. Some of the backups may be held already.
 pub fn pass_over(access: Access, ids: Vec<String>) -> BoxFuture<'static, Result<()>> {
     Box::pin(async move {
         run(access, Work::PassOver(ids), None, Arc::new(drop))
@@ -268,7 +270,8 @@ pub fn pass_over(access: Access, ids: Vec<String>) -> BoxFuture<'static, Result<
     })
 }
 
-/// Records a restore with the volume's `newest` backup, and deletes the records of the `outdated` ones.
+/// Records a restore, and attaches the record to the volume's `newest` backup. Deletes the records that are attached to the
+/// `outdated` backups.
 ///
 /// # Errors
 /// If the repository cannot be changed.
@@ -321,7 +324,8 @@ async fn run(
     }
 }
 
-/// Sends a stream. It returns only if that cannot be read: a child that stops reading gives its own reason.
+/// Sends the data of a stream to the child. Returns only if `data` cannot be read: if the child stops reading, its own
+/// outcome has the reason.
 async fn feed(data: Option<Reader>, input: &mut OwnedWriteHalf) -> Error {
     if let Some(mut data) = data {
         let mut buffer = vec![0; DATA_BYTES];
@@ -339,9 +343,9 @@ async fn feed(data: Option<Reader>, input: &mut OwnedWriteHalf) -> Error {
     std::future::pending().await
 }
 
-/// A child. It ends by itself when the socket's other half is dropped, also if the daemon dies.
+/// A running child process. It exits by itself when the daemon closes the writing half of the socket, or dies.
 struct Process {
-    /// `None` once it has exited.
+    /// `None` once the process has exited.
     child: Option<Child>,
     output: OwnedReadHalf,
     progress: OnProgress,
@@ -374,7 +378,8 @@ impl Process {
         Ok((process, input))
     }
 
-    /// After the outcome, this waits for the child's exit, so that its lock is gone.
+    /// Returns the child's next message, and passes on its progress meanwhile. Before it returns the outcome, it waits
+    /// until the child has exited, so that the child's lock is gone.
     async fn next(&mut self) -> Result<Next> {
         let outcome = loop {
             match self.frame().await {
@@ -426,7 +431,7 @@ impl Drop for Process {
         {
             let progress = Arc::clone(&self.progress);
             isolation::plain::spawn(async move {
-                // Callers learn from its drop that the child has exited.
+                // The callback is kept until the child has exited, because callers learn of the exit from its being dropped.
                 let _progress = progress;
                 if tokio::time::timeout(GRACE, child.wait()).await.is_err() {
                     let _ = child.kill().await;

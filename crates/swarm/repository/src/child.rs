@@ -48,7 +48,8 @@ pub fn main() -> ExitCode {
         eprintln!("only the daemon starts this command: see `starling volume backup --help`");
         return ExitCode::FAILURE;
     };
-    // Threads inherit these, so they come first. The work is also correct without them.
+    // New threads inherit these settings, so they are made before any is started. Failures are ignored, because the work is
+    // correct without them.
     let _ = rustix::process::setpriority_process(None, NICE);
     let _ = rustix::thread::set_name(c"starling-backup");
     let _ = std::fs::write("/proc/self/oom_score_adj", OOM_SCORE);
@@ -75,7 +76,7 @@ fn run(session: &'static Session, work: Work) -> Result<Inventory> {
         Work::Confirm { live, id } => tracked::confirm(session, &live, &id)?,
         Work::List => {
             open::check_key(session)?;
-            found = snapshots::all(session)?.0;
+            found = snapshots::all(session)?.inventory;
         }
         Work::Examine(since) => found = examine::examine(session, since)?,
         Work::Forget(ids) => maintain::forget(session, &ids)?,

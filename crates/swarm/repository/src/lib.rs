@@ -1,7 +1,8 @@
 //! Repositories of volumes' backups, in restic's format.
 //!
-//! Each call runs `starling repository` as a child process, and dropping its future or its reader ends that child. So
-//! a panic of rustic_core, or its memory, never costs the daemon. The keys reach the child through its standard input.
+//! Each call runs `starling repository` as a child process, and dropping the call's future or its reader ends that child.
+//! So a panic in rustic_core cannot end the daemon, and its memory is not the daemon's. The keys reach the child through
+//! its standard input.
 //!
 //! - A backup exists once its snapshot file does. That is written last, and only if every file was read, and
 //!   the daemon has confirmed that they were the right ones.
@@ -36,8 +37,8 @@ use std::sync::Arc;
 use tokio::io::AsyncRead;
 use volume_fs::changes::{Baseline, PartialCopy};
 
-/// Called whenever the work has advanced, at most a few times in a second. It is kept until the child has exited, even
-/// if the call is dropped.
+/// A callback for progress, which is called at most a few times in a second. It is kept until the child has exited, even if
+/// the call is dropped.
 pub type OnProgress = Arc<dyn Fn(Progress) + Send + Sync>;
 
 /// Why a call failed. It never contains keys or credentials.
@@ -93,9 +94,9 @@ pub enum Source {
         snapshot: PathBuf,
         /// The volume itself. Its change times show which files need not be read again.
         live: Option<PathBuf>,
-        /// What the copy has, if it leaves out the baseline of a [`refresh`] of `live`.
+        /// Describes the copy if it is partial: it then lacks the blocks that a [`refresh`] of `live` has stored.
         partial: Option<PartialCopy>,
-        /// The percentage by which it may be smaller than the volume's last backup, or else that one is held.
+        /// If the new backup is smaller than the volume's last one by more than this percentage, the last one is held.
         max_shrink: u32,
         /// Awaited once every file is read. The backup exists only after it has succeeded.
         verify: BoxFuture<'static, std::result::Result<(), String>>,
@@ -112,7 +113,8 @@ pub enum Source {
 /// What is recorded about a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Its point in time. For a directory, it must not be later than the snapshot by this host's clock.
+    /// The time of the backup. For a directory, it must not be later than the time at which the snapshot was taken, by this
+    /// host's clock.
     #[serde(with = "protocol::Nanoseconds")]
     pub at: Timestamp,
     /// The host that made it.
@@ -140,27 +142,27 @@ pub struct Backup {
     pub bytes: u64,
     /// The bytes by which the repository grew.
     pub added: u64,
-    /// Only in the result of [`back_up`]: what it has found wrong with the repository. This backup is complete.
+    /// Only in the result of [`back_up`]: damage that was found in the repository. The new backup is complete nevertheless.
     pub damage: Option<String>,
     /// Why it is held, if it is.
     pub hold: Option<Hold>,
-    /// What [`record_restore`] has recorded with it.
+    /// The last restore that [`record_restore`] has attached to this backup.
     pub restore: Option<Restore>,
     /// Only in the result of [`back_up`]: the ID of the volume's oldest backup with [`Hold::Shrunk`].
     pub shrunk_from: Option<String>,
-    /// Only in the result of [`back_up`]: the repository has many backups, and an earlier one in this hour. Only the first of
-    /// each hour then reads a sample of the data, and may be followed by a prune.
+    /// Only in the result of [`back_up`]: whether the repository has many backups, and an earlier one in this hour. In such
+    /// a repository, only the first backup of each hour reads a sample of the data, and may be followed by a prune.
     pub skips_upkeep: bool,
 }
 
 /// See [`model::volume::backup::Hold`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hold {
-    /// By [`hold`].
+    /// A user has asked for it, through [`hold`].
     Manual,
-    /// By [`back_up`].
+    /// [`back_up`] has found the volume much smaller than this backup.
     Shrunk,
-    /// By [`pass_over`].
+    /// A restore has gone back to other data, and called [`pass_over`].
     PassedOver,
 }
 
@@ -170,16 +172,16 @@ pub struct Restore {
     /// When the volume's files were replaced.
     #[serde(with = "protocol::Nanoseconds")]
     pub at: Timestamp,
-    /// The ID of the backup that the new ones are or continue.
+    /// The ID of the backup from which the volume's new files come or descend, if that is known.
     pub from: Option<String>,
-    /// Whether `swarm restore` has chosen it.
+    /// Whether `swarm restore` has chosen that backup.
     pub is_of_swarm: bool,
 }
 
 /// An entry of a directory in a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct File {
-    /// Bytes that are not UTF-8 are replaced.
+    /// Its name, in which bytes that are not UTF-8 are replaced.
     pub name: String,
     /// `file`, `directory`, `symlink` or `special`.
     pub kind: String,
@@ -207,10 +209,10 @@ pub struct Inventory {
 /// The result of [`refresh`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refreshed {
-    /// What the next snapshot may leave out. A volume with too many files has none.
+    /// The files whose blocks are stored, so that the next snapshot may leave them out. Absent if the volume has too many files.
     pub baseline: Option<Baseline>,
     /// Whether a block had changed without a write through the server. Everything was read again then.
     pub has_untracked_write: bool,
-    /// What it has found wrong with the repository.
+    /// Damage that was found in the repository.
     pub damage: Option<String>,
 }

@@ -78,7 +78,8 @@ pub(crate) enum Work {
         id: String,
         path: String,
     },
-    /// Without `as_tar`, the kind of file decides.
+    /// Sends a file as it is, or a directory as a tar. With `as_tar`, the path must be a directory if true, and a regular
+    /// file if false.
     Read {
         id: String,
         path: String,
@@ -121,13 +122,13 @@ pub(crate) struct Nanoseconds(i64);
 
 impl Request {
     pub(crate) fn new(access: Access, work: Work) -> Request {
-        let fields = |it: S3Access| {
+        let fields = |s3: S3Access| {
             [
-                it.endpoint,
-                it.region,
-                it.ca_pem,
-                it.access_key,
-                it.secret_key,
+                s3.endpoint,
+                s3.region,
+                s3.ca_pem,
+                s3.access_key,
+                s3.secret_key,
             ]
         };
         Request {

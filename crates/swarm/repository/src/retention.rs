@@ -4,22 +4,22 @@ use crate::{Backup, Hold};
 use model::volume::backup::{Retention, whole_lineage};
 use std::collections::BTreeSet;
 
-/// In nanoseconds.
+/// A second in nanoseconds.
 const SECOND: i64 = 1_000_000_000;
-/// In seconds.
+/// An hour in seconds.
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
 /// The days from a Monday to the first of January 1970.
 const THURSDAY: i64 = 3;
 
-/// A smaller loss counts only if nothing is left. The log of SQLite alone takes half of this.
+/// A volume that loses fewer bytes than this has shrunk only if nothing is left. The log of SQLite alone takes half of this.
 const MIN_SHRINK_BYTES: u64 = 8 << 20;
 
-/// With more backups than this, a prune reads too much to follow each of them.
+/// With more backups than this, a prune reads so much that it does not run after every backup.
 pub(crate) const MANY_BACKUPS: usize = 100;
 
-/// Whether so many expired backups are worth a prune, which reads the directories of all others. With many backups in a
-/// day, it waits for a third of all, or a day's.
+/// Whether `expired` backups are enough for a prune, which reads the directories of all remaining ones. If the last day has
+/// more than `MANY_BACKUPS`, the prune waits until a third of all backups have expired, or as many as that day has.
 pub fn is_prune_due(backups: &[Backup], expired: usize) -> bool {
     let newest = backups.last().map_or(0, |it| it.description.at.0);
     let is_recent = |it: &&Backup| it.description.at.0 > newest.saturating_sub(DAY * SECOND);
@@ -36,7 +36,8 @@ pub(crate) fn has_shrunk(before: u64, after: u64, percent: u32) -> bool {
 
 /// The backups of `swarm` and `lineage`, newest first.
 pub(crate) fn own<'a>(backups: &'a [Backup], swarm: &str, lineage: &[String]) -> Vec<&'a Backup> {
-    // A clone continues the original's lineage, whose backups of 0.4.0 name no swarm.
+    // Backups of 0.4.0 name no swarm, and a clone continues the lineage of its original. So such a backup counts as another
+    // swarm's if that swarm has backups of the same lineage.
     let described = backups.iter().map(|it| &it.description);
     let foreign = described.filter(|it| !it.swarm.is_empty() && it.swarm != swarm);
     let foreign = BTreeSet::from_iter(foreign.map(|it| &it.lineage));
@@ -69,7 +70,8 @@ pub fn expired(
         return Vec::new();
     }
     let mut ours = own(backups, swarm, lineage);
-    // They are another history, which must not displace the backups of the present one.
+    // Backups that a restore has passed over belong to another history of the volume. They must not displace the backups of
+    // its present history.
     ours.retain(|backup| backup.hold != Some(Hold::PassedOver));
     let Retention {
         last,

@@ -17,13 +17,14 @@ use tokio::sync::Mutex;
 
 /// How long sums are reused, so that many dashboards cost the nodes no more than one.
 const FRESH: Duration = Duration::from_secs(1);
-/// The routes, including removed ones, above which the sums begin again. That many take about 15 MB.
+/// The number of routes, including removed ones, above which the sums are reset. That many take about 15 MB.
 const MAX_TOTALS: usize = 50_000;
 /// The classes of status, from 1xx to 5xx.
 const CLASSES: usize = 5;
 const BUCKETS: usize = LATENCY_BOUNDS_MS.len() + 1;
 
-/// The responses by class, then those by latency, then the sum of the latencies.
+/// The counters of one route: the number of responses in each class of status, then in each bucket of latency, then the sum
+/// of the latencies.
 type Counts = [u64; CLASSES + BUCKETS + 1];
 /// Counts by service name and route.
 type ByRoute = BTreeMap<(String, String), Counts>;
@@ -35,22 +36,31 @@ pub(crate) struct SharedSums(Arc<Mutex<Sums>>);
 /// Adds up the growth of each node's counters, so that a restart of a router or a silent node lowers no sum.
 #[derive(Default)]
 struct Sums {
-    /// When the first and the last pass ended, in Unix nanoseconds.
-    passes: Option<(i64, i64)>,
+    /// Absent until the nodes have been asked once.
+    passes: Option<Passes>,
     /// The last answer of each node.
     last: BTreeMap<NodeId, ByRoute>,
     totals: ByRoute,
     unanswered: Vec<UnansweredNode>,
 }
 
+/// When the first and the last pass over all nodes ended, in Unix nanoseconds.
+#[derive(Clone, Copy)]
+struct Passes {
+    first: i64,
+    last: i64,
+}
+
 impl Sums {
     fn add(&mut self, node: &NodeId, now: ByRoute) {
         let before = self.last.get(node);
-        // A router that is busy or starting gives no counters. Its next answer must not count twice.
+        // A router that is busy or starting gives no counters. Its previous answer is kept, or the next one would count the
+        // same requests again.
         if now.is_empty() && before.is_some() {
             return;
         }
-        // The earlier requests of a node that first answers in a later pass would look like a burst.
+        // If a node first answers in a later pass, that answer is only its baseline. Its earlier requests would look like a
+        // burst.
         if before.is_some() || self.passes.is_none() {
             for (route, counts) in &now {
                 let has_grown = |old: &&Counts| old.iter().zip(counts).all(|(old, new)| old <= new);
@@ -83,16 +93,22 @@ impl Sums {
         silent.sort_by(|a, b| a.hostname.cmp(&b.hostname));
         self.unanswered = silent;
         let now = api.host.now();
-        self.passes = Some((self.passes.map_or(now, |it| it.0), now));
+        let first = self.passes.map_or(now, |it| it.first);
+        self.passes = Some(Passes { first, last: now });
         Ok(())
     }
 }
 
 fn by_route(sent: Vec<RouteCounters>) -> Result<ByRoute, String> {
-    let entry = |it: RouteCounters| {
-        let counts = [it.responses, it.latency, vec![it.latency_micros]].concat();
+    let entry = |counters: RouteCounters| {
+        let counts = [
+            counters.responses,
+            counters.latency,
+            vec![counters.latency_micros],
+        ]
+        .concat();
         let counts = Counts::try_from(counts).map_err(|_| "it counts in other buckets")?;
-        Ok(((it.service_name, it.route), counts))
+        Ok(((counters.service_name, counters.route), counts))
     };
     sent.into_iter().map(entry).collect()
 }
@@ -101,12 +117,12 @@ fn by_route(sent: Vec<RouteCounters>) -> Result<ByRoute, String> {
 /// - Response 200 (`Vec<routing::RouteCounters>`)
 pub(crate) async fn of_node(call: Call) -> Response<Body> {
     let counted = call.api.host.route_counters().await.into_iter();
-    json(&Vec::from_iter(counted.map(|it| RouteCounters {
-        service_name: it.service,
-        route: it.route,
-        responses: it.responses.into(),
-        latency: it.latency.into(),
-        latency_micros: it.latency_micros,
+    json(&Vec::from_iter(counted.map(|counters| RouteCounters {
+        service_name: counters.service,
+        route: counters.route,
+        responses: counters.responses.into(),
+        latency: counters.latency.into(),
+        latency_micros: counters.latency_micros,
     })))
 }
 
@@ -118,18 +134,20 @@ pub(crate) async fn of_swarm(call: Call) -> Result<Response<Body>, ApiError> {
     let routes = BTreeSet::from_iter(routes.map(|it| (it.service_name, it.route.key())));
     // Holding the lock lets concurrent requests share one pass.
     let mut sums = shared.0.lock().await;
-    let age = |(_, last): (i64, i64)| Duration::from_nanos(api.host.now().abs_diff(last));
+    let age = |passes: Passes| Duration::from_nanos(api.host.now().abs_diff(passes.last));
     let asks = !routes.is_empty();
     if asks && sums.passes.map(age).is_none_or(|age| age >= FRESH) {
         sums.refresh(&api).await?;
     }
     let now = api.host.now();
-    let (since, time) = sums.passes.filter(|_| asks).unwrap_or((now, now));
+    let passes = sums.passes.filter(|_| asks);
+    let (since, time) = passes.map_or((now, now), |it| (it.first, it.last));
     let counters = routes.into_iter().filter_map(|route| {
         let counts = sums.totals.get(&route)?;
+        let (service_name, route) = route;
         Some(RouteCounters {
-            service_name: route.0,
-            route: route.1,
+            service_name,
+            route,
             responses: counts[..CLASSES].into(),
             latency: counts[CLASSES..CLASSES + BUCKETS].into(),
             latency_micros: counts[CLASSES + BUCKETS],
@@ -161,7 +179,7 @@ mod tests {
         ] {
             let counts = Counts::default().map(|_| count);
             sums.add(&NodeId::from(node), [(route.clone(), counts)].into());
-            sums.passes = Some((0, 0));
+            sums.passes = Some(Passes { first: 0, last: 0 });
             sums.add(&NodeId::from(node), ByRoute::new());
             assert_eq!(sums.totals[&route], counts.map(|_| total), "{node} {count}");
         }

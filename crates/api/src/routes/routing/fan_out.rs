@@ -62,7 +62,7 @@ pub(super) async fn ask<T: DeserializeOwned + Send + 'static>(
     Ok(answers.buffer_unordered(AT_ONCE).boxed())
 }
 
-/// The reasons quote nothing that the node sent: deployers read them too.
+/// Sends the request to one node. The reason for a failure quotes nothing that the node has sent, because deployers read it too.
 async fn get<T: DeserializeOwned>(api: &Api, node: &Node, uri: &str) -> Result<T, String> {
     if node.status.state == NodeState::Down {
         return Err("it is down".into());

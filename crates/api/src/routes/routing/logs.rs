@@ -1,4 +1,4 @@
-//! The access log: the last lines of this node's, and those of all nodes merged.
+//! The access log: the last lines of this node's log, and those of all nodes merged.
 
 use super::fan_out::{self, hostname, unanswered};
 use crate::body::{Body, json};
@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 
 /// The lines that are returned without `tail`: a few screens.
 const DEFAULT_LINES: u64 = 100;
-/// The most services that nodes are told to select, so that their names fit into a URL. Above it, the manager selects.
+/// The most services that are named in a request to the nodes, so that the names fit into a URL. With more, the nodes send
+/// the lines of all services, and the manager filters them.
 const MAX_NAMED_SERVICES: usize = 512;
 
 /// The fields of a router's line by which it is selected and ordered.
@@ -99,7 +100,7 @@ pub(crate) async fn of_swarm(call: Call) -> Result<Response<Body>, ApiError> {
         }
     }
     if scope::is_deployer(&api.actor) {
-        // No services would select all.
+        // An empty set of services would select the lines of all services.
         if routes.is_empty() {
             return Ok(json(&log));
         }

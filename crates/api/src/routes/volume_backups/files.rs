@@ -1,4 +1,4 @@
-//! Single files of a backup. This host reads them, since they pass through it anyway.
+//! Lists and reads single files of a backup. This host reads the repository itself, since the data passes through it anyway.
 
 use super::restore::{CHUNK_BYTES, Choice};
 use super::{backend, owner, read};
@@ -10,15 +10,25 @@ use http::Response;
 use model::volume::backup::Access;
 use tokio_util::io::ReaderStream;
 
-/// The backup that a restore would take, and warnings about it.
-pub(super) async fn choose(
-    call: &Call,
-    volume: &str,
-) -> Result<(Access, Backup, Vec<String>), ApiError> {
+/// The backup that a request is about.
+pub(super) struct ChosenBackup {
+    /// The access to its repository.
+    pub(super) access: Access,
+    pub(super) backup: Backup,
+    /// Warnings about the choice.
+    warnings: Vec<String>,
+}
+
+/// Chooses the backup that a restore with the same query would take.
+pub(super) async fn choose(call: &Call, volume: &str) -> Result<ChosenBackup, ApiError> {
     let (choice, access) = (Choice::of(call)?, read::access(&call.api, volume).await?);
     let stored = backend(&call.api)?.list(access.clone()).await?;
     let (backup, warnings) = choice.among(&stored, &owner::of(&call.api, volume).await?, volume)?;
-    Ok((access, read::shown(backup), warnings))
+    Ok(ChosenBackup {
+        access,
+        backup: read::shown(backup),
+        warnings,
+    })
 }
 
 /// Route `volume.list_backup_files`: Lists a directory of the backup that a restore would take.
@@ -27,7 +37,11 @@ pub(super) async fn choose(
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
 /// - Response 200 (`volume_backup::Files`)
 pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let (access, backup, warnings) = choose(&call, volume).await?;
+    let ChosenBackup {
+        access,
+        backup,
+        warnings,
+    } = choose(&call, volume).await?;
     let found = backend(&call.api)?
         .files(access, backup.id.clone(), call.query.get("path").into())
         .await?;
@@ -45,7 +59,7 @@ pub(crate) async fn list(call: Call, volume: &str) -> Result<Response<Body>, Api
 /// - Query `id` (`String`): Takes the backup whose ID begins with this.
 /// - Response 200: The content.
 pub(crate) async fn content(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let (access, backup, _) = choose(&call, volume).await?;
+    let ChosenBackup { access, backup, .. } = choose(&call, volume).await?;
     let content = backend(&call.api)?
         .read_path(
             access,

@@ -12,15 +12,16 @@ use model::volume::copies::VolumeCopy;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a manager waits for the destination in each step, while the volume's tasks are stopped. It exceeds the wait for a lock.
+/// How long a manager waits for the destination in each step. It is limited because the volume's tasks are stopped
+/// meanwhile, but exceeds the wait for a repository's lock.
 const STEP_LIMIT: Duration = Duration::from_secs(20);
 
-/// The files that a volume gets.
+/// Where the files come from that replace those of a volume.
 #[derive(Clone, Copy)]
 pub(in crate::routes) enum Files<'a> {
-    /// Those of its backup with this ID.
+    /// The volume's backup with this ID.
     Backup { id: &'a str, is_of_swarm: bool },
-    /// Those of an old copy.
+    /// An old copy of the volume.
     Copy(&'a VolumeCopy),
     /// Files that are not known to continue a backup.
     Other,
@@ -30,7 +31,8 @@ impl Files<'_> {
     fn restore(self, api: &Api, owner: &Owner, all: &[StoredBackup]) -> Restore {
         let (from, is_of_swarm) = match self {
             Files::Backup { id, is_of_swarm } => (all.iter().find(|it| it.id == id), is_of_swarm),
-            // A standby's copy may be older or newer than the backups of its source.
+            // An old copy continues the last backup of its lineage. That is not so for a standby's copy, which may be older
+            // or newer than the backups of its source.
             Files::Copy(copy) if copy.source().is_none() => {
                 let mut ours = all
                     .iter()
@@ -59,7 +61,7 @@ pub(super) struct History {
 }
 
 impl History {
-    /// `None` if there is nothing to write.
+    /// Works out what to write if the volume gets `files`. Returns `None` if there is nothing to write.
     pub(super) fn plan(
         api: &Api,
         access: &Access,
@@ -114,7 +116,8 @@ fn not_held(volume: &str, why: &ApiError) -> String {
     )
 }
 
-/// A replacement of a volume's files for which this host, rather than the reader of a backup, keeps the history.
+/// A replacement of a volume's files for which this host writes the [`History`]. In a restore, the node that reads the
+/// backup normally writes it instead.
 #[derive(Default)]
 pub(in crate::routes) struct Replacement {
     history: Option<History>,
@@ -122,7 +125,8 @@ pub(in crate::routes) struct Replacement {
 }
 
 impl Replacement {
-    /// Holds the backups that `files` pass over. The volume must still have its former claim.
+    /// Holds the backups that the volume leaves behind when it gets `files`. Call this while the volume still has its
+    /// former claim.
     pub(in crate::routes) async fn begin(api: &Api, volume: &str, files: Files<'_>) -> Replacement {
         if api.volume_backups.is_none() {
             return Replacement::default();
@@ -144,7 +148,8 @@ impl Replacement {
         };
         let access = backend.access(destination, volume);
         let all = match backend.list(access.clone()).await.map_err(ApiError::from) {
-            // Otherwise, the repository is in a directory that this host lacks.
+            // A missing repository means that there are no backups, unless the volume is known to have one. In that case
+            // the repository is in a directory that this host lacks, and the error is reported.
             Err(error)
                 if error.status == StatusCode::NOT_FOUND && !has_backup(api, volume).await =>
             {

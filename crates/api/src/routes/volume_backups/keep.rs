@@ -15,12 +15,18 @@ use tokio::sync::watch;
 /// The least characters of an ID, as lists show it. With fewer, a typo could name another backup.
 const MIN_ID_CHARS: usize = 8;
 
-/// The full IDs of the backups that the query names, and the volume's last backup.
-async fn named(
-    call: &Call,
-    volume: &str,
-    needed: Feature,
-) -> Result<(Access, Vec<String>, Saved), ApiError> {
+/// The backups that a request names.
+struct NamedBackups {
+    /// The access to their repository.
+    access: Access,
+    /// Their full IDs.
+    ids: Vec<String>,
+    /// The last backup that the volume's state records, or the default if there is none.
+    last: Saved,
+}
+
+/// Finds the backups whose IDs begin as the query says. Fails in a clone, and while a node lacks the `needed` feature.
+async fn named(call: &Call, volume: &str, needed: Feature) -> Result<NamedBackups, ApiError> {
     let (api, starts) = (&call.api, call.query.get("ids").split(','));
     if starts.clone().any(|start| start.len() < MIN_ID_CHARS) {
         return Err(ApiError::bad_request(format!(
@@ -35,18 +41,22 @@ async fn named(
         ids.push(
             match stored.damaged.iter().find(|id| id.starts_with(start)) {
                 Some(id) => id.clone(),
-                None => Choice::Id(start.into())
-                    .among(&stored, &Owner::default(), volume)?
-                    .0
-                    .id
-                    .clone(),
+                None => {
+                    let choice = Choice::Id(start.into());
+                    let (backup, _) = choice.among(&stored, &Owner::default(), volume)?;
+                    backup.id.clone()
+                }
             },
         );
     }
     let last = state_of(api, volume)
         .await?
         .and_then(|state| state.last_good);
-    Ok((access, ids, last.unwrap_or_default()))
+    Ok(NamedBackups {
+        access,
+        ids,
+        last: last.unwrap_or_default(),
+    })
 }
 
 /// Route `volume.hold_backups`: Keeps backups until their holds are lifted. This ends the problem of one that was held by itself.
@@ -67,7 +77,7 @@ pub(crate) async fn hold(
     } else {
         Feature::VolumeBackups
     };
-    let (access, ids, last) = named(&call, volume, needed).await?;
+    let NamedBackups { access, ids, last } = named(&call, volume, needed).await?;
     backend(&call.api)?
         .hold(access, ids.clone(), is_held)
         .await?;
@@ -88,8 +98,8 @@ pub(crate) async fn hold(
 /// - Query `ids` (`String`): The starts of their IDs, with commas between them.
 /// - Response 200 (`volume_backup::Progress`): One on each line.
 pub(crate) async fn remove(call: Call, volume: &str) -> Result<Response<Body>, ApiError> {
-    let (access, ids, last) = named(&call, volume, Feature::BackupGuards).await?;
-    // The state knows no backup of a volume that is gone.
+    let NamedBackups { access, ids, last } = named(&call, volume, Feature::BackupGuards).await?;
+    // The repository is asked for the newest backup too, because the state has no last backup for a volume that is gone.
     let stored = backend(&call.api)?.list(access.clone()).await?.backups;
     let newest = super::owner::of(&call.api, volume)
         .await?

@@ -75,7 +75,8 @@ pub(crate) async fn run(
     progress::respond(Box::pin(work), reported).await
 }
 
-/// Records damage, or its end, unless the volume has no state or that would stay the same.
+/// Records in the volume's state that its repository is damaged, or is intact again. Does nothing if the volume has no
+/// state, or the state says so already.
 async fn record(api: &Api, volume: String, damage: Option<String>) -> Result<(), ApiError> {
     let known = if volume == IMAGES_REPOSITORY && !has_no_swarm(api) {
         let settings = settings(api).await?;

@@ -78,7 +78,7 @@ async fn state_of(api: &Api, volume: &str) -> Result<Option<ClaimBackups>, ApiEr
         .map(|claim| *claim.backups.clone().unwrap_or_default()))
 }
 
-/// Refuses a change to the destination itself in a clone, and while a node lacks the feature.
+/// Checks that the files in the destination may be changed. That is refused in a clone, and while a node lacks the feature.
 async fn admit_change(
     api: &Api,
     destination: &Destination,
@@ -143,7 +143,7 @@ pub(super) fn location(asked: types::Target) -> Location {
     }
 }
 
-/// Checks the location and the passphrase, and unless `force` whose backups are there.
+/// Checks the location and the passphrase. Without `force`, it also refuses a location that has the backups of another swarm.
 async fn open_destination(
     api: &Api,
     asked: types::Target,
@@ -303,20 +303,20 @@ fn time(at: Timestamp) -> api_types::Timestamp {
     api_types::Timestamp::from_unix_nanos(at.0)
 }
 
-pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
-    let nanos = |it: Duration| i64::try_from(it.as_nanos()).unwrap_or(i64::MAX);
+pub(super) fn shown(backups: &ClaimBackups, now: Timestamp) -> types::State {
+    let nanos = |duration: Duration| i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     types::State {
-        every: it.policy.every.map_or(0, nanos),
-        requested: it.requested.map(time),
+        every: backups.policy.every.map_or(0, nanos),
+        requested: backups.requested.map(time),
         waits_for: String::new(),
-        run: it.run.as_ref().map(|run| types::Run {
+        run: backups.run.as_ref().map(|run| types::Run {
             id: run.id.to_string(),
             began: time(run.began),
             phase: run.phase.name().into(),
             bytes: run.progress.bytes,
             total: run.progress.total,
         }),
-        last_good: it.last_good.as_ref().map(|saved| types::Saved {
+        last_good: backups.last_good.as_ref().map(|saved| types::Saved {
             run: saved.run.to_string(),
             id: saved.id.clone(),
             time: time(saved.at),
@@ -324,24 +324,24 @@ pub(super) fn shown(it: &ClaimBackups, now: Timestamp) -> types::State {
             added: saved.added,
             pause: nanos(saved.pause),
         }),
-        failure: it.failure.as_ref().map(|failure| types::Failure {
+        failure: backups.failure.as_ref().map(|failure| types::Failure {
             run: failure.run.to_string(),
             time: time(failure.at),
             count: failure.count,
             error: failure.error.to_string(),
         }),
-        next_run: it.next_run(now).map(time),
-        damage: it.damage.clone().unwrap_or_default(),
-        overdue: it.is_overdue(now),
-        checks: (it.checks != Default::default()).then(|| types::Checks {
-            requested: it.checks.is_requested,
-            passed: it.checks.passed.map(time),
-            restored: it.checks.restored.map(time),
-            error: it.checks.error.clone().unwrap_or_default(),
-            next: it.next_check(now).map(|at| time(at.max(now))),
-            overdue: it.is_check_overdue(now),
+        next_run: backups.next_run(now).map(time),
+        damage: backups.damage.clone().unwrap_or_default(),
+        overdue: backups.is_overdue(now),
+        checks: (backups.checks != Default::default()).then(|| types::Checks {
+            requested: backups.checks.is_requested,
+            passed: backups.checks.passed.map(time),
+            restored: backups.checks.restored.map(time),
+            error: backups.checks.error.clone().unwrap_or_default(),
+            next: backups.next_check(now).map(|at| time(at.max(now))),
+            overdue: backups.is_check_overdue(now),
         }),
-        shrunk_from: it
+        shrunk_from: backups
             .last_good
             .as_ref()
             .and_then(|saved| saved.shrunk_from.clone())

@@ -8,7 +8,8 @@ use model::control::Query;
 use model::validate::is_volume_name;
 use model::volume::backup::{Destination, Owner};
 
-/// The repositories that are read before a destination is set. Each takes a process, and another swarm is in most of them.
+/// The most repositories that are read before a destination is set, because each takes a process. If another swarm uses the
+/// destination, most repositories show that.
 const MAX_SAMPLED: usize = 16;
 
 async fn swarm_id(api: &Api) -> Result<String, ApiError> {
@@ -18,7 +19,7 @@ async fn swarm_id(api: &Api) -> Result<String, ApiError> {
     }
 }
 
-/// Whose backups of this volume a restore prefers.
+/// The swarm and the lineage of this volume. A restore prefers the backups that match them.
 pub(super) async fn of(api: &Api, volume: &str) -> Result<Owner, ApiError> {
     let lineage = match has_no_swarm(api) {
         true => Vec::from_iter(backend(api)?.local_lineage(volume)),
@@ -61,8 +62,8 @@ pub(super) async fn refuse_foreign(api: &Api, destination: &Destination) -> Resu
     {
         let listed = backend.list(backend.access(destination, name)).await;
         let newest = listed.ok().and_then(|mut it| it.backups.pop());
-        if let Some(it) = newest.filter(|it| !it.swarm.is_empty() && it.swarm != own) {
-            return refuse(format!("the swarm {}", it.swarm));
+        if let Some(backup) = newest.filter(|it| !it.swarm.is_empty() && it.swarm != own) {
+            return refuse(format!("the swarm {}", backup.swarm));
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
 /// - Query `force` (`bool`): Replaces what is at the path, and keeps that under another name.
 /// - Response 200 (`volume_backup::RestoredPath`)
 pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>, ApiError> {
-    let (access, backup, _) = files::choose(&call, name).await?;
+    let files::ChosenBackup { access, backup, .. } = files::choose(&call, name).await?;
     let node = volume_archives::remote_node(&call, name).await?;
     if let Some(old) = node.as_ref().filter(|it| !it.has(Feature::PathRestores)) {
         let text = old.refusal_as_outdated(Feature::PathRestores.name());

@@ -20,13 +20,14 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// The bytes of a line from a node. Only an error makes one longer than a few hundred.
 const MAX_LINE_BYTES: usize = 64 << 10;
 
-/// Holds the next line. It is closed once the client has gone.
+/// Holds the progress that the next line reports. The channel is closed once the client has gone.
 pub(super) type Reporter = watch::Sender<Progress>;
-/// A check or a restore. The latter returns the volume's claim.
+/// The work whose progress is reported, such as a check or a restore. Only a restore has a result, which says where the
+/// volume is claimed.
 pub(super) type Work = BoxFuture<'static, Result<Option<VolumeImported>, ApiError>>;
 
-/// Responds with the progress of `work`, which ends when the client leaves. If it fails before it has reported anything,
-/// that is the response's status.
+/// Responds with the progress of `work`, which is dropped when the client leaves. If `work` fails before it has reported
+/// any progress, the error is returned as the response's status instead of as a line.
 pub(super) async fn respond(
     mut work: Work,
     mut reported: watch::Receiver<Progress>,
@@ -71,8 +72,8 @@ fn line(message: &Progress) -> io::Result<Bytes> {
     Ok(text.into())
 }
 
-/// Reports the lines that the node `host` sends. Succeeds only if the last one says so. `effect` says what follows
-/// from a missing one.
+/// Passes on the progress that the node `host` sends. Succeeds only if its last line reports success. If the node sends no
+/// result, `effect` is added to the error to say what that means for the volume.
 pub(super) async fn relay(
     body: Body,
     host: &str,

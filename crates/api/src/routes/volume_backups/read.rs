@@ -1,5 +1,5 @@
-//! Reads of a repository. They run on this host, or a manager sends them to `/repositories` of a node, together with
-//! what opens that one repository.
+//! Operations that read a repository. They run on this host, or a manager sends them to `/repositories` of a node, together
+//! with the key and the credentials for that one repository.
 
 use super::{backend, has_no_swarm, settings, time};
 use crate::backend::StoredBackups;
@@ -33,7 +33,8 @@ pub(super) fn check_name(name: &str) -> Result<(), ApiError> {
     }
 }
 
-/// What opens the repository of a volume. A clone may read, so the destination may be paused.
+/// The location and the keys of a volume's repository. The destination may be paused, because a clone may read the backups
+/// of its original.
 pub(super) async fn access(api: &Api, volume: &str) -> Result<Access, ApiError> {
     check_name(volume)?;
     Ok(access_and_destination(api, volume).await?.0)
@@ -59,7 +60,7 @@ fn check_repository(name: &str) -> Result<(), ApiError> {
     }
 }
 
-/// What a manager tells the reader of a backup about its volume.
+/// What a manager tells the node that restores a backup about the volume.
 pub(super) struct Wanted {
     /// Whose backups are preferred.
     pub(super) owner: Owner,
@@ -95,7 +96,7 @@ pub(super) async fn received(call: &mut Call) -> Result<(Access, Wanted), ApiErr
     ))
 }
 
-/// What a node gets. Only a repair writes a key file.
+/// The access to a repository as it is sent to a node. Only a repair needs the key file, because it may have to write one.
 pub(super) fn to_send(access: &Access, with_key_file: bool) -> types::Access {
     let key_file = access.key_file.as_slice();
     types::Access {
@@ -147,7 +148,8 @@ pub(super) async fn send(
     Ok(response.map(|body| body.map_err(std::io::Error::other).boxed_unsync()))
 }
 
-/// The node that lists, checks or repairs a repository, unless that is this host. A directory is on the host of the claim.
+/// The node that lists, checks or repairs a repository, unless that is this host. The default is the node of the claim: if
+/// the destination is a directory, that node is the one that has written the backups there.
 pub(super) async fn reader(call: &Call, volume: &str) -> Result<Option<Arc<Node>>, ApiError> {
     let api = &call.api;
     let node = match call.query.get("node") {

@@ -38,7 +38,7 @@ pub(super) enum Choice {
 pub(in crate::routes) fn until(api: &Api, at: &str) -> Result<Timestamp, ApiError> {
     let point = notation::time::point(at, api.host.now());
     let (seconds, nanos) = point.map_err(ApiError::bad_request)?;
-    // Lists show whole seconds, and the time of a row must choose that row.
+    // Lists show whole seconds, and a time that is copied from a list must choose that backup. So a whole second means its end.
     let nanos = if nanos == 0 { 999_999_999 } else { nanos };
     Ok(Timestamp(
         api_types::Timestamp::new(seconds, nanos).unix_nanos(),
@@ -55,7 +55,7 @@ impl Choice {
         }
     }
 
-    /// One of the backups of `volume`, and warnings about it.
+    /// Chooses one of the backups of `volume`. Returns it with the warnings about that choice.
     pub(super) fn among<'a>(
         &self,
         found: &'a StoredBackups,
@@ -180,7 +180,8 @@ pub(crate) async fn restore(mut call: Call, name: &str) -> Result<Response<Body>
     progress::respond(Box::pin(work), reported).await
 }
 
-/// An import refuses this too, but advises to use an archive.
+/// Fails if the volume is claimed on a node that is down or removed. [`Import::prepare`] would refuse that too, but its
+/// advice is about an archive.
 async fn refuse_lost_node(api: &Api, name: &str) -> Result<(), ApiError> {
     let found = api.swarm.query(Query::Claims).await?;
     let claim = copies::claim_of(&found, name);
@@ -227,7 +228,7 @@ async fn restore_here(
     };
     let history = History::plan(&call.api, &access, &wanted.owner, &backups.backups, files)
         .filter(|_| wanted.keeps_history);
-    // A retired copy is not the volume yet.
+    // A restore into a retired copy is not recorded here, because that copy is not the volume yet.
     let (to_record, recorder) = (
         history.clone().filter(|_| name == access.name),
         reporter.clone(),
@@ -238,15 +239,15 @@ async fn restore_here(
     let asked = std::mem::replace(&mut how.labels, backup.labels.clone());
     how.labels.extend(asked);
     let (backend, shown, counter) = (backend(&call.api)?, read::shown(backup), reporter.clone());
-    // This runs at the engine's first read, which follows its refusals.
+    // This future runs at the engine's first read, so no backup is held if the engine refuses the import.
     let open = async move {
         if let Some(history) = history {
             warnings.extend(history.hold().await);
         }
         let id = shown.id.clone();
-        reporter.send_modify(|it| {
-            (it.source, it.warnings) = (source, warnings);
-            (it.total, it.backup) = (shown.size, Some(shown));
+        reporter.send_modify(|progress| {
+            (progress.source, progress.warnings) = (source, warnings);
+            (progress.total, progress.backup) = (shown.size, Some(shown));
         });
         match backend.read(access, id).await {
             Ok(tar) => Ok(ReaderStream::with_capacity(tar, CHUNK_BYTES)),
@@ -255,11 +256,12 @@ async fn restore_here(
     };
     let chunks = stream::once(open).try_flatten().map(move |chunk| {
         let chunk = chunk?;
-        // The engine reads on a thread of its own, which would download all the rest.
+        // Fail once the client has gone. The engine reads on a thread of its own, which would otherwise download the rest
+        // of the backup.
         if counter.is_closed() {
             return Err(io::Error::other("the client has gone"));
         }
-        // The archive has headers, which the total lacks.
+        // The total counts only the files, while the archive also has headers, so the count is capped.
         let read = chunk.len() as u64;
         counter.send_modify(|it| it.bytes = it.total.min(it.bytes.saturating_add(read)));
         Ok(chunk)

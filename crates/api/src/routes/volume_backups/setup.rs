@@ -14,7 +14,8 @@ use model::control::Write;
 use model::volume::backup::VolumeBackupChange;
 use std::time::Duration;
 
-/// Workers can read the destination, and so try passphrases at their own speed. The right one makes them root everywhere.
+/// The shortest passphrase. Workers can read the destination, and so can guess passphrases at their own speed. The right
+/// one opens the swarm's state, which makes them root on every host.
 const MIN_PASSPHRASE_CHARS: usize = 16;
 
 /// Route `swarm.set_up_backups`: Sets the destination of volumes' backups, and saves the swarm's state there: now, regularly, and
@@ -62,7 +63,7 @@ fn check_length(passphrase: &str) -> Result<(), ApiError> {
 /// - Body (`volume_backup::NewPassphrase`)
 /// - Response 204
 pub(crate) async fn change_passphrase(call: Call) -> Result<Response<Body>, ApiError> {
-    /// Of two changes at once, each would remove the key files of the other.
+    /// Lets one change run at a time. Of two at once, each would remove the key files of the other.
     static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
     let NewPassphrase { passphrase } = read_json(&call.headers, call.body).await?;
     check_length(&passphrase.0)?;

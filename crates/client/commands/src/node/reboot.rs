@@ -73,7 +73,7 @@ async fn set_window(session: &mut Session, args: &RebootArgs, cron: &str) -> Res
         all: true,
         ..RebootRequest::default()
     };
-    // It only yields warnings, and is refused during a reboot.
+    // This dry run only provides the warnings below. Its error is ignored, because it is refused during a reboot.
     let plan: Result<RebootPlan> = session.client.post_json(PATH, &[DRY_RUN], Some(&all)).await;
     let window = RebootWindow {
         cron: cron.into(),
@@ -218,10 +218,17 @@ fn describe(status: &RebootStatus) -> Vec<String> {
         }
     }];
     lines.extend((!status.asking.is_empty()).then(|| "Asking for a reboot:".to_owned()));
-    for it in &status.asking {
-        let but = if it.obstacle.is_empty() { "" } else { ", but " };
-        let (host, since) = (&it.host, it.since.to_string());
-        lines.push(format!("  {host}: since {since:.19}Z{but}{}", it.obstacle));
+    for asking in &status.asking {
+        let but = if asking.obstacle.is_empty() {
+            ""
+        } else {
+            ", but "
+        };
+        let (host, since) = (&asking.host, asking.since.to_string());
+        lines.push(format!(
+            "  {host}: since {since:.19}Z{but}{}",
+            asking.obstacle
+        ));
     }
     if let Some(run) = &status.run {
         let cause = if run.scheduled { " by the window" } else { "" };

@@ -48,7 +48,7 @@ pub(super) async fn give(session: &Session, volume: &str, node: &str) -> Result<
         .map(drop)
 }
 
-/// What `volume release` gives up. `claim` is absent if it has none, or the claims could not be read.
+/// The warning about what `volume release` gives up. `claim` is absent if the volume has none, or the claims could not be read.
 fn warning(volume: &str, claim: Option<&VolumeClaim>, now: Timestamp) -> String {
     let who = match claim.map_or(&[][..], |it| it.services.as_slice()) {
         [] => "the next service that mounts it".into(),
@@ -76,7 +76,7 @@ fn warning(volume: &str, claim: Option<&VolumeClaim>, now: Timestamp) -> String 
 
 pub(crate) async fn release(session: &mut Session, args: &ReleaseArgs) -> Result<()> {
     let query = [WITH_CLAIMS, ("services", "1")];
-    // The request reports what keeps this from being read.
+    // An error is ignored here: the list only improves the warning, and the request below reports the cause.
     let listed: Result<VolumeList> = session.client.get("/volumes", &query).await;
     let ours = listed.ok().and_then(|it| it.starling);
     let asks = !args.force && session.console.terminal && std::io::stdin().is_terminal();

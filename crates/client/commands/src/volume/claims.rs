@@ -74,7 +74,8 @@ pub(super) fn has_standbys(ours: &StarlingVolumeList) -> bool {
     ours.claims.iter().any(|it| it.standbys.is_some())
 }
 
-/// Lets another manager serve if the context's host does not respond. One that does lists its own volumes, even as a worker.
+/// Switches to another manager if the context's host does not respond. A host that responds is kept even if it is a worker,
+/// so that it lists its own volumes.
 pub(super) async fn leave_silent_host(session: &mut Session) {
     if client::Failover::of(session.client.host()).is_none() {
         return;
@@ -85,7 +86,7 @@ pub(super) async fn leave_silent_host(session: &mut Session) {
     }
 }
 
-/// Says how to remove retired copies. Nothing else does, because one may have the only good data.
+/// The note that says how to remove retired copies. They are not removed automatically, because one may have the only good data.
 pub(super) fn retired(ours: &StarlingVolumeList) -> Option<String> {
     let copies = Vec::from_iter(ours.copies.iter().filter(|it| it.state == "retired"));
     let largest = copies.iter().max_by_key(|it| it.size)?;
@@ -114,10 +115,10 @@ pub(super) async fn warn_of_unclaimed(session: &mut Session) {
             ));
         }
     };
-    for it in list.problems {
+    for problem in list.problems {
         let kinds = ["volume-split", "backup-label", "standby-label"];
-        if kinds.contains(&it.kind.as_str()) && it.severity != "note" {
-            (session.console).line_err(format!("WARNING: {}; {}", it.problem, it.remedy));
+        if kinds.contains(&problem.kind.as_str()) && problem.severity != "note" {
+            (session.console).line_err(format!("WARNING: {}; {}", problem.problem, problem.remedy));
         }
     }
 }
@@ -179,14 +180,17 @@ fn size(copy: &VolumeCopy) -> Option<String> {
     (copy.size >= 0).then(|| human_size(copy.size, SIZE_DIGITS))
 }
 
-/// A row's driver, name, text about the claim and copy, and the claim if it is the claimed copy.
-type Line<'a> = (
-    &'a str,
-    &'a str,
-    String,
-    Option<&'a VolumeCopy>,
-    Option<&'a VolumeClaim>,
-);
+/// A row of the default table of `volume ls`.
+struct Line<'a> {
+    driver: &'a str,
+    name: &'a str,
+    /// The text of the column CLAIM.
+    text: String,
+    /// The copy as its node has reported it.
+    copy: Option<&'a VolumeCopy>,
+    /// The volume's claim, if this row is the claimed copy.
+    claim: Option<&'a VolumeClaim>,
+}
 
 /// The default table of `volume ls`: this host's volumes, and the claimed ones of all hosts with their other copies.
 pub(crate) fn table(
@@ -210,19 +214,25 @@ pub(crate) fn table(
         }
         let moving = summary(claim).map(|it| format!(", {it}"));
         let text = on(&claim.service, &claim.host, &claim.status) + &moving.unwrap_or_default();
-        lines.push(("local", &claim.volume, text, copy, Some(claim)));
+        lines.push(Line {
+            driver: "local",
+            name: &claim.volume,
+            text,
+            copy,
+            claim: Some(claim),
+        });
         // Nodes of 0.3.0 report no copies.
         for old in &claim.retired {
             let mut named = ours.copies.iter().filter(|it| it.name == old.volume);
             if !named.any(|it| it.host == old.host) {
                 local.remove(&old.volume);
-                lines.push((
-                    "local",
-                    &old.volume,
-                    on("retired", &old.host, "ready"),
-                    None,
-                    None,
-                ));
+                lines.push(Line {
+                    driver: "local",
+                    name: &old.volume,
+                    text: on("retired", &old.host, "ready"),
+                    copy: None,
+                    claim: None,
+                });
             }
         }
     }
@@ -231,21 +241,32 @@ pub(crate) fn table(
             local.remove(&copy.name);
         }
         let text = on(&copy.state, &copy.host, &copy.status);
-        lines.push(("local", &copy.name, text, Some(copy), None));
+        lines.push(Line {
+            driver: "local",
+            name: &copy.name,
+            text,
+            copy: Some(copy),
+            claim: None,
+        });
     }
     let plain = local.into_values();
-    let plain = plain.map(|it| {
-        (
-            it.driver.as_str(),
-            it.name.as_str(),
-            String::new(),
-            None,
-            None,
-        )
+    let plain = plain.map(|volume| Line {
+        driver: &volume.driver,
+        name: &volume.name,
+        text: String::new(),
+        copy: None,
+        claim: None,
     });
     let mut lines = Vec::from_iter(plain.chain(lines));
-    lines.sort_by(|a, b| natural_order(a.1, b.1));
-    let line = |(driver, name, text, copy, claim): Line<'_>| -> Row {
+    lines.sort_by(|a, b| natural_order(a.name, b.name));
+    let line = |line: Line<'_>| -> Row {
+        let Line {
+            driver,
+            name,
+            text,
+            copy,
+            claim,
+        } = line;
         let last = claim.map(|it| backup::summary(it.backups.as_ref(), now));
         let standby = claim.map(standbys::summary);
         let written_at = copy.and_then(|it| it.written_at);
@@ -270,7 +291,8 @@ pub(crate) fn table(
     Format::default().render(layout, lines.into_iter().map(line).collect())
 }
 
-/// The warnings about the volumes that the swarm loses with a node. If they cannot be read, the removal fails too.
+/// The warnings about the volumes that the swarm loses with a node. An error in reading them is ignored, because the
+/// removal of the node then fails too, and reports it.
 pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<String> {
     let read = async {
         let volumes: VolumeList = session.client.get("/volumes", &[WITH_CLAIMS]).await?;
@@ -286,16 +308,16 @@ pub(crate) async fn warnings_of_removal(session: &Session, node: &str) -> Vec<St
             .await?;
         let host = &node.description.hostname;
         let claims = ours.claims.iter().filter(|it| it.node_id == node.id);
-        let claims = claims.map(|it| {
-            let or = if standbys::has_member(it) { "a standby takes over, or " } else { "" };
-            format!("volume {} of service {} is on {host}: its tasks wait until {or}you restore or import it, or give it up", it.volume, it.service)
+        let claims = claims.map(|claim| {
+            let or = if standbys::has_member(claim) { "a standby takes over, or " } else { "" };
+            format!("volume {} of service {} is on {host}: its tasks wait until {or}you restore or import it, or give it up", claim.volume, claim.service)
         });
         let copies = ours
             .copies
             .iter()
             .filter(|it| it.node_id == node.id && it.state != "claimed");
-        let copies = copies.map(|it| {
-            format!("the {} copy {} is on {host}: the swarm forgets it with the node, and its data stays there", it.state, it.name)
+        let copies = copies.map(|copy| {
+            format!("the {} copy {} is on {host}: the swarm forgets it with the node, and its data stays there", copy.state, copy.name)
         });
         Ok::<_, Error>(claims.chain(copies).collect())
     };

@@ -14,7 +14,7 @@ use notation::units::{format_duration, human_size};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SIZE_DIGITS: usize = 3;
-/// A pause is shown in steps of this many nanoseconds, because its ends are only known to a few milliseconds.
+/// A pause is shown in steps of this many nanoseconds, because its start and end are only known to a few milliseconds.
 const PAUSE_STEP: i64 = 10_000_000;
 
 /// Flags of `volume move`.
@@ -37,7 +37,7 @@ pub struct MoveArgs {
 /// A move that has not succeeded.
 struct Failure {
     text: String,
-    /// The ID of its receiver, if another one may do; else empty.
+    /// The ID of the node that failed to receive the volume, if a move to another node may succeed. Empty otherwise.
     avoid: String,
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn empty(session: &mut Session, nodes: &[String]) -> Result<()>
     let mut failures = BTreeMap::new();
     // The receivers that have failed to take each volume.
     let mut tried: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    // Tasks may claim more volumes there meanwhile.
+    // The claims are read again after each batch of moves, because tasks may claim more volumes on these nodes meanwhile.
     loop {
         let all = poll(session, async |session: &mut Session| {
             claims(session).await.map(Some)
@@ -161,12 +161,12 @@ async fn wait(
         for claim in &claims {
             let is_ours =
                 |it: &&VolumeMove| moves.values().any(|id| *id == it.id || *id == it.undoes);
-            let Some(it) = claim.moved.as_ref().filter(is_ours) else {
+            let Some(moved) = claim.moved.as_ref().filter(is_ours) else {
                 continue;
             };
-            moves.insert(claim.volume.clone(), it.id.clone());
-            lines.set(&mut aside, &claim.volume, &phase(it))?;
-            ended.extend(outcome(&claim.volume, it).map(|end| (claim.volume.clone(), end)));
+            moves.insert(claim.volume.clone(), moved.id.clone());
+            lines.set(&mut aside, &claim.volume, &phase(moved))?;
+            ended.extend(outcome(&claim.volume, moved).map(|end| (claim.volume.clone(), end)));
         }
         for (volume, id) in &moves {
             let claim = claims.iter().find(|claim| claim.volume == *volume);
@@ -202,18 +202,18 @@ async fn wait(
 }
 
 /// The last line about a move that has ended.
-fn outcome(volume: &str, it: &VolumeMove) -> Option<std::result::Result<String, Failure>> {
+fn outcome(volume: &str, ended: &VolumeMove) -> Option<std::result::Result<String, Failure>> {
     let VolumeMove {
         from, to, error, ..
-    } = it;
+    } = ended;
     let moved = format!("moved {volume} from {from} to {to}");
-    let undone = format!("cannot move {volume} to {from}: {}", it.undone_because);
-    Some(match it.phase.as_str() {
-        "done" if !it.undoes.is_empty() => Err(Failure {
+    let undone = format!("cannot move {volume} to {from}: {}", ended.undone_because);
+    Some(match ended.phase.as_str() {
+        "done" if !ended.undoes.is_empty() => Err(Failure {
             text: format!("{undone}; it is back on {to}"),
-            avoid: it.avoid.clone(),
+            avoid: ended.avoid.clone(),
         }),
-        "failed" if !it.undoes.is_empty() => Err(Failure {
+        "failed" if !ended.undoes.is_empty() => Err(Failure {
             text: format!(
                 "{undone}; it stays there until you move it, because the move back to {to} has failed: {error}"
             ),
@@ -221,14 +221,14 @@ fn outcome(volume: &str, it: &VolumeMove) -> Option<std::result::Result<String, 
         }),
         "failed" => Err(Failure {
             text: format!("cannot move {volume} to {to}: {error}"),
-            avoid: it.avoid.clone(),
+            avoid: ended.avoid.clone(),
         }),
         "done" if !error.is_empty() => {
             Ok(format!("{moved}, but {error}: see 'starling service ps'"))
         }
-        "done" if it.pause == 0 => Ok(moved),
+        "done" if ended.pause == 0 => Ok(moved),
         "done" => {
-            let pause = format_duration((it.pause / PAUSE_STEP).max(1) * PAUSE_STEP);
+            let pause = format_duration((ended.pause / PAUSE_STEP).max(1) * PAUSE_STEP);
             Ok(format!("{moved}; its tasks were paused for {pause}"))
         }
         _ => return None,
@@ -245,10 +245,10 @@ pub(super) fn bytes_of(bytes: u64, total: u64) -> String {
     }
 }
 
-fn phase(it: &VolumeMove) -> String {
-    let bytes = bytes_of(it.bytes, it.total);
-    match it.phase.as_str() {
-        _ if !it.undoes.is_empty() && it.phase != "done" => format!("moving back{bytes}"),
+fn phase(moved: &VolumeMove) -> String {
+    let bytes = bytes_of(moved.bytes, moved.total);
+    match moved.phase.as_str() {
+        _ if !moved.undoes.is_empty() && moved.phase != "done" => format!("moving back{bytes}"),
         "waiting" => "waiting for other moves".into(),
         "copying" => format!("copying{bytes}"),
         "stopping" => "stopping its tasks".into(),
@@ -260,9 +260,9 @@ fn phase(it: &VolumeMove) -> String {
 
 /// A claim's move for a table, unless it has succeeded.
 pub(crate) fn summary(claim: &VolumeClaim) -> Option<String> {
-    let it = claim.moved.as_ref().filter(|it| it.phase != "done")?;
-    Some(match it.phase.as_str() {
-        "failed" => format!("move to {} failed: {}", it.to, it.error),
-        _ => format!("moving to {}: {}", it.to, phase(it)),
+    let moved = claim.moved.as_ref().filter(|it| it.phase != "done")?;
+    Some(match moved.phase.as_str() {
+        "failed" => format!("move to {} failed: {}", moved.to, moved.error),
+        _ => format!("moving to {}: {}", moved.to, phase(moved)),
     })
 }

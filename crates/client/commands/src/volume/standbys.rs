@@ -15,7 +15,7 @@ use notation::units::format_duration;
 
 /// Ages are shown in steps of this many nanoseconds, because standbys report only every few seconds.
 const AGE_STEP: i64 = 1_000_000_000;
-/// The names in one note. A swarm may have thousands of volumes.
+/// The most volumes that one note names. A swarm may have thousands.
 const MAX_NAMES: usize = 10;
 
 /// Flags of `volume failover`.
@@ -58,21 +58,21 @@ pub(super) async fn fail_over(session: &mut Session, args: &FailoverArgs) -> Res
             Some((_, Some(it))) => format!("another failover, to {}, has taken its place", it.to),
         };
         group.retain(|claim| failover(claim).is_some_and(|it| it.id == begun.id));
-        let Some(it) = group.first().and_then(failover) else {
+        let Some(current) = group.first().and_then(failover) else {
             return Err(failed(&format!("{why}: see 'starling volume ls'")));
         };
-        match it.phase.as_str() {
+        match current.phase.as_str() {
             "done" => {
-                if let Some(warning) = group.first().and_then(|claim| unfenced(claim, it)) {
+                if let Some(warning) = group.first().and_then(|claim| unfenced(claim, current)) {
                     session.console.line_err(warning);
                 }
-                Ok(Some(outcome(&group, it)))
+                Ok(Some(outcome(&group, current)))
             }
-            "failed" => Err(failed(&it.error)),
+            "failed" => Err(failed(&current.error)),
             _ => {
                 let text = format!(
                     "waiting for {}, and for any lease of {} to expire",
-                    it.to, it.from
+                    current.to, current.from
                 );
                 lines.set(&mut aside, volume, &text)?;
                 Ok(None)
@@ -99,17 +99,21 @@ fn unfenced(claim: &VolumeClaim, failover: &VolumeFailover) -> Option<String> {
 }
 
 /// The last lines about a failover that is done.
-fn outcome(group: &[VolumeClaim], it: &VolumeFailover) -> String {
-    let volumes = Vec::from_iter(group.iter().map(|it| it.volume.as_str())).join(", ");
+fn outcome(group: &[VolumeClaim], failover: &VolumeFailover) -> String {
+    let volumes = Vec::from_iter(group.iter().map(|claim| claim.volume.as_str())).join(", ");
     let first = group.first().map_or("VOLUME", |claim| &claim.volume);
-    let (from, to, age) = (&it.from, &it.to, age(it.age.unwrap_or_default()));
+    let (from, to, age) = (
+        &failover.from,
+        &failover.to,
+        age(failover.age.unwrap_or_default()),
+    );
     let is_sync = |claim: &VolumeClaim| {
         claim
             .standbys
             .as_ref()
             .is_some_and(|it| !it.sync.is_empty())
     };
-    if it.age == Some(0) && group.iter().all(is_sync) {
+    if failover.age == Some(0) && group.iter().all(is_sync) {
         return format!("failed over {volumes} from {from} to {to}, with all commits");
     }
     format!(
@@ -118,43 +122,47 @@ fn outcome(group: &[VolumeClaim], it: &VolumeFailover) -> String {
     )
 }
 
-/// Rounds up, so that no copy looks younger than it is.
+/// Formats the age of a copy. It is rounded up, so that no copy looks younger than it is.
 fn age(nanos: i64) -> String {
     format_duration(nanos.saturating_add(AGE_STEP - 1) / AGE_STEP * AGE_STEP)
 }
 
-fn member(it: &StandbyMember, is_sync: bool) -> String {
-    let copy = match it.in_step {
+fn member(standby: &StandbyMember, is_sync: bool) -> String {
+    let copy = match standby.in_step {
         true => "in step".into(),
-        false => it.age.map_or("no copy yet".into(), age),
+        false => standby.age.map_or("no copy yet".into(), age),
     };
     let trouble = match () {
-        () if !it.reachable => " (unreachable)",
-        () if it.overdue => " (overdue)",
-        () if !it.error.is_empty() => " (failing)",
-        () if is_sync && !it.in_step => " (catching up)",
+        () if !standby.reachable => " (unreachable)",
+        () if standby.overdue => " (overdue)",
+        () if !standby.error.is_empty() => " (failing)",
+        () if is_sync && !standby.in_step => " (catching up)",
         () => "",
     };
-    format!("{copy} on {}{trouble}", it.host)
+    format!("{copy} on {}{trouble}", standby.host)
 }
 
 /// A claim's standbys for a table.
 pub(super) fn summary(claim: &VolumeClaim) -> String {
     let mut parts = Vec::new();
-    if let Some(it) = &claim.standbys {
+    if let Some(standbys) = &claim.standbys {
         parts.extend(
-            it.members
+            standbys
+                .members
                 .iter()
-                .map(|one| member(one, !it.sync.is_empty())),
+                .map(|one| member(one, !standbys.sync.is_empty())),
         );
-        let missing = (it.copies as usize).saturating_sub(it.members.len());
+        let missing = (standbys.copies as usize).saturating_sub(standbys.members.len());
         parts.extend((missing > 0).then(|| format!("{missing} missing")));
     }
     match failover(claim) {
         Some(it) if it.phase == "waiting" => parts.push(format!("failing over to {}", it.to)),
         // A failure no longer matters once the primary is back.
-        Some(it) if it.phase == "failed" && claim.status != "ready" => {
-            parts.push(format!("failover to {} failed: {}", it.to, it.error));
+        Some(failed) if failed.phase == "failed" && claim.status != "ready" => {
+            parts.push(format!(
+                "failover to {} failed: {}",
+                failed.to, failed.error
+            ));
         }
         _ => {}
     }

@@ -12,7 +12,8 @@ const MAX_ENTRIES: usize = 1 << 20;
 const MAX_DEPTH: usize = 2;
 
 impl DestinationClient {
-    /// What follows the name of a file in a directory until it is complete.
+    /// The text that is appended to a file's name in a directory, together with a random number, until the file is
+    /// completely written.
     pub const UNFINISHED: &str = "-tmp-";
 
     /// Reads a file. Returns `None` if it does not exist.
@@ -141,7 +142,7 @@ impl DestinationClient {
             Kind::Directory(root) => {
                 on_disk("list", root.clone(), |root| {
                     let mut names = entries(root)?;
-                    // One that cannot be examined stays, and fails when it is opened.
+                    // An entry that cannot be examined counts as a folder, so that the error appears when it is opened.
                     names.retain(|name| !matches!(disk::is_file(&root.join(name)), Ok(true)));
                     Ok(names)
                 })
@@ -151,7 +152,7 @@ impl DestinationClient {
     }
 }
 
-/// A file is absent only if the destination is there.
+/// Turns "not found" into `None`, but only if the destination's directory exists. Otherwise it may just not be mounted.
 fn if_exists<T>(root: &Path, result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => match disk::is_dir(root)? {

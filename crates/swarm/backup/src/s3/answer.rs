@@ -18,7 +18,8 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Returns `None` for another document, and for a list whose rest cannot be requested.
+    /// Parses a page of a list. Returns `None` for any other document, and for a truncated list without a token for the
+    /// next page.
     pub(super) fn parse(xml: &str) -> Option<Page> {
         let (_, list) = xml.split_once("<ListBucketResult")?;
         let token = elements(list, "NextContinuationToken").find(|it| !it.is_empty());
@@ -46,7 +47,8 @@ impl Page {
     }
 }
 
-/// Whether an answer with the status 404 is about the file, rather than its bucket, or from another server.
+/// Whether an answer with the status 404 says that the file is missing. A missing bucket, or a server that is not S3, gives
+/// that status too.
 pub(super) fn lacks_file(xml: &str) -> bool {
     elements(xml, "Code").any(|code| code == "NoSuchKey")
 }

@@ -5,7 +5,8 @@ use backoff::Backoff;
 use reqwest::StatusCode;
 use std::time::Duration;
 
-/// How often a request is sent while the server is overloaded or failing, if a person waits for a test.
+/// How often a client that is not patient sends a request to a server that is overloaded or failing. The number is small,
+/// because a person waits for the result.
 const ATTEMPTS: u32 = 4;
 /// How often a patient client tries a server that has never answered, which probably has a wrong address.
 const UNREACHED_ATTEMPTS: u32 = 6;
@@ -31,7 +32,7 @@ pub(super) enum Fault {
     Busy,
     /// There is no complete answer, but the server has given this client one before.
     Lost,
-    /// There has never been one.
+    /// The server has never given this client a complete answer.
     Unreached,
 }
 
@@ -55,7 +56,7 @@ impl Retries {
         Backoff::new(self.first_pause, MAX_PAUSE)
     }
 
-    /// Whether another attempt follows `attempts`, the first of which failed `failing` ago.
+    /// Whether to try again after this many `attempts`. `failing` is the time since the first of them failed.
     pub(super) fn repeats(self, fault: Fault, attempts: u32, failing: Duration) -> bool {
         match (self.is_patient, fault) {
             (false, Fault::Busy) => attempts < ATTEMPTS,

@@ -20,7 +20,7 @@ use tar::EntryType;
 /// The zeros at the end of a tar.
 const END_BYTES: usize = 1024;
 
-/// The entries in a list of files, which must fit into a frame even if each name has to be escaped.
+/// The most entries in a list of files. The list must fit into one frame even if each name has to be escaped.
 const MAX_LISTED: usize = 25_000;
 
 /// The node at a path below the backup's root.
@@ -132,16 +132,31 @@ fn content(blobs: &Blobs, node: &Node) -> Result<Vec<Blob>> {
 
 struct Tar<'a> {
     blobs: &'a mut Blobs,
-    /// The chunks that a run of zeros is cut into.
+    /// The IDs of the blobs that have only zeros. In the tar, they become the holes of a sparse file.
     zeros: [Id; 2],
-    /// The directories so far. Their full names would need memory in the square of their depth.
+    /// The names of the directories that have been written. Each refers to its parent, because full paths would need memory
+    /// in the square of their depth.
     directories: Vec<Name>,
     /// The first name of each file that has several, by its device and inode.
     first_names: BTreeMap<(u64, u64), Name>,
 }
 
-/// The last component of a name, after the position of its directory. The root has none.
-type Name = (Option<usize>, Vec<u8>);
+/// The path of a member of the tar, as its directory and its last component.
+#[derive(Clone)]
+struct Name {
+    /// The position of its directory in [`Tar::directories`]. The root has none.
+    directory: Option<usize>,
+    component: Vec<u8>,
+}
+
+/// A node that is yet to be written.
+struct Pending {
+    /// As in [`Name`].
+    directory: Option<usize>,
+    /// The length of the full path of that directory.
+    directory_length: usize,
+    node: Node,
+}
 
 impl Tar<'_> {
     fn new(blobs: &mut Blobs) -> Tar<'_> {
@@ -155,20 +170,36 @@ impl Tar<'_> {
     }
 
     fn write(mut self, root: Node, root_name: &[u8]) -> Result<()> {
-        // Each node has the position of its directory, and the length of that one's full name.
-        let (mut pending, mut name) = (vec![(None, 0, root)], root_name.to_vec());
-        while let Some((directory, length, node)) = pending.pop() {
-            let mut own = (directory, root_name.to_vec());
+        let mut pending = vec![Pending {
+            directory: None,
+            directory_length: 0,
+            node: root,
+        }];
+        let mut name = root_name.to_vec();
+        while let Some(Pending {
+            directory,
+            directory_length,
+            node,
+        }) = pending.pop()
+        {
+            let mut own = Name {
+                directory,
+                component: root_name.to_vec(),
+            };
             if directory.is_some() {
-                own.1 = node.name().as_bytes().to_vec();
-                name.truncate(length);
+                own.component = node.name().as_bytes().to_vec();
+                name.truncate(directory_length);
                 name.push(b'/');
-                name.extend(&own.1);
+                name.extend(&own.component);
             }
             if node.is_dir() {
                 let children = self.blobs.tree(node.subtree)?.nodes.into_iter().rev();
                 let position = Some(self.directories.len());
-                pending.extend(children.map(|it| (position, name.len(), it)));
+                pending.extend(children.map(|child| Pending {
+                    directory: position,
+                    directory_length: name.len(),
+                    node: child,
+                }));
                 self.directories.push(own.clone());
             }
             self.member(name.clone(), own, &node)?;
@@ -177,9 +208,9 @@ impl Tar<'_> {
     }
 
     fn full_name(&self, name: &Name) -> Vec<u8> {
-        let parent = |name: &&Name| self.directories.get(name.0?);
+        let parent = |name: &&Name| self.directories.get(name.directory?);
         let names = std::iter::successors(Some(name), parent);
-        let mut parts = Vec::from_iter(names.map(|it| &it.1[..]));
+        let mut parts = Vec::from_iter(names.map(|it| &it.component[..]));
         parts.reverse();
         parts.join(&b'/')
     }
@@ -214,9 +245,13 @@ impl Tar<'_> {
             }
             self.first_names.insert(file, own);
         }
-        records.extend(meta.extended_attributes.iter().map(|it| {
-            let key = [b"SCHILY.xattr.", &write::escape(it.name.as_bytes())[..]].concat();
-            (key, it.value.clone().unwrap_or_default())
+        records.extend(meta.extended_attributes.iter().map(|attribute| {
+            let key = [
+                b"SCHILY.xattr.",
+                &write::escape(attribute.name.as_bytes())[..],
+            ]
+            .concat();
+            (key, attribute.value.clone().unwrap_or_default())
         }));
         let mut link = &b""[..];
         if node.is_dir() {
@@ -248,7 +283,8 @@ impl Tar<'_> {
             .push_bytes(vec![0; write::padding(stored) as usize])
     }
 
-    /// Returns where the remaining blobs are in the file, and its size.
+    /// Removes the blobs of zeros from a file's content. Returns the ranges of the file that the remaining blobs fill, and
+    /// the file's size.
     fn remove_holes(&self, blobs: &mut Vec<Blob>) -> (Vec<Chunk>, u64) {
         let (mut runs, mut size) = (Vec::<Chunk>::new(), 0);
         blobs.retain(|blob| {

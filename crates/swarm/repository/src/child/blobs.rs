@@ -12,14 +12,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-/// The requests under way. Each has a thread, which also decrypts, decompresses and hashes.
+/// The most requests that are under way at once. Each has a thread, which also decrypts, decompresses and hashes.
 const PARALLEL_READS: usize = 16;
 /// The bytes of one request, and of its output, unless a single blob is larger.
 const BATCH_BYTES: u32 = 2 << 20;
-/// The unneeded bytes between two blobs that cost less than another request.
+/// The largest gap between two blobs that share a request. Reading that many unneeded bytes costs less than another request.
 const MAX_GAP: u32 = 256 << 10;
 
-/// As which kind a blob must be stored. restic needs the right one.
+/// Whether a blob must be stored as the kind for which it is used, data or directory. restic needs the right kind, while a
+/// restore by Starling accepts either.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kinds {
     Exact,
@@ -48,7 +49,7 @@ enum Part {
     Blob(Blob),
 }
 
-/// Output that needs at most one request.
+/// A piece of the output whose blobs can be read with one request.
 #[derive(Default)]
 struct Batch {
     parts: Vec<Part>,
@@ -126,8 +127,8 @@ impl Blobs {
         }
     }
 
-    /// Fails unless the directories below `root` are intact, and the indexes have the data of their files. `complete`
-    /// has the directories for which that is known.
+    /// Fails unless the directories below `root` are intact, and the indexes list the data of their files. `complete` has
+    /// the directories that have passed this check before. They are skipped, and those that pass now are added.
     pub(super) fn verify(
         &self,
         root: TreeId,
@@ -162,7 +163,8 @@ impl Blobs {
         cause.unwrap_or_else(|| self.session.damaged(&format!("no index has the blob {id}")))
     }
 
-    /// Either kind will do: of a file and a directory with the same bytes, a prune by rustic may keep only one.
+    /// Looks a blob up in the indexes, as data or as a directory. Either kind is accepted, because a prune by rustic may
+    /// keep only one blob for a file and a directory with the same bytes.
     pub(super) fn find(&self, id: Id) -> Result<Blob> {
         let entry = self.repository.get_index_entry(&DataId::from(id));
         let entry = entry.or_else(|_| self.repository.get_index_entry(&TreeId::from(id)));
@@ -221,7 +223,7 @@ impl Blobs {
         self.begin_read(0)
     }
 
-    /// Begins to read the batch, and sends earlier ones until only `remaining` are under way.
+    /// Begins to read the current batch. Then sends the oldest batches to the daemon, until only `remaining` reads are under way.
     fn begin_read(&mut self, remaining: usize) -> Result<()> {
         let (batch, session) = (std::mem::take(&mut self.batch), self.session);
         let files = self.files.clone();

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// How the blob of every directory begins.
 pub(super) const TREE_START: &[u8] = br#"{"nodes":["#;
 
-/// The content of the blobs that the indexes have as both kinds.
+/// Returns the content of each blob that the indexes list both as a directory and as data.
 pub(super) fn find(
     session: &Session,
     repository: Repository<OpenStatus>,
@@ -46,8 +46,8 @@ pub(super) fn find(
     Ok((repository.drop_index(), blobs))
 }
 
-/// Stores each blob as both kinds, in new packs with a new index. A prune that was planned before does not touch them,
-/// and the next one deletes the surplus.
+/// Stores each blob as both kinds, in new packs with a new index. A prune that is already planned does not touch these
+/// packs, and the next prune deletes the duplicates.
 pub(super) fn store(session: &Session, blobs: &[Vec<u8>]) -> Result<()> {
     let mut writer = Writer::new(session);
     for blob in blobs {

@@ -1,4 +1,5 @@
-//! Cuts a file where rustic_core does, so that backups share their blobs with those that it has made.
+//! Cuts a file into chunks at the same offsets as rustic_core, so that a backup shares blobs with those that rustic_core
+//! has made.
 
 use super::open::failure;
 use crate::{Error, Result};
@@ -10,7 +11,7 @@ use std::os::unix::fs::FileExt;
 
 /// The bytes that the rolling hash covers.
 const WINDOW: usize = 64;
-/// The bytes of a batch, for which starting a thread costs little.
+/// The bytes of the chunks that one thread gets at a time. With that much work, starting the thread costs little.
 const BATCH_BYTES: usize = 4 << 20;
 /// The bytes of the largest chunk that a repository may ask for, which is restic's.
 const LARGEST_CHUNK: usize = 8 << 20;
@@ -19,7 +20,7 @@ pub(super) struct Chunker<'a> {
     file: &'a File,
     /// The part of the file that was not read yet.
     unread: std::ops::Range<u64>,
-    /// What was read, and is in no chunk yet.
+    /// The bytes that have been read, and belong to no chunk yet.
     buffer: Vec<u8>,
     min: usize,
     max: usize,
@@ -83,7 +84,8 @@ impl<'a> Chunker<'a> {
         let push = |hash: u64, byte: u8| {
             (hash << 8 | u64::from(byte)) ^ self.remainders[(hash >> self.shift & 255) as usize]
         };
-        // The first window has a zero at its start, and lacks the last byte before the least size.
+        // As in rustic_core, the first window begins with a zero, and leaves out the last byte before the minimum size of a
+        // chunk.
         let mut first = [0; WINDOW];
         first[1..].copy_from_slice(&data[self.min - WINDOW..self.min - 1]);
         let (mut hash, mut end) = (first.into_iter().fold(0, push), self.min);

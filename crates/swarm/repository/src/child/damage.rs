@@ -1,7 +1,7 @@
 //! Finds damage, records it in the repository, and keeps backups from building on it.
 //!
-//! The folder `damaged` has an empty file for each pack that was found changed, and `check` after a failed check. While
-//! it has any, nothing is pruned. restic ignores it.
+//! The folder `damaged` has an empty file for each pack that was found changed, and the file `check` after a failed check.
+//! While the folder has any such record, nothing is pruned. restic ignores the folder.
 
 use super::files;
 use super::packs::{self, Index};
@@ -16,10 +16,12 @@ const FOLDER: &str = "damaged";
 pub(super) const FAILED_CHECK: &str = "damaged/check";
 /// The seconds in which backups read each pack back once: 30 days, so that a bucket's traffic is its size per month.
 const READ_BACK_SECONDS: i64 = 30 * 24 * 3600;
-/// The bytes and the number of further packs that each backup reads back. They cover all of a small repository.
-const SAMPLE: (u32, usize) = (8 << 20, 32);
+/// The most bytes of the random packs that a backup reads back besides those that are due. They cover a small repository.
+const SAMPLE_BYTES: u32 = 8 << 20;
+/// The most packs in that sample.
+const SAMPLE_PACKS: usize = 32;
 
-/// The files in the folder.
+/// Lists the records of damage.
 pub(super) fn records(session: &Session) -> Result<Vec<String>> {
     let files = session.list(FOLDER)?.into_iter();
     Ok(files.map(|(file, _)| file).collect())
@@ -30,7 +32,7 @@ pub(super) fn pack_of(record: &str) -> Option<Id> {
     super::session::parse_id(super::session::base_name(record))
 }
 
-/// Records that a pack was changed, and describes that.
+/// Records that a pack was changed, and returns the error that says so.
 pub(super) fn changed(session: &Session, pack: &Id) -> Error {
     if isolation::lock(&session.changed_packs).insert(*pack) {
         // A reader may lack the right to write. It still reports the damage.
@@ -40,12 +42,13 @@ pub(super) fn changed(session: &Session, pack: &Id) -> Error {
     session.damaged(&format!("{file} was changed or cut"))
 }
 
-/// Why nothing may be pruned while there are records.
+/// The error for a repository that has records of damage, and so may not be pruned.
 pub(super) fn recorded(session: &Session) -> Error {
     session.damaged("a check has failed")
 }
 
-/// The packs that are due between two backups. Each has its own second in the period, which follows from its ID.
+/// The packs whose turn to be read back comes between `from` and `to`. The turn of each is one second within
+/// [`READ_BACK_SECONDS`], which follows from its ID.
 fn due(packs: &[(Id, u32)], from: Timestamp, to: Timestamp) -> BTreeSet<Id> {
     let [from, to] = [from, to].map(|it| it.0.div_euclid(1_000_000_000));
     let is_due = |id: &Id| {
@@ -55,8 +58,8 @@ fn due(packs: &[(Id, u32)], from: Timestamp, to: Timestamp) -> BTreeSet<Id> {
     packs.iter().map(|(id, _)| *id).filter(is_due).collect()
 }
 
-/// Verifies the share of the packs that belongs to the time since the last backup. What it finds does not keep a new
-/// backup from being made.
+/// Verifies the packs whose turn has come between `from` and `to`, and with `takes_sample` a few random ones. Damage is
+/// only noted in the session, so that it does not prevent a new backup.
 pub(super) fn read_back(
     session: &Session,
     mut all: Vec<(Id, u32)>,
@@ -67,9 +70,12 @@ pub(super) fn read_back(
     let mut chosen = due(&all, from, to);
     let start = backoff::random() as usize % all.len().max(1);
     all.rotate_left(start);
-    let mut left = if takes_sample { SAMPLE.0 } else { 0 };
+    let mut left = if takes_sample { SAMPLE_BYTES } else { 0 };
     let mut fits = |size: u32| left.checked_sub(size).map(|rest| left = rest).is_some();
-    let sample = all.iter().filter(|(_, size)| fits(*size)).take(SAMPLE.1);
+    let sample = all
+        .iter()
+        .filter(|(_, size)| fits(*size))
+        .take(SAMPLE_PACKS);
     chosen.extend(sample.map(|(id, _)| *id));
     for id in chosen {
         match packs::read(session, &id) {
@@ -90,7 +96,8 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// It must be taken after the indexes are listed, since a pack is written before its index.
+    /// Lists the packs and the records of damage. Call this after the indexes are listed: a pack is written before its
+    /// index, so every pack that they name is then found unless it is lost.
     pub(super) fn take(session: &Session) -> Result<Survey> {
         let records = records(session)?;
         if !records.is_empty() {
@@ -102,8 +109,8 @@ impl Survey {
         Ok(Survey { sizes, changed })
     }
 
-    /// An index file without the blobs that are lost. A backup then stores those again, and a restore takes the new
-    /// copies. The stored file stays as it is, because a missing pack may return.
+    /// Returns an index file without the blobs that are lost. A backup then stores those blobs again, and a restore reads
+    /// the new copies. The stored index is not changed, because a missing pack may return.
     pub(super) fn usable_index(&self, session: &Session, id: &Id) -> Result<Vec<u8>> {
         let note = |kind, id: &Id, what| {
             session.note(session.damaged(&format!("{} {what}", files::name(kind, id))));

@@ -1,4 +1,4 @@
-//! Finds the damage that a backup would, for a repository that seldom gets one.
+//! Looks for damage as a backup does. It serves repositories that seldom get a new backup.
 
 use super::blobs::{Blobs, Kinds};
 use super::lock::Purpose;
@@ -9,13 +9,13 @@ use crate::{ErrorKind, Inventory, Result};
 use model::Timestamp;
 use std::collections::BTreeSet;
 
-/// Leaves out the backups that lack data.
+/// Lists the backups whose data is complete, together with the first damage that was found.
 pub(super) fn examine(session: &'static Session, since: Timestamp) -> Result<Inventory> {
     // Opening would create a repository that is absent.
     check_key(session)?;
     let (repository, files) = open(session, Purpose::BackUp)?;
-    // Before the indexes, which are written first.
-    let mut found = snapshots::all(session)?.0;
+    // The snapshots are listed before the indexes are read. A backup writes its indexes first, so none of theirs is missed.
+    let mut found = snapshots::all(session)?.inventory;
     let packs = super::files::list(session, rustic_core::FileType::Pack)?;
     damage::read_back(session, packs, since, now(), true);
     let repository = repository.to_indexed().map_err(unreadable(session))?;

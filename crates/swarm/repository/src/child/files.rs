@@ -1,4 +1,5 @@
-//! The repository's files as rustic_core's backend, and the progress that it reports. A failure ends the process.
+//! The backend through which rustic_core reads and writes the repository's files, and reports its progress. A failure in
+//! the backend ends the process.
 
 use super::damage::Survey;
 use super::lock;
@@ -16,7 +17,7 @@ use std::sync::{Mutex, RwLock};
 
 /// The bytes of the largest file that is read at once. restic's packs have up to 128 MiB, and indexes less.
 pub(super) const MAX_FILE_BYTES: usize = 256 << 20;
-/// The bytes of the packs with directories that are kept, which saves a request for each directory.
+/// The size of the cache for packs with directories. It saves a request for each directory.
 const CACHE_BYTES: usize = 48 << 20;
 
 pub(super) struct Files {
@@ -25,9 +26,10 @@ pub(super) struct Files {
     cache: Mutex<VecDeque<(Id, Bytes)>>,
     /// Whether the indexes are read without the blobs that are lost.
     hides_damage: bool,
-    /// Taken whenever the indexes are listed, if damage is hidden.
+    /// The state of the packs. With `hides_damage`, it is renewed whenever the indexes are listed.
     survey: RwLock<Option<Survey>>,
-    /// The snapshot files that a prune deletes before its first index, when it has copied all that it keeps.
+    /// The IDs of the snapshots that a prune removes. Their files are deleted just before the prune deletes its first
+    /// index, because by then it has copied all the data that it keeps.
     pub(super) expired: Mutex<Vec<String>>,
 }
 
@@ -67,7 +69,7 @@ impl Files {
 
     /// Deletes the snapshot files in [`Files::expired`].
     pub(super) fn remove_expired(&self) -> Result<()> {
-        // Held throughout, so that no other thread deletes an index meanwhile.
+        // The mutex is held throughout, so that no other thread deletes an index before these files are gone.
         let mut expired = isolation::lock(&self.expired);
         for id in expired.iter() {
             lock::remove(self.session, &format!("snapshots/{id}"))?;
@@ -166,9 +168,9 @@ impl WriteBackend for Files {
     fn write_bytes(&self, kind: FileType, id: &Id, _: bool, parts: BytesList) -> RusticResult<()> {
         let (session, file, bytes) = (self.session, name(kind, id), parts.into_vec().concat());
         match kind {
-            // `snapshots::commit` writes it, once the backup is complete.
+            // `snapshots::commit` writes the snapshot file, once the backup is complete.
             FileType::Snapshot => {}
-            // Before this, there is nothing to lock.
+            // The `config` is written without a lock, because no repository exists before it.
             FileType::Config => session.or_fail(session.write(&file, bytes)),
             _ => session.or_fail(lock::change(session, || session.write(&file, bytes))),
         }

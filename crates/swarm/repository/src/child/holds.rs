@@ -1,8 +1,9 @@
 //! Backups that nothing may delete.
 //!
-//! The folder `held` has an empty file for each: its ID, with an ending if the volume has shrunk since or a restore
-//! has passed it over. restic ignores it.
-//! Holds are written under a shared lock and read under a prune's exclusive one, so none is overlooked.
+//! The folder `held` has an empty file for each hold. Its name is the backup's ID, with a suffix if the volume has shrunk
+//! since that backup or a restore has passed it over. restic ignores the folder.
+//!
+//! Holds are written under a shared lock, and a prune reads them under its exclusive lock, so it overlooks none.
 
 use super::lock::{self, Purpose};
 use super::open::check_key;
@@ -14,10 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const FOLDER: &str = "held";
 const SHRUNK: &str = ".shrunk";
 const PASSED: &str = ".passed";
-/// 0.5.0 does not know [`PASSED`], so such a backup also has a file without an ending. This content tells it from a manual hold.
+/// The content of a second file, without a suffix, that a backup with [`PASSED`] gets because 0.5.0 does not know that
+/// suffix. The content distinguishes the file from a manual hold, which is empty.
 const STAND_IN: &str = "passed over by a restore\n";
 
-/// Of several holds of one backup, this has the one that is lifted next.
+/// The hold of each backup, by the backup's ID. If a backup has several holds, this returns the one that is lifted next.
 pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Hold>> {
     let (files, mut all) = (session.list(FOLDER)?, BTreeMap::new());
     for (ending, hold) in [
@@ -33,7 +35,7 @@ pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Hold>> {
     Ok(all)
 }
 
-/// The names of the empty files, among which are the manual holds.
+/// The names of the empty files in the folder. A backup has a manual hold if its ID is among them.
 fn manual(session: &Session) -> Result<BTreeSet<String>> {
     let files = session.list(FOLDER)?.into_iter();
     let empty = files.filter(|(_, bytes)| *bytes == 0);
@@ -83,7 +85,7 @@ pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> R
         if is_held {
             write(session, id, "")?;
         }
-        // A request lifts one hold, so a manual one from before a shrink or a restore stays.
+        // A request lifts only one hold, so a manual hold that preceded a shrink or a restore stays.
         let ended: &[&str] = match held.get(id) {
             _ if is_held => &[SHRUNK, PASSED],
             Some(Hold::Shrunk) => &[SHRUNK],
@@ -98,8 +100,10 @@ pub(super) fn set(session: &'static Session, ids: &[String], is_held: bool) -> R
     Ok(())
 }
 
-/// Holds the volume's last backup if the `new` one, of `bytes`, is much smaller. This precedes the commit of that, after
-/// which nothing would show the difference. Returns the volume's oldest backup with such a hold.
+/// Holds the volume's last backup if the `new` one, which has `bytes`, is much smaller. Call this before the new backup is
+/// committed: afterwards that would be the last one, and the shrink would go unnoticed.
+///
+/// Returns the ID of the volume's oldest backup that is held because of a shrink.
 pub(super) fn guard(
     session: &Session,
     stored: &[Backup],
@@ -123,7 +127,7 @@ pub(super) fn guard(
     if let Some(last) = last.filter(|last| retention::has_shrunk(last.bytes, bytes, max_shrink)) {
         write(session, &last.id, SHRUNK)?;
     }
-    // Someone may have lifted one during the backup.
+    // The holds are read again, because someone may have lifted one during the backup.
     let held = all(session)?;
     Ok(own
         .iter()

@@ -1,7 +1,8 @@
 //! Stores large files: with several threads, and without reading the holes of one that is mostly holes.
 //!
-//! rustic_core cuts and hashes a file on one thread, reads every zero, and lists a blob for each 128 KiB of those. So it
-//! gets no content for such a file, and this adds the content to the directories that it has written.
+//! rustic_core cuts and hashes a file on one thread, reads every zero, and lists a blob for each 128 KiB of zeros. So it is
+//! given no content for a large file. This module adds the content afterwards, to the directories that rustic_core has
+//! written.
 
 use super::blobs::Blobs;
 use super::chunks::Chunker;
@@ -20,14 +21,15 @@ use std::path::Path;
 
 /// The bytes of the blob that stands for a part of a long hole: the largest that restic makes.
 pub(super) const HOLE_BYTES: usize = 8 << 20;
-/// The bytes from which a file is stored here, and the bytes of holes from which they are skipped. Fewer take a moment.
+/// The size from which this module stores a file, and the total size of a file's holes from which they are skipped. Reading
+/// less takes only a moment.
 pub(super) const MIN_BYTES: u64 = 32 << 20;
-/// The threads that hash and encode. More would wait for the one that cuts.
+/// The most threads that hash and encode chunks. More would only wait for the thread that cuts the file.
 const MAX_THREADS: usize = 6;
 /// The bytes of stack for the deepest tree that a walk accepts, with room for a build without optimization.
 const STACK_BYTES: usize = 64 << 20;
 
-/// The bytes of the file's holes, if they are skipped.
+/// The total size of the file's holes, or `None` if skipping them is not worthwhile.
 pub(super) fn holes(file: &Metadata) -> Option<u64> {
     let holes = file.len().saturating_sub(file.blocks().saturating_mul(512));
     (holes >= MIN_BYTES && holes > file.len() / 2).then_some(holes)
@@ -87,7 +89,7 @@ struct Filler<'a> {
 }
 
 impl Filler<'_> {
-    /// Returns whether the node has changed.
+    /// Stores the large files below a directory, and points its node to the new tree. Returns whether there were any.
     fn directory(&mut self, directory: &File, node: &mut Node) -> Result<bool> {
         let (mut tree, mut has_changed) = (self.blobs.tree(node.subtree)?, false);
         for child in &mut tree.nodes {
@@ -117,7 +119,7 @@ impl Filler<'_> {
         Ok(has_changed)
     }
 
-    /// This thread reads, cuts and writes, while others hash and encode.
+    /// Stores a file with few holes. The calling thread reads, cuts and writes, while other threads hash and encode.
     fn dense(&mut self, file: &File, size: u64) -> Result<Vec<DataId>> {
         let (session, blobs) = (self.session, self.blobs);
         let mut batches = Chunker::new(blobs.repository.config(), file, size)?;
@@ -162,7 +164,8 @@ impl Filler<'_> {
         })
     }
 
-    /// Cuts at fixed offsets: such files are disk images and databases, whose data does not shift.
+    /// Stores a file that is mostly holes. It is cut at fixed offsets, because such files are disk images and databases,
+    /// whose data does not shift.
     fn sparse(&mut self, file: &File, size: u64) -> Result<Vec<DataId>> {
         let block = self.blobs.repository.config().chunk_min_size();
         let (mut buffer, mut content, mut offset) = (vec![0; block], Vec::new(), 0);

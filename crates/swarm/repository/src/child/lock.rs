@@ -1,8 +1,8 @@
 //! restic's locks, which rustic_core lacks: encrypted files in `locks/`.
 //!
-//! A process writes its own file and then lists the others, so of two that exclude each other at least one gives way.
-//! Whoever finds a stale lock removes it, and a holder looks for its own file before it commits or deletes. So clocks
-//! that disagree make the work fail, and do no damage.
+//! A process writes its own lock file and then lists the others, so of two processes that exclude each other at least one
+//! gives way. Whoever finds a stale lock removes it, and a holder checks that its own file still exists before it commits
+//! or deletes. So clocks that disagree make the work fail, but do no damage.
 
 use super::session::Session;
 use super::{now, spawn_thread};
@@ -17,34 +17,41 @@ use std::time::{Duration, Instant};
 
 /// The age at which restic takes a lock for abandoned.
 const STALE: Duration = Duration::from_secs(30 * 60);
-/// The age up to which the holder begins a change. The rest is for that change's attempts.
+/// The age of its lock up to which a holder may begin a change. The time that remains until [`STALE`] is for the attempts
+/// of that change.
 const VALID: Duration = Duration::from_secs(20 * 60);
 /// The pause between two renewals, several of which may fail.
 const RENEWAL: Duration = Duration::from_secs(4 * 60);
-/// How long another's lock is waited for. A process that was just cancelled is gone by then.
+/// How long a process waits for another's lock. That is enough for a process that was just cancelled to exit.
 const PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 100 } else { 15_000 });
-/// The first and the longest pause between two attempts.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// How often the locks are listed while one vanishes before it is read, as it does when it is renewed.
+/// The pause after the first attempt.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+/// The longest pause between two attempts.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// How many times the locks are listed. The listing is repeated if a lock vanishes before it is read, as happens when its
+/// holder renews it.
 const LISTINGS: usize = 10;
 
 /// What a lock is taken for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Does without a lock if need be: it verifies what it reads, and a dead host's lock must not delay a recovery.
+    /// A restore proceeds without a lock if it cannot get one: it verifies what it reads, and the lock of a dead host must
+    /// not delay a recovery.
     Restore,
-    /// Does without a lock if it may not write one.
+    /// A check proceeds without a lock if it cannot write one, as with read-only access.
     Check,
     BackUp,
-    /// Excludes all others.
+    /// The lock of a prune excludes all other locks.
     Prune,
 }
 
 /// The lock of this process.
 pub(super) struct Held {
     file: String,
-    /// When it was written, by both clocks: one can be set back, and the other stops while the host is suspended.
-    written: (Timestamp, Instant),
+    /// When the file was written, by the wall clock, which can be set back.
+    written_at: Timestamp,
+    /// The same by the monotonic clock, which stops while the host is suspended. The greater of the two ages counts.
+    written_instant: Instant,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -60,7 +67,7 @@ struct LockFile {
 }
 
 pub(super) fn acquire(session: &'static Session, purpose: Purpose) -> Result<()> {
-    let (start, mut pauses) = (Instant::now(), Backoff::new(PAUSES.0, PAUSES.1));
+    let (start, mut pauses) = (Instant::now(), Backoff::new(FIRST_PAUSE, MAX_PAUSE));
     loop {
         match attempt(session, purpose) {
             Ok(()) => break,
@@ -93,10 +100,10 @@ fn attempt(session: &Session, purpose: Purpose) -> Result<()> {
 
 /// Writes a lock, and removes the one that it replaces.
 fn write(session: &Session, purpose: Purpose) -> Result<()> {
-    let written = (now(), Instant::now());
+    let (written_at, written_instant) = (now(), Instant::now());
     let hostname = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let lock = LockFile {
-        time: notation::time::format_nanos(written.0.0),
+        time: notation::time::format_nanos(written_at.0),
         exclusive: purpose == Purpose::Prune,
         hostname: hostname.trim().into(),
         username: "starling".into(),
@@ -115,13 +122,17 @@ fn write(session: &Session, purpose: Purpose) -> Result<()> {
     {
         return session.remove(&file).and(Err(error));
     }
-    let old = held.replace(Held { file, written });
+    let old = held.replace(Held {
+        file,
+        written_at,
+        written_instant,
+    });
     old.map_or(Ok(()), |old| session.remove(&old.file))
 }
 
 pub(super) fn release(session: &Session) {
     if let Some(held) = isolation::lock(&session.held).take() {
-        // It becomes stale otherwise.
+        // If the file cannot be removed, the lock becomes stale and another process removes it.
         let _ = session.remove(&held.file);
     }
 }
@@ -146,7 +157,11 @@ pub(super) fn confirm(session: &Session) -> Result<()> {
 }
 
 fn valid<'a>(session: &Session, held: &'a Option<Held>) -> Result<&'a Held> {
-    let age = |held: &Held| now().since(held.written.0).max(held.written.1.elapsed());
+    let age = |held: &Held| {
+        now()
+            .since(held.written_at)
+            .max(held.written_instant.elapsed())
+    };
     let held = held.as_ref().filter(|held| age(held) < VALID);
     held.ok_or_else(|| lost(session, "could not be renewed in time"))
 }

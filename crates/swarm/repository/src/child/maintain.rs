@@ -16,12 +16,14 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The packs that a check has in memory at once.
 const PARALLEL_PACKS: usize = 4;
-/// The least bytes of a share, which would otherwise often have none of the few packs of a small repository.
+/// The least bytes that the check of a share reads. A small repository has few packs, so its share would often have none.
 const MIN_SHARE_BYTES: u64 = 64 << 20;
 
-/// The plan comes first, which fails if a backup that stays lacks a blob or a pack. A kill at any step leaves a valid
-/// repository: new packs and indexes are written, then the snapshots go, then the old indexes, and last the packs that
-/// those name. The next prune deletes what is left over.
+/// Deletes the backups `ids`, and the data that no other backup needs.
+///
+/// The prune is planned first, and planning fails if a remaining backup lacks a blob or a pack. A kill at any step leaves a
+/// valid repository: the new packs and indexes are written, then the snapshots are deleted, then the old indexes, and last
+/// the packs that the old indexes name. The next prune deletes what is left over.
 pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
     if let Some(id) = ids.iter().find(|id| !is_id(id)) {
         let text = format!("{id} is not the full ID of a backup");
@@ -40,7 +42,8 @@ pub(super) fn forget(session: &'static Session, ids: &[String]) -> Result<()> {
         }
     }
     let (repository, blobs) = both_kinds::find(session, repository)?;
-    // Without locks, rustic_core only marks packs and deletes them a day later. restic does not know such marks.
+    // Because rustic_core has no locks, by default it only marks packs, and deletes them a day later. restic does not know
+    // such marks, so the packs are deleted at once.
     let mut options = PruneOptions::default().instant_delete(true);
     let expired = ids.iter().filter_map(|id| parse_id(id));
     options.ignore_snaps = expired.map(Into::into).collect();
@@ -101,14 +104,14 @@ pub(super) fn check(session: &'static Session, share: Share) -> Result<()> {
     Ok(())
 }
 
-/// Reads these packs, and verifies each and the blobs that the indexes expect in it.
+/// Reads these packs. Verifies the hash of each pack, and the blobs that the indexes expect in it.
 fn verify_packs(session: &Session, packs: Vec<(Id, u32)>) -> Result<()> {
     if packs.is_empty() {
         return Ok(());
     }
     let mut listed = BTreeMap::new();
     for (id, _) in files::list(session, FileType::Index)? {
-        let index = Index::read(session, &id)?.unwrap_or_default().0;
+        let (index, _) = Index::read(session, &id)?.unwrap_or_default();
         listed.extend(index.packs.into_iter().map(|it| (it.id, it.blobs)));
     }
     session.expect(packs.iter().map(|(_, size)| u64::from(*size)).sum());
@@ -129,7 +132,7 @@ fn verify_packs(session: &Session, packs: Vec<(Id, u32)>) -> Result<()> {
     };
     std::thread::scope(|scope| {
         for _ in 1..PARALLEL_PACKS {
-            // Fewer threads do the same work.
+            // If a thread cannot be started, the others do its work.
             let _ = std::thread::Builder::new().spawn_scoped(scope, verify);
         }
         verify();
@@ -137,9 +140,10 @@ fn verify_packs(session: &Session, packs: Vec<(Id, u32)>) -> Result<()> {
     isolation::lock(&session.noted).take().map_or(Ok(()), Err)
 }
 
-/// Warnings do not count: they are about packs that an interrupted backup left.
+/// Turns the first error of rustic_core's check into ours. Warnings are ignored, because they are about packs that an
+/// interrupted backup has left.
 fn judge(session: &Session, results: &CheckResults) -> Result<()> {
-    // The type of the level is private, and only this tells its values apart.
+    // The type of the level is private to rustic_core, so only its debug text tells errors from warnings.
     let errors = results
         .0
         .iter()

@@ -13,16 +13,18 @@ use rustic_core::{
 };
 use std::sync::Arc;
 
-/// The least size of a chunk, and the mean size of its remainder. A quarter of restic's, since a database that changes
-/// one page adds a whole chunk. Smaller ones would need too much memory for the index.
+/// The minimum size of a chunk, and the mean size by which a chunk exceeds it. It is a quarter of restic's minimum, because
+/// a database that changes one page adds a whole chunk. With smaller chunks, the index would need too much memory.
 const CHUNK: &str = "128KiB";
 /// The size of the largest chunk.
 const MAX_CHUNK: &str = "2MiB";
-/// The size of the packs of a small repository, and of a large one. Several are in memory while they are written.
-const PACK: (&str, &str) = ("16MiB", "32MiB");
+/// The size of the packs of a small repository.
+const PACK: &str = "16MiB";
+/// The size to which packs grow in a large repository. Several are in memory while they are written.
+const MAX_PACK: &str = "32MiB";
 /// The size of the largest pack with directories, which are read whole.
 const MAX_TREE_PACK: &str = "4MiB";
-/// The folders whose files need the `config`.
+/// The folders with the repository's content. If any of them has files, a missing `config` is damage.
 const CONTENT: [&str; 3] = ["snapshots", "index", "data"];
 
 /// Opens and locks the repository.
@@ -50,7 +52,8 @@ pub(super) fn open(
     Ok((opened.map_err(damage(session))?, files))
 }
 
-/// Describes an error of rustic_core in reading. Those of the destination never reach it.
+/// Reports an error of rustic_core in reading as damage. It cannot be a failure of the destination, because [`Files`] ends
+/// the process before rustic_core sees one.
 pub(super) fn damage(session: &Session) -> impl Fn(Box<RusticError>) -> Error {
     |error| session.damaged(&error.display_log())
 }
@@ -108,8 +111,9 @@ pub(super) fn write_key_file(session: &Session) -> Result<()> {
     session.write(&file, session.access.key_file.clone())
 }
 
-/// Creators with the same key may overwrite each other's `config`, which only changes where later files are cut into
-/// chunks. Of creators with different keys, at least one sees the other's key file, and gives way.
+/// Creates the repository, which another process may be doing too. Two with the same key may overwrite each other's
+/// `config`, which only changes where later files are cut into chunks. Of two with different keys, at least one sees the
+/// other's key file, and gives way.
 fn create(session: &'static Session) -> Result<()> {
     let own = key_id(session);
     let is_contested = || Ok::<_, Error>(session.ids("keys")?.iter().any(|id| *id != own));
@@ -129,7 +133,7 @@ fn create(session: &'static Session) -> Result<()> {
     write_config(session)
 }
 
-/// Replaces a `config` that is missing or damaged. It has nothing that stored data needs.
+/// Replaces a `config` that is missing or damaged. That is safe, because the stored data can be read with any `config`.
 pub(super) fn restore_config(session: &'static Session) -> Result<()> {
     match check_key(session) {
         Err(error) if error.kind == ErrorKind::Damaged => {}
@@ -148,8 +152,8 @@ fn write_config(session: &'static Session) -> Result<()> {
     options.set_chunk_size = CHUNK.parse().ok();
     options.set_chunk_min_size = CHUNK.parse().ok();
     options.set_chunk_max_size = MAX_CHUNK.parse().ok();
-    options.set_datapack_size = PACK.0.parse().ok();
-    options.set_datapack_size_limit = PACK.1.parse().ok();
+    options.set_datapack_size = PACK.parse().ok();
+    options.set_datapack_size_limit = MAX_PACK.parse().ok();
     options.set_treepack_size_limit = MAX_TREE_PACK.parse().ok();
     let repository = unopened(session, Arc::new(Files::new(session, false)))?;
     let created = repository.init(&credentials(session), &KeyOptions::default(), &options);

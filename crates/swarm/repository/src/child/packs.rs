@@ -8,9 +8,9 @@ use rustic_core::repofile::BlobType;
 use rustic_core::{FileType, Id};
 use serde::{Deserialize, Serialize};
 
-/// The bytes at which a pack is written.
+/// The size at which a pack is full, and is written.
 const PACK_BYTES: usize = 16 << 20;
-/// The blobs at which a pack or an index is written, which keeps an index below restic's 8 MiB.
+/// The number of blobs at which a pack or an index is full. It keeps an index below restic's limit of 8 MiB.
 const MAX_BLOBS: usize = 20_000;
 /// The bytes of a pack besides its blobs and their entries: the header's nonce, its MAC and its length.
 const PACK_OVERHEAD: u64 = 16 + 16 + 4;
@@ -96,7 +96,7 @@ pub(super) fn read(session: &Session, id: &Id) -> Result<Option<Vec<u8>>> {
 }
 
 impl Index {
-    /// `None` if the file is damaged.
+    /// Returns the index and the encrypted bytes of its file, or `None` if the file is damaged.
     pub(super) fn read(session: &Session, id: &Id) -> Result<Option<(Index, Vec<u8>)>> {
         let file = files::name(FileType::Index, id);
         let bytes = session.read(&file, MAX_FILE_BYTES)?;
@@ -116,15 +116,15 @@ impl Index {
 impl Pack {
     /// The size that its file must have.
     pub(super) fn size(&self) -> u64 {
-        let size = |it: &Entry| {
-            u64::from(it.length) + ENTRY_BYTES + it.uncompressed_length.map_or(0, |_| 4)
+        let size = |blob: &Entry| {
+            u64::from(blob.length) + ENTRY_BYTES + blob.uncompressed_length.map_or(0, |_| 4)
         };
         self.blobs.iter().map(size).sum::<u64>() + PACK_OVERHEAD
     }
 }
 
 impl Entry {
-    /// Its encrypted bytes in `pack`, if they are intact.
+    /// The encrypted bytes of this blob in `pack`, if they are intact.
     pub(super) fn intact<'a>(&self, session: &Session, pack: &'a [u8]) -> Option<&'a [u8]> {
         let stored = pack.get(self.offset as usize..)?;
         let stored = stored.get(..self.length as usize)?;
@@ -161,8 +161,12 @@ pub(super) fn header(session: &Session, pack: &[u8]) -> Option<Vec<Entry>> {
     Some(entries)
 }
 
-/// A pack or an index, with its size.
-pub(super) type Written = (FileType, Id, u32);
+/// A pack or an index that a [`Writer`] has written.
+pub(super) struct Written {
+    pub(super) kind: FileType,
+    pub(super) id: Id,
+    pub(super) size: u32,
+}
 
 /// Stores blobs in new packs, and lists packs in new indexes.
 pub(super) struct Writer<'a> {
@@ -170,7 +174,7 @@ pub(super) struct Writer<'a> {
     /// The unfinished packs of data and of directories.
     open: [(Vec<u8>, Vec<Entry>); 2],
     index: Index,
-    /// The blobs in `index`.
+    /// The number of blobs that `index` lists.
     listed: usize,
     /// The bytes of the packs that were written.
     added: u64,
@@ -190,7 +194,7 @@ impl Writer<'_> {
         }
     }
 
-    /// `content` is not empty.
+    /// Encodes a blob, and adds it to a pack. `content` must not be empty.
     pub(super) fn add(&mut self, kind: BlobType, content: &[u8]) -> Result<Id> {
         let (entry, stored) = encode(self.session, kind, id_of(content), content)?;
         self.copy(entry, &stored)?;
@@ -211,7 +215,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Adds a pack that is stored to the next index.
+    /// Lists an already stored pack in the next index.
     pub(super) fn list(&mut self, pack: Pack) -> Result<()> {
         self.listed += pack.blobs.len();
         self.index.packs.push(pack);
@@ -221,12 +225,12 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns the bytes of the new packs.
+    /// Writes the unfinished packs and the last index. Returns the total size of the new packs.
     pub(super) fn finish(self) -> Result<u64> {
-        Ok(self.finish_and_list()?.0)
+        self.finish_and_list().map(|(added, _)| added)
     }
 
-    /// Also returns the files that it has written, with their sizes.
+    /// As [`Writer::finish`], but also returns the files that were written.
     pub(super) fn finish_and_list(mut self) -> Result<(u64, Vec<Written>)> {
         self.write_pack(0)?;
         self.write_pack(1)?;
@@ -268,8 +272,8 @@ impl Writer<'_> {
 
     fn write(&mut self, kind: FileType, bytes: Vec<u8>) -> Result<Id> {
         let (session, id) = (self.session, id_of(&bytes));
-        self.written
-            .push((kind, id, bytes.len().try_into().map_err(Error::other)?));
+        let size = bytes.len().try_into().map_err(Error::other)?;
+        self.written.push(Written { kind, id, size });
         lock::change(session, || session.write(&files::name(kind, &id), bytes))?;
         Ok(id)
     }

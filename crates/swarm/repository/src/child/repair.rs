@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The most backups that an error names.
 const MAX_NAMED: usize = 10;
 
-/// Returns the IDs of the backups that `force` has deleted.
+/// Repairs the repository. Returns the IDs of the incomplete backups, which it deletes only with `force`.
 pub(super) fn repair(session: &'static Session, force: bool) -> Result<Vec<String>> {
     open::restore_config(session)?;
     let (repository, files) = open::open(session, Purpose::Prune)?;
@@ -77,11 +77,12 @@ fn repair_keys(session: &Session) -> Result<()> {
     }
 }
 
-/// Returns the damaged packs, whose intact blobs it has copied.
+/// Replaces the indexes with new ones that list only intact blobs. Returns the IDs of the damaged packs, whose intact blobs
+/// it has copied to new packs.
 fn rebuild_indexes(session: &Session) -> Result<Vec<Id>> {
     let (old, mut listed) = (files::list(session, FileType::Index)?, BTreeMap::new());
     for (id, _) in &old {
-        let index = Index::read(session, id)?.unwrap_or_default().0;
+        let (index, _) = Index::read(session, id)?.unwrap_or_default();
         listed.extend(index.packs.into_iter().map(|it| (it.id, it.blobs)));
     }
     let all = files::list(session, FileType::Pack)?;

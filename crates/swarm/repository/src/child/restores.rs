@@ -34,7 +34,8 @@ pub(super) fn all(session: &Session) -> Result<BTreeMap<String, Restore>> {
     Ok(all)
 }
 
-/// Needs no lock, because nothing is deleted or kept for a record's sake.
+/// Writes the record of a restore. Then deletes the older records of the same backup, and those of backups that are
+/// `outdated` or gone. This needs no lock, because no record decides which data is deleted or kept.
 pub(super) fn record(
     session: &Session,
     newest: &str,
@@ -51,7 +52,8 @@ pub(super) fn record(
             .iter()
             .filter_map(|(file, _)| Some((file, parse(file)?))),
     );
-    // It must be the last one whatever the clocks show, also while the others are not yet deleted.
+    // The new record must have the latest time whatever the clocks show, because a reader may find it before the older ones
+    // are deleted.
     let earlier = records.iter().filter(|(_, (id, _))| *id == newest);
     let at = earlier.fold(restore.at.0, |at, (_, (_, old))| {
         at.max(old.at.0.saturating_add(1))

@@ -40,12 +40,18 @@ pub(super) fn back_up(
     } = &source.input
     {
         let mut builder = TreeBuilder::open(session, live, copy)?;
-        (stored, last) = snapshots::all_beside(session, builder.snapshot_files())?;
+        snapshots::Listing {
+            inventory: stored,
+            last,
+        } = snapshots::all_beside(session, builder.snapshot_files())?;
         snapshot = snapshots::describe(description, last)?;
         builder.store(root, description.at, &mut snapshot)?;
     } else {
         let (repository, files) = open(session, Purpose::BackUp)?;
-        (stored, last) = snapshots::all(session)?;
+        snapshots::Listing {
+            inventory: stored,
+            last,
+        } = snapshots::all(session)?;
         let packs = super::files::list(session, FileType::Pack)?;
         read_back(session, packs, &stored, None, description.at);
         snapshot = snapshots::describe(description, last)?;
@@ -54,7 +60,8 @@ pub(super) fn back_up(
     }
     let mut shrunk_from = None;
     if let Input::Directory { max_shrink, .. } = source.input {
-        // A daemon that finds the copy changed, or dies, closes the socket instead.
+        // The daemon answers with an empty frame. If it finds that the copy has changed, or dies, the socket is closed
+        // instead, and nothing is committed.
         session.tell(&Message::HasRead);
         receive(&session.socket).map_err(Error::other)?;
         let bytes = snapshot
@@ -70,7 +77,7 @@ pub(super) fn back_up(
     Ok(backup)
 }
 
-/// Reads the share of the data that is due since the newest backup, or since an `earlier` time.
+/// Verifies the packs whose turn to be read back has come since the newest backup, or since `earlier` if that is before it.
 pub(super) fn read_back(
     session: &Session,
     packs: Vec<(Id, u32)>,
@@ -109,7 +116,7 @@ fn archive(
     log::set_max_level(log::LevelFilter::Warn);
 
     let mut options = BackupOptions::default();
-    // rustic_core 0.13 has this the wrong way round: it compares inodes only if it is set.
+    // rustic_core 0.13 inverts this option: it compares inodes only if the option is set.
     options.parent_opts.ignore_inode = true;
     if matches!(source.input, Input::Directory { live: Some(_), .. }) {
         options.parent_opts.parents.extend(parent);
@@ -125,8 +132,9 @@ fn archive(
         Ok::<_, Error>(Blobs::new(session, repository, files.clone()))
     };
     let (mut snapshot, repository) = archive(repository, &options)?;
-    // Of a new file and a new directory with the same bytes, rustic_core may store only the first. The snapshot may also
-    // refer to the parent's unreadable directories.
+    // In two cases the new snapshot may lack a blob, and must be verified. If a new file and a new directory have the same
+    // bytes, rustic_core may store only the first. And the snapshot may refer to directories of the previous backup that
+    // cannot be read.
     let may_lack_blob = session.has_read_tree.load(SeqCst) || warnings.lacks_parent.load(SeqCst);
     if let Input::Directory { snapshot: root, .. } = &source.input
         && (may_lack_blob || session.has_skipped_file.load(SeqCst))
@@ -241,7 +249,7 @@ impl ReadSource for Entries {
     }
 }
 
-/// The daemon's data. Only an empty frame ends it, so a stream that breaks off is never stored.
+/// The data of a stream, as the daemon sends it. Only an empty frame ends it, so a stream that breaks off is never stored.
 struct Stream {
     session: &'static Session,
     /// `None` after the end.

@@ -1,4 +1,4 @@
-//! What the threads of the child share: the repository's files, the socket to the daemon, and the way out.
+//! What the threads of the child share: the repository's files, the socket to the daemon, and the function that ends the process.
 //!
 //! rustic_core logs some errors and continues, and loses the cause of others between its threads. So whichever thread
 //! meets a failure ends the process, through [`Session::end`].
@@ -23,15 +23,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The pause between two reports of progress.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(250);
-/// The threads that drive connections. Two encrypt more than a fast link carries.
+/// The threads that drive the network connections. Two can encrypt more than a fast link carries.
 const NETWORK_THREADS: usize = 2;
-/// The most characters of an error. It may quote the names of files.
+/// The most characters of an error's text, which may quote long names of files.
 const MAX_ERROR_CHARS: usize = 1000;
 /// The bytes of the longest name of a repository, which is that of a directory.
 const MAX_NAME_BYTES: usize = 255;
 /// The bytes of the largest snapshot or lock, also once it is decompressed. Most of it is the volume's labels.
 pub(super) const MAX_JSON_BYTES: usize = 4 << 20;
-/// The first byte of such a file if it is compressed.
+/// The first byte of a decrypted snapshot, lock or index, if its JSON is compressed.
 const COMPRESSED: u8 = 2;
 
 pub(super) struct Session {
@@ -52,9 +52,10 @@ pub(super) struct Session {
     pub(super) is_checking: AtomicBool,
     /// The packs that this process has found changed.
     pub(super) changed_packs: Mutex<BTreeSet<Id>>,
-    /// The first fault that has not ended the work.
+    /// The first error that was noted without ending the work, such as damage that a backup has found.
     pub(super) noted: Mutex<Option<Error>>,
-    /// Shared by each change to the repository, so that none arrives after the lock was removed.
+    /// Each change to the repository holds this for reading. [`Session::end`] takes it for writing, so that no change
+    /// arrives after the repository's lock was removed.
     pub(super) changing: RwLock<()>,
     pub(super) held: Mutex<Option<Held>>,
     sending: Mutex<()>,
@@ -62,7 +63,8 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// From now on, the process ends when the daemon closes the socket, and at SIGTERM.
+    /// Creates the session and starts its threads. From now on, the process ends when the daemon closes the socket, and at
+    /// SIGTERM.
     pub(super) fn start(socket: &UnixStream, access: Access) -> Result<&'static Session> {
         let name = access.name.as_str();
         if matches!(name, "" | "." | "..") || name.contains('/') || name.len() > MAX_NAME_BYTES {
@@ -74,7 +76,8 @@ impl Session {
         let runtime = runtime.map_err(Error::other)?;
         let mut terminate = {
             let _entered = runtime.enter();
-            // restic sends SIGHUP to see whether the holder of a lock is alive. The handler outlasts this value.
+            // restic sends SIGHUP to see whether the holder of a lock is alive, so that signal must not end the process.
+            // The handler stays installed after this value is dropped.
             drop(signal(SignalKind::hangup()).map_err(Error::other)?);
             signal(SignalKind::terminate()).map_err(Error::other)?
         };
@@ -124,7 +127,7 @@ impl Session {
         let _first = isolation::lock(&self.ending);
         if let Err(error) = &mut outcome {
             if error.kind == ErrorKind::Damaged && self.is_checking.load(Relaxed) {
-                // A check needs no right to write. Its caller records the failure too.
+                // This write may fail, because a check needs no right to write. The caller of the check records the failure too.
                 let _ = self.write(damage::FAILED_CHECK, Vec::new());
             }
             let text = String::from_iter(error.text.chars().take(MAX_ERROR_CHARS));
@@ -133,7 +136,8 @@ impl Session {
         let code = i32::from(outcome.is_err());
         self.tell(&Message::Progress(self.progress()));
         self.tell(&Message::Outcome(outcome));
-        // A lock that stays behind is stale for this host at once.
+        // The process exits after `GRACE` even if its lock is not removed yet. The next process on this host sees that the
+        // holder is gone, and does not wait for the lock.
         let _ = spawn_thread(move || {
             std::thread::sleep(GRACE);
             std::process::exit(code)
@@ -175,7 +179,7 @@ impl Session {
         isolation::lock(&self.noted).get_or_insert(fault);
     }
 
-    /// If the daemon has gone, another thread notices that.
+    /// Sends a message to the daemon. A failure is ignored, because another thread ends the process when the daemon has gone.
     pub(super) fn tell(&self, message: &Message) {
         let _ = self.send(MESSAGE, &serde_json::to_vec(message).unwrap_or_default());
     }
@@ -269,7 +273,7 @@ impl Session {
         encrypted.ok_or_else(|| Error::other("cannot encrypt: the kernel gives no random bytes"))
     }
 
-    /// The caller shares [`Session::changing`], unless the change needs no lock.
+    /// Writes a file. The caller must hold [`Session::changing`] for reading, unless the change needs no lock on the repository.
     pub(super) fn write(&self, file: &str, bytes: Vec<u8>) -> Result<()> {
         let path = self.path(file);
         self.runtime
@@ -278,7 +282,7 @@ impl Session {
         Ok(())
     }
 
-    /// As for [`Session::write`].
+    /// Deletes a file. The rule of [`Session::write`] about the lock applies here too.
     pub(super) fn remove(&self, file: &str) -> Result<()> {
         let path = self.path(file);
         self.runtime.block_on(self.destination.remove(&path))?;

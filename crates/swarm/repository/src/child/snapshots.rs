@@ -17,15 +17,31 @@ const RUN: &str = "run=";
 const SWARM: &str = "swarm=";
 /// The start of the tag for each earlier lineage.
 const FOLLOWS: &str = "follows=";
-/// The start of the tag with the nanoseconds by which the snapshot is sorted, if an earlier one has a later time.
+/// The start of the tag with the snapshot's position in the order of backups, in nanoseconds. A snapshot has it only if its
+/// own time would not sort it after all earlier ones, as when a clock was set back.
 const ORDER: &str = "order=";
-/// The snapshot files that are requested at once.
+/// The number of snapshot files that are requested at once.
 const PARALLEL_READS: usize = 16;
 
 /// Snapshot files by their IDs.
 pub(super) type SnapshotFiles = BTreeMap<String, SnapshotFile>;
 
-/// `last` is the position of the newest backup, as [`all`] returns it.
+/// What the snapshot files of a repository show.
+pub(super) struct Listing {
+    pub(super) inventory: Inventory,
+    /// The position of the newest backup in their order: its time, unless a clock was set back.
+    pub(super) last: Timestamp,
+}
+
+/// A backup with what decides its position among the others.
+struct Ordered {
+    /// The nanoseconds by which it is sorted.
+    order: i64,
+    parent: Option<SnapshotId>,
+    backup: Backup,
+}
+
+/// Makes the snapshot of a new backup, without its tree. `last` is [`Listing::last`], after which the new backup is sorted.
 pub(super) fn describe(description: &Description, last: Timestamp) -> Result<SnapshotFile> {
     let time = jiff::Timestamp::from_nanosecond(description.at.0.into()).map_err(Error::other)?;
     let mut snapshot = SnapshotFile {
@@ -109,16 +125,13 @@ pub(super) fn get(session: &Session, id: &str) -> Result<SnapshotFile> {
     })
 }
 
-/// All snapshot files, and the position of the newest backup. This needs no lock.
-pub(super) fn all(session: &Session) -> Result<(Inventory, Timestamp)> {
+/// Reads all snapshot files. This needs no lock.
+pub(super) fn all(session: &Session) -> Result<Listing> {
     all_beside(session, &mut SnapshotFiles::new())
 }
 
-/// As [`all`], but the files in `known` are not read again. Afterwards it has those that exist.
-pub(super) fn all_beside(
-    session: &Session,
-    known: &mut SnapshotFiles,
-) -> Result<(Inventory, Timestamp)> {
+/// As [`all`], but the files in `known` are not read again. Afterwards, `known` has all intact snapshot files that exist.
+pub(super) fn all_beside(session: &Session, known: &mut SnapshotFiles) -> Result<Listing> {
     let mut earlier = std::mem::take(known);
     let reads = stream::iter(session.ids("snapshots")?).map(|id| {
         let cached = earlier.remove(&id);
@@ -142,7 +155,11 @@ pub(super) fn all_beside(
                 let order = tags(&snapshot, ORDER).find_map(|it| it.parse().ok());
                 let order = order.unwrap_or(backup.description.at.0);
                 orders.insert(id, order);
-                read.push((order, snapshot.parent, backup));
+                read.push(Ordered {
+                    order,
+                    parent: snapshot.parent,
+                    backup,
+                });
             }
             Err(error) if error.kind == ErrorKind::Damaged => {
                 session.note(error);
@@ -152,28 +169,28 @@ pub(super) fn all_beside(
         }
     }
     // 0.4.0 wrote no order, but it made the snapshot with the latest time the parent of each new one.
-    for (order, parent, _) in &mut read {
+    for Ordered { order, parent, .. } in &mut read {
         if let Some(earlier) = parent.and_then(|id| orders.get(id.to_hex().as_str())) {
             *order = earlier.saturating_add(1).max(*order);
         }
     }
-    read.sort_by_cached_key(|(order, _, it)| (*order, it.description.at, it.id.clone()));
+    read.sort_by_cached_key(|it| (it.order, it.backup.description.at, it.backup.id.clone()));
     damaged.sort();
-    let last = Timestamp(read.last().map_or(i64::MIN, |it| it.0));
+    let last = Timestamp(read.last().map_or(i64::MIN, |it| it.order));
     let holds = super::holds::all(session)?;
     let mut restores = super::restores::all(session)?;
     let backups = read
         .into_iter()
-        .map(|(.., it)| Backup {
-            hold: holds.get(&it.id).copied(),
-            restore: restores.remove(&it.id),
-            ..it
+        .map(|Ordered { backup, .. }| Backup {
+            hold: holds.get(&backup.id).copied(),
+            restore: restores.remove(&backup.id),
+            ..backup
         })
         .collect();
-    let found = Inventory {
+    let inventory = Inventory {
         backups,
         damaged,
         ..Inventory::default()
     };
-    Ok((found, last))
+    Ok(Listing { inventory, last })
 }

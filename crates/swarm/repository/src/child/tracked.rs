@@ -1,4 +1,4 @@
-//! Backups of a volume whose server tracks its writes. They read what has changed, and need no second copy of it.
+//! Backups of a volume whose server tracks its writes. They read only what has changed, and need no full copy of the volume.
 //!
 //! 1. [`refresh`] stores the changed blocks straight from the volume, while its writers run, and notes the blob of each
 //!    block in a *catalog*. What it reads has no point in time, but is right for every block that is not written after its mark.

@@ -1,8 +1,9 @@
 //! The files of a snapshot as restic's nodes, in the order of their names. No symlink is followed.
 //! A volume that a restore could not unpack is refused.
 //!
-//! rustic_core skips a file whose size, times and inode are those of the previous backup. A snapshot's files are
-//! copies, so the change time and the inode come from the volume itself, if they prove that it has the same file.
+//! rustic_core skips a file whose size, times and inode are the same as in the previous backup. A snapshot's files are
+//! copies, with new inodes and change times. So both are taken from the file in the live volume, if that has provably not
+//! changed since it was copied.
 
 use super::both_kinds::TREE_START;
 use super::session::Session;
@@ -30,20 +31,21 @@ pub(super) const ROOT: &str = "/volume";
 /// How long before the snapshot a file must have changed for its change time to count. Writes to a mapped page set no
 /// time until that page has been written back, which the kernel does after 30 s.
 const SETTLED: Duration = Duration::from_secs(5 * 60);
-/// The seconds of the years 1 to 9998, which both restic and rustic_core can read.
-const TIMES: (i64, i64) = (-62_135_596_800, 253_370_764_799);
+/// The first and the last Unix time of the years 1 to 9998, which both restic and rustic_core can read.
+const MIN_TIME: i64 = -62_135_596_800;
+const MAX_TIME: i64 = 253_370_764_799;
 /// The bytes that are read from a file at once.
 const BUFFER_BYTES: u64 = 256 << 10;
 /// The kernel's limit in bytes on an extended attribute's value, and on the list of their names.
 const MAX_ATTRIBUTE: usize = 64 << 10;
-/// The deepest level of directories. Each takes open files, here and in a restore.
+/// The deepest level of directories. Each level keeps files open, both here and in a restore.
 pub(super) const MAX_DEPTH: usize = 4096;
 /// The bytes of a file's names and extended attributes. A restore reads them from a tar header of at most 1 MiB, which
 /// also has a symlink's target and the time.
 const MAX_HEADER_BYTES: usize = (1 << 20) - (8 << 10);
 /// The bytes that an extended attribute takes in that header besides its name and its value.
 const ATTRIBUTE_OVERHEAD: usize = 32;
-/// The TiB of holes in a volume. Each takes 9 MB in the list of its file's blobs, which is in memory.
+/// The most TiB of holes in a volume. Each TiB takes 9 MB in the list of its file's blobs, which is in memory.
 const MAX_HOLES_TIB: u64 = 8;
 /// The bytes of a directory's path from which errors abbreviate it.
 const MAX_SHOWN_BYTES: usize = 300;
@@ -63,27 +65,38 @@ pub(super) struct Walk {
     session: &'static Session,
     root: Option<Entry>,
     stack: Vec<Directory>,
-    /// What rustic_core gets as the path of the last directory. It keeps the path of every level, but needs it only to
-    /// tell a directory from the one before, and stores the names of the nodes. So each component is `0` or `1`.
+    /// A short substitute for the path of the current directory. rustic_core keeps the path of every level in memory, but
+    /// needs it only to tell a directory from the previous one: it stores the names in the nodes. So each component is `0`
+    /// or `1`.
     alias: PathBuf,
     /// The bytes of holes so far.
     holes: u64,
-    /// Change times from this one on prove nothing.
+    /// A file with this change time or a later one may differ from its copy. See [`SETTLED`].
     unsettled: jiff::Timestamp,
-    /// The change time of a file without proof. It equals none in an earlier or a later backup.
+    /// The change time that is stored for a file that may differ from the one in the live volume. No earlier or later
+    /// backup has this time, so rustic_core never skips the file.
     unique: jiff::Timestamp,
-    /// By the inode of the copy: the inode and the device under which a file with several names is stored, and the
-    /// length of its first path.
-    links: BTreeMap<(u64, u64), (u64, u64, usize)>,
+    /// The files with several names, by their device and inode in the copy.
+    links: BTreeMap<(u64, u64), LinkedFile>,
     scratch: Vec<u8>,
 }
 
+/// How a file with several names is stored.
+#[derive(Clone, Copy)]
+struct LinkedFile {
+    /// The inode and the device that all of its nodes get.
+    inode: u64,
+    device: u64,
+    /// The bytes of its first path.
+    path_length: usize,
+}
+
 struct Directory {
-    /// For errors, and abbreviated if it is long.
+    /// The path that errors show. It is abbreviated if it is long.
     path: PathBuf,
     /// The bytes of its full path.
     length: usize,
-    /// The subdirectories so far.
+    /// The number of its subdirectories that have been entered.
     entered: usize,
     copy: Arc<File>,
     /// The same directory in the volume, if it is certainly the same.
@@ -93,7 +106,7 @@ struct Directory {
 }
 
 pub(super) fn time(seconds: i64, nanos: i64) -> jiff::Timestamp {
-    let nanos = i128::from(seconds.clamp(TIMES.0, TIMES.1)) * 1_000_000_000 + i128::from(nanos);
+    let nanos = i128::from(seconds.clamp(MIN_TIME, MAX_TIME)) * 1_000_000_000 + i128::from(nanos);
     jiff::Timestamp::from_nanosecond(nanos).unwrap_or_default()
 }
 
@@ -135,12 +148,12 @@ impl Walk {
         walk
     }
 
-    /// The open directories, among them the last entry if that is one.
+    /// The number of open directories. If the entry that was returned last is a directory, it counts too.
     pub(super) fn depth(&self) -> usize {
         self.stack.len()
     }
 
-    /// Opens the last entry, which is a regular file.
+    /// Opens the entry that was returned last, which must be a regular file.
     pub(super) fn open_file(&self, node: &Node) -> io::Result<File> {
         let parent = self.stack.last().ok_or(io::ErrorKind::NotFound)?;
         let flags = OFlags::RDONLY | OFlags::NONBLOCK;
@@ -169,13 +182,15 @@ impl Walk {
         Ok(())
     }
 
-    /// The volume's file of that name, unless it may differ from the one that was copied.
+    /// The file with this name in the live volume's current directory. Returns `None` if it may differ from the file that
+    /// was copied.
     fn original(&self, name: &OsStr) -> Option<(File, fs::Metadata)> {
         let parent = self.stack.last()?.live.as_ref()?;
         let file = rooted::open_real(parent, name.as_bytes(), OFlags::PATH | OFlags::NOFOLLOW);
         let file = File::from(file.ok()?);
         let (found, parent) = (file.metadata().ok()?, parent.metadata().ok()?);
-        // Moving a directory here changes it and its parent, but none of the files in it.
+        // A directory that is moved here gets a new change time, and so does its parent, but the files in it do not. So a
+        // directory is trusted only if its own time or its parent's is old.
         let is_settled = changed(&found) < self.unsettled
             || (found.is_dir() && changed(&parent) < self.unsettled);
         (is_settled && found.dev() == parent.dev()).then_some((file, found))
@@ -218,7 +233,7 @@ impl Walk {
         self.stack.last().map_or(0, |it| it.length + 1) + name.len()
     }
 
-    /// Returns `None` for a socket, which is useless without its process.
+    /// Describes a file of the copy as a node. Returns `None` for a socket, which is useless without its process.
     fn entry(
         &mut self,
         parent: &Arc<File>,
@@ -285,11 +300,15 @@ impl Walk {
         let known = self.links.len();
         if meta.links > 1 {
             // restic links the names that have the same inode and device, so each such file gets a device of its own.
-            let own = (meta.inode.max(1), self.links.len() as u64 + 1, length);
-            (meta.inode, meta.device_id, linked) =
-                *self.links.entry((copy.dev(), copy.ino())).or_insert(own);
+            let own = LinkedFile {
+                inode: meta.inode.max(1),
+                device: self.links.len() as u64 + 1,
+                path_length: length,
+            };
+            let first = *self.links.entry((copy.dev(), copy.ino())).or_insert(own);
+            (meta.inode, meta.device_id, linked) = (first.inode, first.device, first.path_length);
         }
-        // A later name of a file has the first one in its header, and no attributes.
+        // In a tar, the header of a hard link has the file's first path instead of its attributes.
         let is_first = meta.links <= 1 || self.links.len() > known;
         if length + if is_first { attribute_bytes } else { linked } > MAX_HEADER_BYTES {
             return Err(io::Error::other(
@@ -300,7 +319,8 @@ impl Walk {
         Ok(Some(Entry { path, node, open }))
     }
 
-    /// The extended attributes as restic's JSON, since rustic_core does not export their type, and their bytes in a tar.
+    /// Returns a file's extended attributes, and the bytes that they take in a tar header. They are in restic's JSON,
+    /// because rustic_core does not export their type.
     fn attributes(&mut self, handle: &Path) -> io::Result<(Vec<serde_json::Value>, usize)> {
         let names = match rustix::fs::llistxattr(handle, &mut self.scratch[..]) {
             Err(Errno::OPNOTSUPP) => Vec::new(),
@@ -384,7 +404,8 @@ impl Read for LazyFile {
     }
 }
 
-/// Data for rustic_core. It fills each buffer, since the chunker shrinks its own for good after a short read.
+/// The content of a file or a stream, as rustic_core reads it. Each read fills the whole buffer, because after a short read
+/// the chunker shrinks its buffer permanently.
 pub(super) struct Content {
     session: &'static Session,
     path: PathBuf,

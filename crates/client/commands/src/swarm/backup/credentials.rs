@@ -7,10 +7,10 @@ pub(super) const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
 /// A line `KEY=VALUE`.
 struct Setting<'a> {
     line: usize,
-    /// Empty before the first header.
+    /// The name of its profile. It is empty for a line before the first `[PROFILE]`.
     profile: &'a str,
     key: &'a str,
-    /// With its quotes and its comment.
+    /// The value, still with any quotes and comment.
     text: &'a str,
 }
 
@@ -18,14 +18,15 @@ struct Setting<'a> {
 pub(super) struct Profile<'a>(Vec<Setting<'a>>);
 
 impl<'a> Profile<'a> {
-    /// If several profiles have keys, `wanted` or else `default` is taken, as by AWS's tools.
+    /// Reads the settings of the profile that has the keys. If several have keys, it takes `wanted` or else `default`, as
+    /// AWS's tools do.
     pub(super) fn of(text: &'a str, wanted: Option<&str>) -> Result<Profile<'a>, String> {
         let (mut profile, mut settings) = ("", Vec::new());
         for (line, text) in (1..).zip(text.lines().map(str::trim)) {
             if let Some((name, _)) = text.strip_prefix('[').and_then(|it| it.split_once(']')) {
                 profile = without_word(name.trim(), "profile");
             } else if let Some((key, text)) = text.split_once('=') {
-                // The key of a comment begins with its sign, and so matches no name.
+                // A comment needs no handling: its key begins with `#` or `;`, and so matches no name.
                 let key = without_word(key.trim(), "export");
                 settings.push(Setting {
                     line,
@@ -87,9 +88,9 @@ fn value(text: &str) -> Option<&str> {
         let (value, rest) = trimmed[1..].split_once(quote)?;
         return (rest.is_empty() || rest.trim_start().starts_with(COMMENT)).then_some(value);
     }
-    let mut signs = text.match_indices(COMMENT).map(|it| it.0);
+    let mut signs = text.match_indices(COMMENT).map(|(at, _)| at);
     let end = signs.find(|at| text[..*at].ends_with(char::is_whitespace));
-    // `KEY = #a` has only this value, and a password may begin so.
+    // In `KEY = #a`, the single word `#a` is the value and not a comment, because a password may begin with that sign.
     let end =
         end.filter(|at| !text[..*at].trim().is_empty() || trimmed.contains(char::is_whitespace));
     Some(text[..end.unwrap_or(text.len())].trim())

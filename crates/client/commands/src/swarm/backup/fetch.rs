@@ -21,14 +21,15 @@ pub(super) struct Fetched {
     pub(super) bytes: Vec<u8>,
     /// See [`backup::Chosen::future`].
     pub(super) future: Option<String>,
-    /// The destination of volumes' backups in which it lies, if it does.
+    /// The destination that has this backup, if the backup is a state that was saved beside the backups of volumes.
     pub(super) target: Option<Target>,
 }
 
 /// Which of a destination's backups is wanted.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Wanted {
-    /// Only those that are encrypted to keys of age. Otherwise, those of `backup set` come first.
+    /// Whether only backups that are encrypted with age count. Otherwise they count only if the destination has no states
+    /// from `backup set`.
     pub(super) with_age: bool,
     /// The latest Unix time.
     pub(super) until: Option<i64>,

@@ -88,9 +88,16 @@ pub(super) async fn passphrase_lock(session: &mut Session, file: Option<&Path>) 
     Lock::passphrase(first).map_err(|error| Error::usage(error.to_string()))
 }
 
+/// The public keys that a backup is encrypted to, after they were checked.
+pub(super) struct Recipients {
+    /// The keys as text.
+    pub(super) keys: Vec<String>,
+    pub(super) lock: Lock,
+}
+
 impl RecipientFlags {
-    /// The recipients, checked here so that a private key given by mistake is never sent.
-    pub(super) fn read(&self) -> Result<(Vec<String>, Lock)> {
+    /// Reads the recipients. They are checked in the client, so that a private key that is given by mistake is never sent.
+    pub(super) fn read(&self) -> Result<Recipients> {
         let given = self.recipient.iter().map(|it| it.trim().to_owned());
         let mut recipients: Vec<String> = given.collect();
         for file in &self.recipients_file {
@@ -100,7 +107,10 @@ impl RecipientFlags {
             recipients.extend(found);
         }
         let lock = Lock::recipients(&recipients).map_err(|why| Error::usage(why.to_string()))?;
-        Ok((recipients, lock))
+        Ok(Recipients {
+            keys: recipients,
+            lock,
+        })
     }
 }
 
@@ -161,7 +171,8 @@ impl OpenFlags {
             passphrase(session, self.passphrase_file.as_deref(), "Passphrase: ").await?;
         let name = path.display().to_string();
         let archive = isolation::plain::blocking::<_, Error>(move || {
-            // `backup set` refuses white space around a passphrase, so an editor has added it. Only the API allows it.
+            // If the passphrase fails, it is tried again without the white space around it. `backup set` refuses such white
+            // space, so an editor has probably added it. Only the API accepts it in a passphrase.
             let trimmed = passphrase.trim();
             Ok(match backup::open_state(&name, &file, &passphrase) {
                 Err(_) if trimmed != passphrase => backup::open_state(&name, &file, trimmed),

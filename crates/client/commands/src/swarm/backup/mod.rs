@@ -130,7 +130,7 @@ async fn create(session: &mut Session, args: &BackupArgs) -> Result<()> {
     may_replace(output)?;
     let lock = match args.passphrase || args.passphrase_file.is_some() {
         true => keys::passphrase_lock(session, args.passphrase_file.as_deref()).await?,
-        false => args.recipients.read()?.1,
+        false => args.recipients.read()?.lock,
     };
     let query = [("stale", if args.stale { "true" } else { "false" })];
     let archive = session.client.post("/swarm/backup", &query, None::<&()>);

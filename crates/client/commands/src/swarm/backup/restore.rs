@@ -78,7 +78,8 @@ pub struct RestoreArgs {
     detach: bool,
 }
 
-/// States are named in whole seconds, so volumes are chosen in those too.
+/// Parses `--at` as a Unix time. The names of states have whole seconds, so the backups of volumes are chosen by whole
+/// seconds too.
 fn unix_seconds(text: &str) -> std::result::Result<i64, String> {
     let now = api_types::Timestamp::now().unix_nanos();
     notation::time::point(text, now).map(|(seconds, _)| seconds)

@@ -66,7 +66,7 @@ pub(super) async fn run(session: &mut Session, command: &ScheduleCommand) -> Res
             let schedule = Schedule {
                 every: args.every,
                 keep: args.keep,
-                recipients: args.recipients.read()?.0,
+                recipients: args.recipients.read()?.keys,
                 destination: args.destination.clone(),
                 s3: args.s3.read()?,
             };
@@ -107,7 +107,8 @@ pub(crate) async fn status(session: &Session) -> Result<ScheduleStatus> {
     session.client.get(PATH, &[]).await.map_err(unless_older)
 }
 
-/// Asks for a backup after a rotation of the CA, unless the schedule makes one. Docker's daemon has no backups.
+/// Advises the user to make a backup after a rotation of the CA, unless a schedule will make one. An error is ignored,
+/// because Docker's daemon has no backups.
 pub(in crate::swarm) async fn advise_after_rotation(session: &Session) {
     if status(session).await.is_ok_and(|it| it.next_run.is_none()) {
         session.console.line_err(
@@ -117,7 +118,7 @@ pub(in crate::swarm) async fn advise_after_rotation(session: &Session) {
     }
 }
 
-/// Waits for the run after `before`, and fails if that does.
+/// Waits for the first run after `before`, and prints its result. Fails if that run fails.
 pub(crate) async fn report_run(session: &mut Session, before: Option<Run>) -> Result<()> {
     let ran = async {
         loop {

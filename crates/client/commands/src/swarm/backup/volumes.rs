@@ -19,13 +19,13 @@ To fill one volume later, stop its services and run 'starling volume backup rest
 /// Prints the volumes and their backups, and how to restore them unless the command does.
 pub(super) fn show(session: &mut Session, restored: &Restored, clone: bool) -> Result<()> {
     if !restored.volumes.is_empty() && (restored.has_target || restored.hosts_lost) {
-        let row = |it: &SavedVolume| {
-            let backup = match it.backed_up_at {
+        let row = |saved: &SavedVolume| {
+            let backup = match saved.backed_up_at {
                 Some(at) => format!("{} ago", human_duration(Timestamp::now().since(at))),
-                None if it.error.is_empty() => "none".into(),
-                None => format!("unknown: {}", it.error),
+                None if saved.error.is_empty() => "none".into(),
+                None => format!("unknown: {}", saved.error),
             };
-            format!("{}\t{}\t{backup}\n", it.volume, it.host)
+            format!("{}\t{}\t{backup}\n", saved.volume, saved.host)
         };
         let rows = String::from_iter(restored.volumes.iter().map(row));
         let table = align(&format!("VOLUME\tHOST\tNEWEST BACKUP\n{rows}"));

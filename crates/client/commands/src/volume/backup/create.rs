@@ -36,12 +36,13 @@ pub struct CreateArgs {
 /// The last line about a request: a success, or a failure.
 type Outcome = std::result::Result<String, String>;
 
-/// Tells the run that answers a request from the runs before it.
+/// A request for a backup. It tells the run that answers the request from the runs that began before.
 #[derive(Default)]
 struct Request {
     /// The IDs of the runs that began earlier.
     earlier: BTreeSet<String>,
-    /// Whether the request has left the volume's state. Any request after that is someone else's.
+    /// Whether the volume's state has stopped showing the request, which means that a run has taken it or it was canceled.
+    /// A request that appears after that is someone else's.
     is_taken: bool,
 }
 
@@ -140,7 +141,8 @@ pub async fn claims(session: &Session) -> Result<Vec<VolumeClaim>> {
     Ok(list.starling.ok_or_else(unknown)?.claims)
 }
 
-/// The overview names the destination, which a deployer may not know. Each refusal would be a line in the audit log.
+/// The state of each volume's backups. A deployer reads it from the claims, because the overview names the destination and
+/// is refused to deployers. Trying the overview first would add a refusal to the audit log at each poll.
 async fn states(session: &Session, is_deployer: bool) -> Result<Vec<VolumeStatus>> {
     if !is_deployer {
         return Ok(overview(session, &[]).await?.volumes);

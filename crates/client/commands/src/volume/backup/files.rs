@@ -63,7 +63,7 @@ pub struct CatArgs {
 }
 
 impl Source {
-    /// Also says which backup that is.
+    /// Lists the path `below` in the backup, and prints to stderr which backup was chosen.
     async fn files(&self, session: &Session, below: &str) -> Result<Files> {
         let query = [
             ("at", self.at.as_deref()),

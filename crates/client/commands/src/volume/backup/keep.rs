@@ -7,7 +7,7 @@ use clap::Args;
 use client::Result;
 use console::session::Session;
 
-/// The backups that one request names, which keeps its URL below 8 KiB.
+/// The most backups that one request names, which keeps its URL below 8 KiB.
 const IDS_AT_ONCE: usize = 100;
 
 /// Some backups of a volume.

@@ -150,7 +150,8 @@ fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
     let mut stored = BTreeSet::from_iter(all.repositories.iter().map(String::as_str));
     let line = |name: &str, host: &str, state: &State, is_stored: bool, status: String| {
         let every = (state.every > 0).then(|| format_duration(state.every));
-        // A repository may be older than the claim, or another swarm's.
+        // If the state has no backup but a repository exists, the last backup is unknown: the repository may be older than
+        // the claim, or another swarm's.
         let none = if is_stored { "unknown" } else { "never" };
         let last = last(state, now).unwrap_or(none.into());
         let size = state.last_good.as_ref().map(|it| size(it.size));
@@ -180,8 +181,8 @@ fn volume_rows(all: &Overview, now: Timestamp) -> Vec<Row> {
         let status = "only a repository".into();
         rows.push(line(name, "", &State::default(), true, status));
     }
-    rows.sort_by(|a, b| natural_order(&a.0, &b.0));
-    rows.into_iter().map(|it| it.1).collect()
+    rows.sort_by(|(a, _), (b, _)| natural_order(a, b));
+    rows.into_iter().map(|(_, row)| row).collect()
 }
 
 fn last(state: &State, now: Timestamp) -> Option<String> {

@@ -119,8 +119,8 @@ pub(super) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
     }
 }
 
-/// Has the daemon check the labels for backups among those of a container, before anything is created. Returns false if
-/// it has no backups, and so would ignore them.
+/// Asks the daemon to check the backup labels of a container, before anything is created. Returns false if the daemon does
+/// not support backups, and so would ignore the labels.
 pub fn check_labels<'a>(
     client: &'a client::Client,
     labels: &'a api_types::StringMap,
@@ -156,7 +156,7 @@ fn unless_older(error: Error) -> Error {
     }
 }
 
-/// The same for a route that 0.4.0 lacks too.
+/// As [`unless_older`], for a route that 0.4.0 lacks too.
 fn unless_0_4(error: Error) -> Error {
     match &error {
         Error::Api {

@@ -102,7 +102,7 @@ pub(super) async fn repair(session: &mut Session, args: &RepairArgs) -> Result<(
     (session.console).line(format!("the backups of {volume} are intact"))
 }
 
-/// Which backup a restore takes, from where and from when.
+/// The line that says which backup a restore takes, when it was made, and where it comes from.
 pub(super) fn describe(backup: &Backup, source: &str) -> String {
     let now = Timestamp::now();
     let age = match backup.time.unix_seconds() - now.unix_seconds() > CLOCK_TOLERANCE {
@@ -217,7 +217,7 @@ pub(super) async fn follow(
         }
         Err(cut("the daemon closed the connection".into()))
     };
-    // After an earlier wait, the signal no longer ends the process by itself.
+    // Ctrl-C is handled here, because once an earlier wait has installed a handler, the signal no longer ends the process.
     tokio::select! {
         end = work => end,
         _ = tokio::signal::ctrl_c() => Err(cut("it was interrupted".into())),

@@ -65,7 +65,7 @@ pub(super) fn is_up(status: &str) -> bool {
     matches!(status, "ready" | "drain" | "pause")
 }
 
-/// The name of the retired volume `name` on the host that is called `place`.
+/// The name under which `volume copies` lists the retired volume `name`. `place` is what the list calls its host.
 pub(super) fn retired_id(place: &str, name: &str) -> String {
     let suffix = name.rsplit_once(RETIRED).map_or(name, |(_, suffix)| suffix);
     format!("{place}:{suffix}")
@@ -235,7 +235,8 @@ fn of_backup(backup: Backup) -> Entry {
     }
 }
 
-/// Names each copy by its host. A host that has joined again is two nodes, so their IDs stand for it.
+/// Names each copy after its host. If two nodes have the same host name, as after a host has joined again, their IDs are
+/// used instead.
 fn name_all(entries: &mut [Entry], volume: &str) {
     let place = |entry: &Entry| {
         let is_namesake = |other: &Entry| other.host == entry.host && other.node != entry.node;

@@ -1,4 +1,4 @@
-//! `volume copies`, which lists all that holds a volume's data, and `volume use`, which chooses among those.
+//! `volume copies`, which lists every copy and backup of a volume, and `volume use`, which makes one of them the volume's data.
 
 mod inventory;
 mod moment;
@@ -56,7 +56,7 @@ pub struct CopiesArgs {
 /// A part of the list that could not be read.
 struct Gap {
     text: String,
-    /// The user's role may not read it, so nothing is wrong.
+    /// Whether the user's role may not read that part. The command then still succeeds.
     is_denied: bool,
 }
 

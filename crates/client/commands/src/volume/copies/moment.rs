@@ -3,11 +3,12 @@
 use api_types::Timestamp;
 use std::collections::BTreeSet;
 
-/// The newest backups of two volumes among which a common time shows that they are taken together.
+/// Two volumes count as backed up together if this many of their newest backups have a time in common.
 const RECENT: usize = 5;
 
-/// For each volume, given the times of its backups up to the chosen one: the newest time that it shares with all volumes
-/// that it is taken with. One of them may lack the last backup, which failed or was not complete yet.
+/// Returns for each volume the newest time at which it has a backup, and so have all volumes that are backed up together
+/// with it. `volumes` has the times of each volume's backups, up to the chosen one. The newest times may differ, because
+/// one volume's last backup may have failed or be incomplete.
 pub(super) fn common_times(volumes: &[BTreeSet<Timestamp>]) -> Vec<Option<Timestamp>> {
     let recent =
         |times: &BTreeSet<Timestamp>| BTreeSet::from_iter(times.iter().rev().take(RECENT).copied());

@@ -10,11 +10,11 @@ use notation::units::human_duration;
 /// How the volume gets the data of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Operation {
-    /// It has that data already.
+    /// The volume has that data already.
     Keep,
     Move,
     FailOver,
-    /// The copy has the volume's name on its host.
+    /// The copy already has the volume's name on its host, so it only needs the claim.
     Claim,
     /// The copy is the retired volume `name`.
     Reinstate {
@@ -70,7 +70,8 @@ pub(super) fn find<'a>(inventory: &'a Inventory, id: &str) -> Result<&'a Entry> 
     )))
 }
 
-/// Chooses the operation. `force` only allows one, so that it never turns a move into a failover.
+/// Chooses the operation. `force` permits a risky operation but never changes the choice, so it cannot turn a move into a
+/// failover.
 pub(super) fn operation(inventory: &Inventory, entry: &Entry, force: bool) -> Result<Operation> {
     let (volume, claim) = (&inventory.volume, inventory.claim());
     let refuse = |why: String| Err(refusal(entry, why));
@@ -126,8 +127,8 @@ pub(super) fn takes_tasks(node: &Node) -> bool {
     node.status.state == "ready" && node.spec.availability == "active"
 }
 
-/// The nodes on which a backup may be restored, the best first: the volume's own, that of a volume which its services
-/// also need, and one that was found fit for a standby.
+/// The nodes on which a backup may be restored, the best first: the volume's own node, then the node of another volume that
+/// its services need, then the node of one of its standbys.
 pub(super) fn hosts_for_backup(
     inventory: &Inventory,
     companions: &[&VolumeClaim],
@@ -152,13 +153,14 @@ pub(super) fn hosts_for_backup(
 }
 
 impl UsePlan<'_> {
-    /// Whether the client changes the claim itself. The swarm does in a move or a failover.
+    /// Whether the client changes the claim itself. In a move or a failover, the swarm changes it.
     fn is_switch(&self) -> bool {
         use Operation::{Claim, Reinstate, Restore};
         matches!(self.operation, Claim | Reinstate { .. } | Restore { .. })
     }
 
-    /// The services that must stop first. Those of a lost host have no task that the swarm could stop.
+    /// The services that must be stopped first. There are none if the volume's host is lost, because the swarm cannot stop
+    /// tasks there.
     pub(super) fn to_stop(&self) -> &[String] {
         match self.is_switch() && !self.inventory.claim().is_some_and(is_lost) {
             true => &self.services,

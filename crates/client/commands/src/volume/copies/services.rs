@@ -132,7 +132,8 @@ async fn wait_until_ended(
     .await
 }
 
-/// Tries each service, through a change of the leader. Fails with the command for those that are still stopped.
+/// Starts each service, and retries during a change of the leader. If some may still be stopped, the error has the commands
+/// that start them.
 async fn start(session: &mut Session, services: &[&str]) -> Result<()> {
     let mut failures = Vec::new();
     for name in services {

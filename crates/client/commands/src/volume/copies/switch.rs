@@ -17,9 +17,9 @@ use console::wait::poll;
 use notation::reason::Code;
 use std::io::IsTerminal;
 
-/// The nodes that are tried for a backup before the user is asked for one. Each takes a request.
+/// The most nodes that are tried for the restore of a backup. Each takes a request.
 const MAX_TRIED_NODES: usize = 50;
-/// The characters of a volume's name that are in the name of a restored backup, which leaves room for its suffix.
+/// The most characters of a volume's name that go into the name of a restored backup. The limit leaves room for the suffix.
 const NAME_PREFIX: usize = 200;
 
 /// Flags of `volume use`.
@@ -84,7 +84,7 @@ pub(in crate::volume) async fn use_copy(session: &mut Session, args: &UseArgs) -
     }
     let outcome = carry_out(session, args, &plan, &mounting).await?;
     let observed = observe(session, &plan, outcome.as_ref()).await;
-    // This matters most if the tasks do not run with the new data.
+    // The command to go back is printed even after a failure: it is needed most if the tasks do not run with the new data.
     if let Some(former) = outcome.and_then(|it| former_data(&plan, &it)) {
         let volume = &args.volume;
         (session.console).line(format!("to go back: starling volume use {volume} {former}"))?;
@@ -171,7 +171,8 @@ async fn place_copy(
     }
 }
 
-/// The first of the possible nodes that the daemon accepts. Fails with the reason against the best one.
+/// Chooses the node on which a backup is restored: the first candidate that the daemon accepts. If it accepts none, the
+/// error says why it refused the best one.
 async fn place_backup(
     session: &Session,
     args: &UseArgs,
@@ -191,7 +192,8 @@ async fn place_backup(
         let is_own = inventory.claim().is_some_and(|it| it.node_id == place.node);
         match reinstate(session, args, (name.as_str(), None), &place, true).await {
             Ok(_) => return Ok(place),
-            // A volume does not leave a working host unasked.
+            // The next node is tried, unless the volume's own has refused: a volume leaves a working host only if the user
+            // asks for that.
             Err(error @ Error::Api { status: 409, .. }) if !is_own => first = first.or(Some(error)),
             Err(error) => return Err(explain(entry, error)),
         }
@@ -265,7 +267,8 @@ pub(super) async fn reinstate(
     session.client.post_json(&path, &query, None::<&()>).await
 }
 
-/// Returns what a switch has done, or `None` if the swarm has done the work or there was none.
+/// Carries out the plan. Returns the result if the client has switched the data itself, and `None` after a move or a
+/// failover, or if the volume keeps its data.
 async fn carry_out(
     session: &mut Session,
     args: &UseArgs,
@@ -276,8 +279,14 @@ async fn carry_out(
     let node = Some(place.node.clone()).filter(|node| !node.is_empty());
     let retired = match &plan.operation {
         Operation::Keep => {
-            let waits = |it: &Service| it.service_status.iter().any(|it| it.running_tasks == 0);
-            // The claim ends a doubt, and opens a copy that an interrupted move or switch has left.
+            let waits = |service: &Service| {
+                service
+                    .service_status
+                    .iter()
+                    .any(|it| it.running_tasks == 0)
+            };
+            // Claiming the current copy again settles which copy counts. It also reopens a copy that an interrupted move or
+            // switch has left closed.
             if plan.inventory.is_in_doubt || services.iter().any(waits) {
                 claim::give(session, &volume, &place.node).await?;
             }
@@ -379,7 +388,7 @@ async fn observe(
     await_tasks(session, &is_on, &plan.services).await
 }
 
-/// Waits until the services run, and says that after `done`.
+/// Waits until the services run, and then prints a line that begins with `done` and says so.
 pub(super) async fn await_tasks(
     session: &mut Session,
     done: &str,
@@ -398,7 +407,7 @@ pub(super) async fn await_tasks(
     (session.console).line(format!("{done}, and {} {verb}", services.join(", ")))
 }
 
-/// The name that the replaced data has in the list.
+/// The name under which `volume copies` lists the data that was replaced.
 fn former_data(plan: &UsePlan<'_>, switched: &VolumeReinstated) -> Option<String> {
     let former = plan.inventory.current()?;
     match former.node == plan.place.node {

@@ -31,13 +31,13 @@ pub struct TogetherFlags {
 
 /// The volumes that a restore creates.
 pub struct NewVolumes {
-    /// One for each claim.
+    /// Their names, one for each claim.
     pub names: Vec<String>,
     /// `KEY=VALUE`, which names their owner.
     pub label: String,
 }
 
-/// One of the volumes.
+/// One of the volumes that are restored together, with its backup.
 struct Part {
     inventory: Inventory,
     place: VolumeHost,
@@ -84,7 +84,7 @@ fn about(volume: &str) -> impl FnOnce(Error) -> Error {
     }
 }
 
-/// Gives claimed volumes the files that they had at a time, or gives those to `new` volumes.
+/// Restores claimed volumes to the files that they had at one time. With `new`, the files go into new volumes instead.
 ///
 /// # Errors
 /// If one of the volumes cannot be restored.
@@ -132,7 +132,8 @@ pub async fn restore_together(
     }
 }
 
-/// The daemon chooses each backup, because it knows which history a volume had at that time.
+/// Finds a backup of each volume for the time `at`, from the same moment if possible. The daemon chooses each one, because
+/// it knows which history the volume had at that time.
 async fn choose(session: &mut Session, claims: &[&VolumeClaim], at: &str) -> Result<Vec<Backup>> {
     let (mut chosen, mut times) = (Vec::new(), Vec::new());
     for VolumeClaim { volume, .. } in claims {
@@ -243,7 +244,7 @@ async fn in_place(session: &mut Session, parts: &[Part], flags: &TogetherFlags) 
     if asks && !confirmed(session, "")? {
         return Err(Error::Failed("nothing was changed".into()));
     }
-    // The services run meanwhile.
+    // The backups are restored as retired copies first, so the services keep running until the switch.
     for (done, part) in parts.iter().enumerate() {
         let (id, node) = (&part.backup.id, Some(part.place.node.as_str()));
         let restored =
@@ -262,13 +263,18 @@ async fn in_place(session: &mut Session, parts: &[Part], flags: &TogetherFlags) 
         true => session.console.line("the volumes are restored"),
         false => await_tasks(session, "the volumes are restored", &active).await,
     };
-    for (part, retired) in parts.iter().zip(retired).filter(|it| !it.1.is_empty()) {
+    for (part, retired) in parts
+        .iter()
+        .zip(retired)
+        .filter(|(_, name)| !name.is_empty())
+    {
         (session.console).line(format!("to go back: {}", part.command_to_go_back(&retired)))?;
     }
     observed
 }
 
-/// Returns the new names of the replaced data. After a failure, it puts that data back.
+/// Switches each volume to its restored copy, and returns the new names of the replaced data. If one switch fails, the
+/// earlier ones are undone.
 async fn switch_all(session: &mut Session, parts: &[Part]) -> Result<Vec<String>> {
     let mut retired = Vec::new();
     for part in parts {

@@ -4,7 +4,7 @@ use super::catalog::{Catalog, Evidence};
 use crate::child::blobs::Blobs;
 use crate::child::lock::Purpose;
 use crate::child::open::{damage, open};
-use crate::child::packs::{self, Entry, Writer};
+use crate::child::packs::{self, Entry, Writer, Written};
 use crate::child::session::Session;
 use crate::child::snapshots::SnapshotFiles;
 use crate::{Error, Result};
@@ -19,7 +19,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use volume_fs::changes::{BLOCK, BlockSet};
 
-/// The blocks that one thread works on at a time: 4 MiB, for which starting it costs little.
+/// The number of blocks that one thread gets at a time. They make 4 MiB, so starting the thread costs little.
 const BATCH: usize = 32;
 /// The most threads. Their batches are in memory together.
 const MAX_THREADS: usize = 6;
@@ -28,16 +28,17 @@ pub(super) struct BlockStore {
     session: &'static Session,
     writer: Writer<'static>,
     stored: Stored,
-    /// It gets the files that are written.
+    /// The repository's files as they were found. [`BlockStore::finish`] adds the new ones.
     evidence: Evidence,
     threads: usize,
 }
 
-/// The blobs that need not be stored.
+/// The blobs that the repository has already, and that need not be stored again.
 struct Stored {
-    /// Absent if the catalog's evidence holds.
+    /// The repository's indexes. They are not read if the catalog's [`Evidence`] still holds.
     index: Option<Blobs>,
-    /// The new ones, and without an index the catalog's, each with whether it is a directory.
+    /// The blobs that this process has stored and, if `index` is absent, those of the catalog. The flag says whether a blob
+    /// is a directory.
     known: BTreeSet<(Id, bool)>,
 }
 
@@ -48,8 +49,14 @@ impl Stored {
     }
 }
 
-/// A block's number and ID, and its encrypted bytes if the repository lacks them.
-type Encoded = (u64, Id, Option<(Entry, Vec<u8>)>);
+/// A block that has been read and hashed.
+struct Encoded {
+    /// Its number in the file.
+    block: u64,
+    id: Id,
+    /// Its entry for a pack and its encrypted bytes, if the repository lacks it.
+    blob: Option<(Entry, Vec<u8>)>,
+}
 
 pub(super) fn unreadable(error: impl std::fmt::Display) -> Error {
     Error::other(format!("cannot read a file of the volume: {error}"))
@@ -68,7 +75,7 @@ fn next_data(file: &File, block: u64) -> io::Result<Option<u64>> {
     }
 }
 
-/// What a truncation has just removed is read as zeros.
+/// Reads a block of a file that had `size` bytes. If the file has been truncated since, the missing bytes are zeros.
 fn read(file: &File, block: u64, size: u64) -> io::Result<Vec<u8>> {
     let (mut data, mut filled) = (vec![0; length_of(block, size) as usize], 0);
     while filled < data.len() {
@@ -81,9 +88,11 @@ fn read(file: &File, block: u64, size: u64) -> io::Result<Vec<u8>> {
 }
 
 impl BlockStore {
-    /// Opens the repository. It takes the catalog's evidence, and reads the indexes unless that holds. `look` runs
-    /// before that, so that the damage which it finds counts. Without `lists_packs`, they are taken to be as a moment ago:
-    /// a prune deletes no pack before the indexes that name it.
+    /// Opens the repository, and takes the evidence out of the catalog. The indexes are read unless that evidence still
+    /// holds. `look` runs before this is decided, so that any damage that it finds invalidates the evidence.
+    ///
+    /// Without `lists_packs`, the packs are not listed again if all indexes of the evidence still exist. That is safe
+    /// because a prune deletes an index before the packs that it names.
     pub(super) fn open(
         session: &'static Session,
         mut catalog: Option<&mut Catalog>,
@@ -137,7 +146,7 @@ impl BlockStore {
         Ok(id)
     }
 
-    /// Stores the wanted blocks of the first `size` bytes, and returns the IDs of those that are no holes.
+    /// Stores the wanted blocks among the first `size` bytes of a file. Returns their IDs by block number, leaving out holes.
     pub(super) fn store_blocks(
         &mut self,
         file: &File,
@@ -177,7 +186,11 @@ impl BlockStore {
             let is_new = !stored.has(id, BlobType::Data);
             let encoded = is_new.then(|| packs::encode(session, BlobType::Data, id, &data));
             session.advance(data.len() as u64);
-            Ok((*block, id, encoded.transpose()?))
+            Ok(Encoded {
+                block: *block,
+                id,
+                blob: encoded.transpose()?,
+            })
         };
         let encode_all = |batch: &[u64]| batch.iter().map(encode).collect::<Result<Vec<_>>>();
         let encoded = std::thread::scope(|scope| {
@@ -193,8 +206,8 @@ impl BlockStore {
             }
             Ok::<_, Error>(all)
         })?;
-        for (block, id, encoded) in encoded {
-            if let Some((entry, stored)) = encoded
+        for Encoded { block, id, blob } in encoded {
+            if let Some((entry, stored)) = blob
                 && self.stored.known.insert((id, false))
             {
                 self.writer.copy(entry, &stored)?;
@@ -204,10 +217,10 @@ impl BlockStore {
         Ok(())
     }
 
-    /// Writes what is left, and then the catalog without the blobs that are lost.
+    /// Writes the unfinished packs and the index, and then the catalog. Lost blobs are dropped from [`Catalog::others`].
     pub(super) fn finish(mut self, catalog: &mut Catalog, live: &Path) -> Result<()> {
         let (added, written) = self.writer.finish_and_list()?;
-        for (kind, id, size) in written {
+        for Written { kind, id, size } in written {
             match kind {
                 FileType::Index => self.evidence.indexes.insert(id, size),
                 _ => self.evidence.packs.insert(id, size),
@@ -222,7 +235,8 @@ impl BlockStore {
         };
         let has = |(id, is_tree): (Id, bool)| self.stored.has(id, kind(is_tree));
         catalog.others.retain(|it| has(*it));
-        // While there is damage, each backup must find it again, and report it.
+        // The catalog gets no evidence while there is damage, so that each backup reads the indexes, finds the damage and
+        // reports it.
         let is_intact = isolation::lock(&self.session.noted).is_none() && catalog.blobs().all(has);
         catalog.evidence = is_intact.then_some(self.evidence);
         catalog.added += added;

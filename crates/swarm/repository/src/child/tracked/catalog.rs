@@ -1,4 +1,5 @@
-//! The blob of each block of a volume. The file is safe to lose.
+//! The catalog: a file beside a volume that records which blob has the content of each block. Losing it is safe, because
+//! the next backup then reads the whole volume.
 
 use crate::child::session::Session;
 use crate::child::snapshots::{self, SnapshotFiles};
@@ -14,29 +15,32 @@ use volume_fs::changes::{Mark, catalog_of};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Catalog {
-    /// It says nothing about the blocks that were written after this.
+    /// The moment up to which the catalog is right. Its entries for blocks that were written later may be outdated.
     pub(super) mark: Mark,
-    /// By inode.
+    /// The content of each file, by inode.
     pub(super) files: BTreeMap<u64, Content>,
     /// The other blobs of the last backup, and whether each is a directory.
     pub(super) others: BTreeSet<(Id, bool)>,
-    /// Why all these blobs are taken to be in the repository, if they are.
+    /// Shows that the repository has all blobs of the catalog. Absent if that is not known.
     pub(super) evidence: Option<Evidence>,
     /// The bytes by which the repository has grown since the refresh began. They count for the backup that follows it.
     #[serde(default)]
     pub(super) added: u64,
-    /// Up to when the blocks have been compared with the volume. It is the file's time.
+    /// The time up to which the blocks that were due for a comparison have been compared with the volume. It is stored as
+    /// the modification time of the catalog's file.
     #[serde(skip, default = "SystemTime::now")]
     pub(super) compared_at: SystemTime,
 }
 
-/// What saves a frequent backup from reading the indexes and snapshot files of all earlier ones. Those files never change,
-/// so the blobs are there for as long as the files are.
+/// The files that the repository had when it was last known to have all blobs of the catalog. Such files never change, so
+/// the blobs are there for as long as the files are. This saves a frequent backup from reading the indexes and snapshot
+/// files of all earlier backups.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Evidence {
-    /// The hour since 1970 in which the indexes were read. It counts only in that hour, because a disk can change a file.
+    /// The hour since 1970 in which the indexes were read. The evidence holds only within that hour, because a failing disk
+    /// can change a file.
     pub(super) hour: i64,
-    /// Their sizes.
+    /// The size of each index file.
     pub(super) indexes: BTreeMap<Id, u32>,
     pub(super) packs: BTreeMap<Id, u32>,
     pub(super) snapshots: SnapshotFiles,
@@ -47,7 +51,7 @@ fn is_subset(some: &BTreeMap<Id, u32>, all: &BTreeMap<Id, u32>) -> bool {
 }
 
 impl Evidence {
-    /// The repository's files as they are now. It has the packs of `recent`, if it has all indexes of that.
+    /// Lists the repository's indexes and packs. If all indexes of `recent` still exist, its list of packs is reused.
     pub(super) fn take(session: &Session, recent: Option<&Evidence>) -> Result<Evidence> {
         let list = |kind| files::list(session, kind).map(BTreeMap::from_iter);
         let indexes = list(FileType::Index)?;
@@ -62,7 +66,8 @@ impl Evidence {
         })
     }
 
-    /// Whether the repository, of which `now` was taken, still has all that it had.
+    /// Whether this evidence is still valid: it is from the same hour as `now`, all of its files are in `now`, and no
+    /// damage is known.
     pub(super) fn holds(&self, session: &Session, now: &Evidence) -> Result<bool> {
         Ok(self.hour == now.hour
             && isolation::lock(&session.noted).is_none()
@@ -86,12 +91,12 @@ pub(in crate::child) fn confirm(session: &Session, live: &Path, id: &str) -> Res
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Content {
     pub(super) size: u64,
-    /// By number, without holes.
+    /// The blob of each block, by the block's number. Holes have no entry.
     pub(super) blocks: BTreeMap<u64, Id>,
 }
 
 impl Catalog {
-    /// Returns `None` if there is none that can be read.
+    /// Reads the catalog of the volume at `live`. Returns `None` if the file is missing or cannot be read.
     pub(super) fn read(live: &Path) -> Option<Catalog> {
         let path = catalog_of(live);
         Some(Catalog {

@@ -21,11 +21,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use volume_fs::Server;
 use volume_fs::changes::{BLOCK, Baseline, BlockSet, WHOLE, catalog_of, due_blocks};
 
-/// The most passes. A volume that changes faster than it is stored never converges.
+/// The most passes over the volume. Without a limit, the passes would never end for a volume that changes faster than it is
+/// stored.
 const MAX_PASSES: usize = 4;
-/// The blocks that are left to the snapshot: 64 MiB.
+/// If fewer blocks than this have changed during a pass, no further pass is made, and the snapshot copies them. They make 64 MiB.
 const FEW_BLOCKS: u64 = 512;
-/// The most files. The daemon gets a list of them in one frame.
+/// The most files that a volume with a catalog may have. The daemon gets a list of them, which must fit into one frame.
 const MAX_FILES: usize = 1_000_000;
 
 fn unanswered(error: io::Error) -> Error {
@@ -58,10 +59,11 @@ pub(in crate::child) fn refresh(
     if catalog.is_none() && has_too_many_files(session, live)? {
         return Ok(Refreshed::default());
     }
-    // The previous refresh has read back up to its own start, which is before its backup's time.
+    // Reading back continues from the start of the previous refresh, where that one stopped. The time of its backup is
+    // later, and would leave a gap.
     let previous = catalog.as_ref().map(|it| timestamp(it.compared_at));
     let mut store = BlockStore::open(session, catalog.as_mut(), true, |evidence| {
-        let stored = snapshots::all_beside(session, &mut evidence.snapshots)?.0;
+        let stored = snapshots::all_beside(session, &mut evidence.snapshots)?.inventory;
         let packs = evidence.packs.clone().into_iter().collect();
         save::read_back(session, packs, &stored, previous, timestamp(began));
         Ok(())
@@ -95,7 +97,7 @@ pub(in crate::child) fn refresh(
         })
         .map_err(unreadable)??;
         if pass.new.len() > MAX_FILES {
-            // The next one then counts them first.
+            // Without a catalog, the next refresh counts the files before it stores anything.
             let _ = fs::remove_file(catalog_of(live));
             return Ok(refreshed);
         }
@@ -135,14 +137,15 @@ pub(in crate::child) fn refresh(
     Ok(refreshed)
 }
 
-/// One reading of the volume.
+/// One pass over the volume's files, which stores their changed blocks.
 struct Pass<'a> {
     store: &'a mut BlockStore,
-    /// The files that have not had their turn. Those that are left over are dropped, because their changes were not applied.
+    /// The catalog's files that this pass has not visited yet, by inode. Any that remain at the end are dropped from the
+    /// catalog, because their changes were not applied.
     old: BTreeMap<u64, Content>,
     /// The blocks that were written since `old` was read.
     written: BTreeMap<u64, BlockSet>,
-    /// The seconds whose blocks are compared.
+    /// A range of seconds since 1970. The blocks whose turn falls into it are read and compared although they were not written.
     due: Range<u64>,
     new: BTreeMap<u64, Content>,
     /// The blocks that have changed although they were not written before this pass, by inode.
@@ -200,7 +203,8 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Whether a block differs that was not written during the pass either.
+    /// Whether a block has changed without a write through the server. `since` has the blocks that were written during the
+    /// pass, which are expected to differ.
     fn has_untracked_write(&self, since: &BTreeMap<u64, BlockSet>) -> bool {
         self.differing.iter().any(|(inode, blocks)| {
             let written = since.get(inode);
@@ -210,7 +214,7 @@ impl Pass<'_> {
         })
     }
 
-    /// How many of these blocks the files had.
+    /// Counts these blocks, up to the size that each file had during the pass. A range beyond that size counts as one block.
     fn count(&self, blocks: &BTreeMap<u64, BlockSet>) -> u64 {
         let of_file = |(inode, blocks): (&u64, &BlockSet)| {
             let end = self.new.get(inode).map_or(0, |it| it.size.div_ceil(BLOCK));
@@ -223,8 +227,8 @@ impl Pass<'_> {
     }
 }
 
-/// Visits the regular files with their sizes and inodes, at least those that are not moved meanwhile. No symlink is
-/// followed, and no mount is entered.
+/// Calls `visit` with each regular file, its size and its inode. A file that is moved meanwhile may be missed. No symlink
+/// is followed, and no mount is entered.
 fn each_file(
     session: &Session,
     root: &Path,
@@ -250,7 +254,7 @@ fn each_file(
             };
         let stat = file.metadata()?;
         if stat.dev() == device && stat.is_dir() && stack.len() <= MAX_DEPTH {
-            // The snapshot copies what is missed here, and reports the error if it lasts.
+            // A directory that cannot be listed is skipped. The snapshot copies its files, or reports the error if it persists.
             stack.extend(list(file).ok());
         } else if stat.dev() == device
             && stat.is_file()

@@ -16,20 +16,20 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use volume_fs::changes::{BLOCK, PartialCopy};
 
-/// The backup of a partial copy.
+/// Builds the backup of a partial copy: a snapshot of a volume that has only the blocks written since the catalog's mark.
 pub(in crate::child) struct TreeBuilder<'a> {
     session: &'static Session,
     live: &'a Path,
     store: BlockStore,
     copy: &'a PartialCopy,
     catalog: Catalog,
-    /// The blobs so far that are not from the catalog's files.
+    /// The blobs of this backup that do not come from the catalog's files. They become [`Catalog::others`].
     others: BTreeSet<(Id, bool)>,
     /// The blobs of zeros, by their size.
     zeros: BTreeMap<u64, Id>,
     /// The open directories, each with its entries so far.
     stack: Vec<(Node, Tree)>,
-    /// The one directory of the snapshot's root.
+    /// The top tree of restic's snapshot. Its only entry is the volume's root.
     top: Tree,
 }
 
@@ -85,7 +85,8 @@ impl<'a> TreeBuilder<'a> {
             if node.is_file() {
                 let file = walk.open_file(&node).map_err(unreadable)?;
                 node.content = Some(self.content(&file, node.meta.size)?);
-                // A directory then stays the same while its files do, and no later backup takes a file for unchanged by it.
+                // With a fixed change time, the blob of a directory stays the same while its files do. And no later backup
+                // can conclude from this time that a file is unchanged.
                 node.meta.ctime = Some(walk::time(0, 0));
                 summary.total_files_processed += 1;
                 summary.total_bytes_processed += node.meta.size;
@@ -110,7 +111,10 @@ impl<'a> TreeBuilder<'a> {
     }
 
     fn add(&mut self, node: Node) {
-        let tree = self.stack.last_mut().map_or(&mut self.top, |it| &mut it.1);
+        let tree = self
+            .stack
+            .last_mut()
+            .map_or(&mut self.top, |(_, tree)| tree);
         tree.nodes.push(node);
     }
 
@@ -141,7 +145,7 @@ impl<'a> TreeBuilder<'a> {
         }
         for (block, id) in known.iter().flat_map(|it| &it.blocks) {
             if !copied.contains(*block) {
-                // A prune of another host may have removed it.
+                // A prune by another host may have removed the blob.
                 if !self.store.has(*id, BlobType::Data) || length_of(*block, size) == 0 {
                     return Err(outdated());
                 }
@@ -158,7 +162,7 @@ impl<'a> TreeBuilder<'a> {
         Ok(content)
     }
 
-    /// Appends a hole.
+    /// Appends blobs of zeros for a hole of this many bytes.
     fn fill(&mut self, content: &mut Vec<DataId>, mut bytes: u64) -> Result<()> {
         while bytes > 0 {
             let mut lengths = [HOLE_BYTES as u64, BLOCK].into_iter();
