@@ -60,7 +60,7 @@ pub struct Volume {
     pub options: BTreeMap<String, String>,
     /// The creation time in nanoseconds since 1970.
     pub created_at: u64,
-    /// The container that it is removed with.
+    /// For an anonymous volume, the container with which it is removed.
     pub owner: Option<String>,
     /// The directory with its content.
     #[serde(skip)]
@@ -127,7 +127,7 @@ impl Engine {
         self.0.volumes.get(name)
     }
 
-    /// The options with which a container would get the volume of this mount: those of an existing one, or else its own.
+    /// The options that the volume of this mount would have: those of the existing volume, or else the mount's own.
     ///
     /// # Errors
     /// When the volume could not be created.

@@ -1,10 +1,13 @@
-//! Brings a standby up to date while the writers run. It builds a new tree, and keeps its old one until that is complete.
+//! Brings a standby up to date while the writers run. The standby builds a new tree, and keeps its old one until the new one is
+//! complete.
 //!
-//! The standby gets every change from the start. Between them it gets all names, and then the hashes of all content. Each
-//! is read under the lock of the changes, so it is right at its place in the stream, and one pass suffices. A change of a
-//! file or a name that has not had its turn gives it its turn. So writers wait for one entry, never for a whole directory.
+//! The standby gets every change from the start of its session. Between the changes it gets all names, and then the hashes of
+//! all content. The server reads each of these under the lock that writers take, so it is correct at its position in the
+//! stream, and one pass suffices. If a writer changes a file or a name that the standby has not got yet, that file or name is
+//! sent first. So writers wait for one entry, never for a whole directory.
 //!
-//! If the server knows what the standby has [missed](crate::missed), it sends that instead of the hashes, and names the rest.
+//! If the server knows which ranges the standby has [missed](crate::missed), it sends their data instead of the hashes, and
+//! tells the standby to keep the other ranges.
 
 #[cfg(test)]
 mod tests;
@@ -22,21 +25,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The interval between looks at a session that may have overflowed.
+/// How often a thread that waits for a standby checks whether the session has ended because its queue overflowed.
 pub(crate) const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// Which names one standby has got.
+/// Records which files and names have been sent to one standby that is catching up.
 pub(crate) struct Listing {
     pub(crate) session: u64,
     known: BTreeSet<Id>,
-    /// The known directories of which it may lack entries, with the names that have had their turn.
+    /// The directories whose entries the standby may still lack, each with the names that have been handled already.
     unlisted: BTreeMap<Id, BTreeSet<Box<[u8]>>>,
-    /// What the files that were introduced occupy.
+    /// The bytes that the files sent so far occupy on disk.
     bytes: u64,
 }
 
 impl Listing {
-    /// Call it under the lock under which the session has begun.
+    /// Begins with the root. The caller must still hold the lock on the files under which it began the session.
     pub(crate) fn begin(volume: &Volume, tree: &mut Tree, session: u64) -> Result<Listing> {
         describe(volume, session, ROOT, &*tree.open(ROOT)?)?;
         Ok(Listing {
@@ -52,7 +55,7 @@ impl Listing {
         self.unlisted.remove(&id);
     }
 
-    /// Creates a file in [`UNPLACED`], without its content, unless it is known.
+    /// Makes the standby create a file in [`UNPLACED`], without content, unless the standby already has the file.
     pub(crate) fn introduce(&mut self, volume: &Volume, tree: &mut Tree, id: Id) -> Result<()> {
         if !self.known.insert(id) {
             return Ok(());
@@ -77,7 +80,7 @@ impl Listing {
             self.bytes += handle.occupied()?;
         } else if handle.kind.is_dir() {
             self.unlisted.insert(id, BTreeSet::new());
-            // New files inherit from it.
+            // A directory's metadata is sent at once, because the files that are created in it inherit from it.
             describe(volume, self.session, id, &handle)?;
         }
         Ok(())
@@ -103,7 +106,7 @@ impl Listing {
                 other: None,
                 exchanges: false,
             },
-            // It may lose this name before the next is found.
+            // The file keeps its name in `UNPLACED`, because a writer may remove this name before its other names are found.
             false => Change::Link(to),
         };
         volume.send(Some(self.session), &Record::Change(id, change));
@@ -119,7 +122,7 @@ fn describe(volume: &Volume, session: u64, id: Id, handle: &Handle) -> Result<()
     Ok(())
 }
 
-/// Works on a file while nothing changes, unless it is deleted.
+/// Runs `work` on a file while all changes to the volume wait. Returns `None` if the file is deleted.
 pub(crate) fn with<T>(
     volume: &Volume,
     id: Id,
@@ -131,7 +134,7 @@ pub(crate) fn with<T>(
         .transpose()
 }
 
-/// Visits the entries of a directory while the writers run, at least those that none of them changes.
+/// Visits the entries of a directory while the writers run. An entry that a writer changes meanwhile may be left out.
 pub(crate) fn each_entry(
     volume: &Volume,
     id: Id,
@@ -141,7 +144,8 @@ pub(crate) fn each_entry(
     let listed = directory.list(0, |entry| {
         let name = entry.file_name();
         if !matches!(name.to_bytes(), b"." | b"..") {
-            // Writers must not wait for the disk's read. The visit reports any error that lasts.
+            // This loads the inode into the cache, so that writers do not wait for the disk while `visit` holds the lock. If an
+            // error persists, `visit` reports it.
             let _ = rustix::fs::statat(&directory.file, name, AtFlags::SYMLINK_NOFOLLOW);
             visit(Name(id, Bytes::new(name.to_bytes())))?;
         }
@@ -156,14 +160,21 @@ pub(crate) fn each_entry(
 struct CatchUp<'a> {
     volume: &'a Volume,
     session: u64,
-    /// The standby's previous session, if it is known what that has missed.
+    /// The standby's previous session, if the server knows which changes that session has missed.
     earlier: Option<u64>,
     connection: u64,
-    /// The comparisons whose answers may still come, with their numbers.
-    unanswered: VecDeque<(u64, Range)>,
+    /// The comparisons that were sent, and that the standby may still answer.
+    unanswered: VecDeque<Unanswered>,
 }
 
-/// Queues all that a session with a [`Listing`] lacks.
+/// A [`Record::Compare`] that was sent.
+struct Unanswered {
+    /// The number of the record.
+    number: u64,
+    range: Range,
+}
+
+/// Queues all names, content and metadata that the standby of a session lacks. The session must have a [`Listing`].
 pub(crate) fn run(
     volume: &Volume,
     session: u64,
@@ -178,7 +189,7 @@ pub(crate) fn run(
         unanswered: VecDeque::new(),
     }
     .run(takes_estimate);
-    // A session that has replaced this one may need it.
+    // After a cancellation, the record of missed changes stays, because the session that has replaced this one may need it.
     if ran != Err(Errno::CANCELED) {
         (lock(&volume.streams).missed).retain(|id, _| Some(*id) != earlier);
     }
@@ -203,21 +214,21 @@ impl CatchUp<'_> {
             volume.send(Some(session), &Record::Estimate(bytes));
         }
         all.iter().try_for_each(|id| self.compare(*id))?;
-        let last = self.unanswered.back().map_or(0, |it| it.0);
+        let last = self.unanswered.back().map_or(0, |it| it.number);
         self.wait(|queue| queue.has_passed(last))?;
-        // Entries and content have changed the times.
+        // The metadata comes last, because adding entries and content has changed the times on the standby.
         for id in all {
             self.wait(Queue::has_room)?;
             with(volume, id, |handle| describe(volume, session, id, handle))?;
         }
-        // The stream stands still during the last sync, so most is written before.
+        // The standby applies no records during the sync that `Complete` causes. This earlier sync keeps that one short.
         let synced = volume.send(Some(session), &Record::SyncAll);
         self.wait(|queue| queue.has_passed(synced))?;
         volume.send(Some(session), &Record::Complete);
         Ok(())
     }
 
-    /// Returns the listing once it has ended.
+    /// Sends all names of the volume, and returns the finished listing.
     fn send_names(&mut self) -> Result<Listing> {
         let (volume, session) = (self.volume, self.session);
         let position = |listings: &[Listing]| {
@@ -249,7 +260,8 @@ impl CatchUp<'_> {
         }
     }
 
-    /// Reads a range while nothing changes. The ID may have gone to another file, of which the standby has everything.
+    /// Reads a range and passes it to `send`, while all changes to the volume wait. The ID may meanwhile belong to a new file.
+    /// That does no harm, because the standby has got every change of such a file.
     fn read(&self, range: Range, send: impl FnOnce(&[u8]) -> u64) -> Result<Option<u64>> {
         let sent = with(self.volume, range.id, |handle| {
             let data = handle
@@ -278,7 +290,8 @@ impl CatchUp<'_> {
                     length: end - start,
                 };
                 start += match self.part(id, 0) {
-                    // A new file may have the content of the one that it has replaced.
+                    // Hashes are tried even for a new file, because it may have the same content as the file that it has
+                    // replaced.
                     Part::Changed(u64::MAX) => self.send_hashes(&handle, rest)?,
                     _ => self.send_missed(&handle, rest)?,
                 };
@@ -288,14 +301,16 @@ impl CatchUp<'_> {
         Ok(())
     }
 
-    /// Everything counts as changed unless it is known what the standby has missed.
+    /// Tells whether the bytes from `offset` on have changed. All count as changed if the server does not know what the standby
+    /// has missed.
     fn part(&self, id: Id, offset: u64) -> Part {
         let streams = lock(&self.volume.streams);
         let missed = self.earlier.and_then(|it| streams.missed.get(&it));
         missed.map_or(Part::Changed(u64::MAX), |it| it.part(id, offset))
     }
 
-    /// Sends the first part of `rest` if it has changed, or else has the standby keep it. Returns its length.
+    /// Sends the first part of `rest` if it has changed, or else tells the standby to keep that part. Returns the part's
+    /// length.
     fn send_missed(&self, handle: &Handle, rest: Range) -> Result<u64> {
         let up_to = |end: u64| Range {
             length: rest.length.min(end - rest.offset),
@@ -312,7 +327,8 @@ impl CatchUp<'_> {
             Part::Changed(end) => {
                 drop(editor);
                 let range = up_to(end.min(rest.offset + CHUNK));
-                // Writers must not wait for the disk's read.
+                // This read fills the cache, so that writers do not wait for the disk when the range is read again under the
+                // lock.
                 handle.read(range.offset, range.length as usize)?;
                 self.send_data(range).map(|()| range.length)
             }
@@ -325,7 +341,7 @@ impl CatchUp<'_> {
             length: CHUNK.min(rest.length),
             ..rest
         };
-        // Writers must not wait for the disk's read.
+        // This read fills the cache, so that writers do not wait for the disk when the range is read again under the lock.
         handle.read(range.offset, range.length as usize)?;
         let number = self.read(range, |data| {
             let range = Range {
@@ -336,7 +352,8 @@ impl CatchUp<'_> {
             self.volume
                 .send(Some(self.session), &Record::Compare(range, hashes))
         })?;
-        self.unanswered.extend(number.map(|number| (number, range)));
+        self.unanswered
+            .extend(number.map(|number| Unanswered { number, range }));
         Ok(range.length)
     }
 
@@ -352,18 +369,17 @@ impl CatchUp<'_> {
         sent.map(drop)
     }
 
-    /// Sends what the standby needs, until it needs nothing and `holds`.
+    /// Sends the ranges that the standby asks for, until it asks for no more and `holds` is true of its queue.
     fn wait(&mut self, holds: impl Fn(&Queue) -> bool) -> Result<()> {
         loop {
             let mut streams = lock(&self.volume.streams);
             let queue = streams.outbox.queue(self.session).ok_or(Errno::CANCELED)?;
             let mut needed = std::mem::take(&mut queue.needed);
-            // Their answers may have been lost.
+            // A broken connection may have lost the answers to comparisons, so the data of all their ranges is sent.
             if std::mem::replace(&mut self.connection, queue.connection) != queue.connection {
-                needed.extend(self.unanswered.iter().map(|it| it.1));
+                needed.extend(self.unanswered.iter().map(|it| it.range));
             }
-            self.unanswered
-                .retain(|(number, _)| !queue.has_passed(*number));
+            self.unanswered.retain(|it| !queue.has_passed(it.number));
             if needed.is_empty() {
                 if holds(queue) {
                     return Ok(());

@@ -1,8 +1,8 @@
-//! Which blocks of which files have been written, so that a backup, a round or a move reads only those.
+//! Tracks which blocks of which files have been written, so that a backup, a round or a move reads only those blocks.
 //!
-//! A block is marked before it is changed, under the lock of the changes. So it has either its content from the time of a
-//! [`Mark`], or is among the [`Changes`] since that mark. The marks are only in the server's memory: after a crash, or
-//! when too many have followed, the changes are unknown, and a reader reads everything.
+//! The server records a block before it changes it, under the lock that writers take. So a block either still has its content
+//! from the time of a [`Mark`], or is among the [`Changes`] since that mark. The record is only in the server's memory. After a
+//! crash, or after too many further changes, the changes since a mark are unknown, and a reader reads everything.
 
 use crate::wire::Id;
 use serde::{Deserialize, Serialize};
@@ -12,25 +12,26 @@ use std::path::{Path, PathBuf};
 
 /// The bytes of a block, which a backup stores as one. Smaller ones would make its indexes too large.
 pub const BLOCK: u64 = 128 << 10;
-/// The most marks, in about 30 MB. Then the older half goes, so at least 32 GiB of scattered changes are known.
+/// The most entries that a tracker keeps, which take about 30 MB. It then drops the older half, so at least 32 GiB of scattered
+/// changes stay known.
 const MAX_MARKS: usize = 1 << 19;
-/// The most blocks of a change that are marked one by one: 1 GiB. A larger hole counts as reaching the file's end.
+/// The most blocks of one change that are recorded one by one: 1 GiB. A larger hole is recorded as reaching the file's end.
 const MAX_RUN: u64 = 8192;
-/// The seconds in which a reader compares every block once: a day, as in a standby.
+/// The seconds within which a reader compares every block once, written or not: a day, as for a standby's copy.
 const COMPARED_EVERY: u64 = 24 * 3600;
 /// The blocks that are compared together: 8 MiB, which a disk reads at full speed.
 const COMPARED_TOGETHER: u64 = 64;
 /// All blocks of a file.
 pub const WHOLE: Range<u64> = 0..u64::MAX;
 
-/// The file beside a volume's directory in which backups note what they have read. It counts only with the server that has
-/// made its mark.
+/// The path of the catalog: the file beside a volume's directory in which backups note what they have read. A catalog is valid
+/// only with the server that made the [`Mark`] in it.
 pub fn catalog_of(content: &Path) -> PathBuf {
     content.with_file_name("catalog")
 }
 
-/// The blocks of a file that a reader compares in these seconds since 1970, although they were not written. Each group of
-/// blocks has its own second of the day.
+/// The blocks of a file that a reader must compare although they were not written. `seconds` is a span of time, in seconds
+/// since 1970. Each group of blocks is due at its own second of the day.
 pub fn due_blocks(inode: u64, size: u64, seconds: &Range<u64>) -> BlockSet {
     let (start, length) = (seconds.start, seconds.end.saturating_sub(seconds.start));
     let is_due = |group: &u64| {
@@ -50,7 +51,7 @@ pub struct Mark {
     generation: u64,
 }
 
-/// The numbers of some blocks of a file. The ranges are sorted, and apart.
+/// A set of block numbers of one file. The ranges are sorted, and neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockSet(Vec<Range<u64>>);
 
@@ -59,44 +60,45 @@ pub struct BlockSet(Vec<Range<u64>>);
 pub struct Changes {
     /// The moment of this answer.
     pub mark: Mark,
-    /// By inode, or `None` if that is unknown. A new file has all its blocks, because its inode may have been another's.
+    /// The written blocks by inode, or `None` if the changes are unknown. All blocks of a new file count as written, because
+    /// its inode may have belonged to another file.
     pub files: Option<BTreeMap<u64, BlockSet>>,
-    /// The inodes with a change of any kind, and the directories above them, unless `files` is unknown. Of a file with
-    /// several names, only some of the directories are known.
+    /// The inodes with a change of any kind, and the directories above them. Empty if `files` is `None`. If a file has several
+    /// names, some of its directories may be missing.
     pub touched: BTreeSet<u64>,
 }
 
-/// The files whose content at a mark a reader has, except for the blocks that were written after it.
+/// What a reader already has: the content that these files had at a mark. It lacks the blocks that were written later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Baseline {
-    /// That moment.
+    /// The moment from which the reader has the content.
     pub mark: Mark,
-    /// Their inodes.
+    /// The inodes of the files.
     pub files: BTreeSet<u64>,
 }
 
 /// Describes a copy of a volume that has only the blocks that a [`Baseline`] lacks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PartialCopy {
-    /// That of the baseline.
+    /// The mark of the baseline.
     pub mark: Mark,
     /// By the inode in the copy: the inode in the volume, and the blocks that the copy has.
     pub files: BTreeMap<u64, (u64, BlockSet)>,
 }
 
 impl BlockSet {
-    /// Its ranges.
+    /// The ranges of block numbers, in ascending order.
     pub fn ranges(&self) -> &[Range<u64>] {
         &self.0
     }
 
-    /// Whether it has this block.
+    /// Whether the set contains this block.
     pub fn contains(&self, block: u64) -> bool {
         let at = self.0.partition_point(|range| range.end <= block);
         self.0.get(at).is_some_and(|range| range.start <= block)
     }
 
-    /// Adds a range that starts no earlier than the last.
+    /// Adds a range, which must not start before the last range of the set.
     fn push(&mut self, range: Range<u64>) {
         match self.0.last_mut() {
             Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
@@ -123,7 +125,7 @@ impl Changes {
 }
 
 impl Baseline {
-    /// The blocks of a file that it lacks, given all that were written since its mark.
+    /// The blocks of a file that the baseline lacks. `written` has all blocks that were written since the baseline's mark.
     pub fn lacks(&self, inode: u64, written: &BTreeMap<u64, BlockSet>) -> BlockSet {
         match self.files.contains(&inode) {
             true => written.get(&inode).cloned().unwrap_or_default(),
@@ -132,23 +134,31 @@ impl Baseline {
     }
 }
 
-/// How far a mark reaches.
+/// What an entry of the [`Tracker`] covers, from its block on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Reach {
     Block,
     EndOfFile,
-    /// No block: see [`Changes::touched`].
+    /// The entry covers no block. It only says that the inode has changed, for [`Changes::touched`].
     Inode,
 }
 
-/// The marks of a server. It keeps none until somebody has asked.
+/// The part of a file that an entry of the [`Tracker`] covers. Entries sort by file, and then by block.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Span {
+    id: Id,
+    block: u64,
+    reach: Reach,
+}
+
+/// A server's record of changes. It records nothing until the first reader has asked for the changes.
 pub(crate) struct Tracker {
-    /// Changes get this one's generation, which each answer ends.
+    /// The current generation, which new changes get. Each answer to a reader begins the next generation.
     now: Mark,
-    /// All changes after this generation are marked.
+    /// All changes after this generation are recorded. `None` while tracking is off.
     complete_after: Option<u64>,
     /// The last generation in which each block has changed.
-    marks: BTreeMap<(Id, u64, Reach), u64>,
+    marks: BTreeMap<Span, u64>,
 }
 
 impl Tracker {
@@ -167,9 +177,14 @@ impl Tracker {
         self.complete_after.is_some()
     }
 
-    /// Notes a change of any kind, of a file or below a directory. Returns whether that is news since the last answer.
+    /// Notes a change of any kind to a file, or below a directory. Returns whether it is the first such change in this
+    /// generation.
     pub(crate) fn touch(&mut self, id: Id) -> bool {
-        let key = (id, 0, Reach::Inode);
+        let key = Span {
+            id,
+            block: 0,
+            reach: Reach::Inode,
+        };
         let is_news = self.is_on() && self.marks.get(&key) != Some(&self.now.generation);
         if is_news {
             self.mark(key);
@@ -183,17 +198,25 @@ impl Tracker {
             self.resize(id, size.min(bytes.start));
         } else if !bytes.is_empty() {
             for block in bytes.start / BLOCK..bytes.end.div_ceil(BLOCK) {
-                self.mark((id, block, Reach::Block));
+                self.mark(Span {
+                    id,
+                    block,
+                    reach: Reach::Block,
+                });
             }
         }
     }
 
-    /// Notes that a file keeps only this many of its bytes. Whatever follows them from now on is new.
+    /// Notes that only the first `kept` bytes of a file stay as they are. All later blocks count as written.
     pub(crate) fn resize(&mut self, id: Id, kept: u64) {
-        self.mark((id, kept / BLOCK, Reach::EndOfFile));
+        self.mark(Span {
+            id,
+            block: kept / BLOCK,
+            reach: Reach::EndOfFile,
+        });
     }
 
-    fn mark(&mut self, key: (Id, u64, Reach)) {
+    fn mark(&mut self, key: Span) {
         if self.marks.len() >= MAX_MARKS {
             let mut generations = Vec::from_iter(self.marks.values().copied());
             let median = *generations.select_nth_unstable(MAX_MARKS / 2).1;
@@ -205,7 +228,7 @@ impl Tracker {
         }
     }
 
-    /// Makes all changes so far unknown.
+    /// Forgets all changes so far, so that every reader must read everything once.
     pub(crate) fn give_up(&mut self) {
         (self.complete_after, self.marks) = (None, BTreeMap::new());
     }
@@ -222,7 +245,11 @@ impl Tracker {
         let mut touched = BTreeSet::new();
         let files = since.map(|since| {
             let mut files = BTreeMap::<u64, BlockSet>::new();
-            for ((id, block, reach), _) in self.marks.iter().filter(|it| *it.1 > since) {
+            let newer = self
+                .marks
+                .iter()
+                .filter(|(_, generation)| **generation > since);
+            for (Span { id, block, reach }, _) in newer {
                 let end = match reach {
                     Reach::Block => block + 1,
                     Reach::EndOfFile => WHOLE.end,

@@ -1,6 +1,7 @@
-//! Tells a standby what its complete copy must have, while the writers run and it stays in step.
+//! Sends a standby facts about every file, against which it checks its copy. Meanwhile the writers run, and the standby stays
+//! in step.
 //!
-//! Each fact is read under the lock of the changes, so it is true at its place in the stream. A standby that finds a
+//! Each fact is read under the lock that writers take, so it is true at its position in the stream. A standby that finds a
 //! difference catches up.
 
 use crate::catch_up::{LOOK_AGAIN, each_entry, with};
@@ -12,11 +13,11 @@ use rustix::io::{Errno, Result};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The bytes per second unless it is urgent, as for reading back a copy that gets rounds.
+/// The bytes per second of a comparison that is not urgent. A copy that gets rounds is read back at the same rate.
 const RATE: u64 = 16 << 20;
-/// The bytes that the standby may have yet to read. A commit waits behind them.
+/// The most bytes that the standby has been told to read and has not confirmed. A commit waits behind those reads.
 const WINDOW: u64 = 2 * CHUNK;
-/// The bytes that opening a file counts as, and a name.
+/// What opening a file and checking a name cost against the rate and the window, in bytes.
 const FILE_BYTES: u64 = 64 << 10;
 const NAME_BYTES: u64 = 8 << 10;
 
@@ -24,11 +25,18 @@ struct Comparer<'a> {
     volume: &'a Volume,
     session: u64,
     comparison: Comparison,
-    /// The numbers of the facts that are under way, with their bytes.
-    sent: Vec<(u64, u64)>,
+    /// The facts that the standby has not confirmed yet.
+    sent: Vec<SentFact>,
 }
 
-/// Ends early if the standby asks for another comparison, or the session ends.
+struct SentFact {
+    /// The number of its record.
+    number: u64,
+    /// What checking the fact costs the standby.
+    bytes: u64,
+}
+
+/// Sends the facts of one comparison. It ends early if the standby asks for another comparison, or the session ends.
 pub(crate) fn run(volume: &Volume, session: u64, comparison: Comparison) {
     let mut comparer = Comparer {
         volume,
@@ -39,7 +47,7 @@ pub(crate) fn run(volume: &Volume, session: u64, comparison: Comparison) {
     let ids = volume.edit().files.tree.ids();
     let error = match ids.into_iter().try_for_each(|id| comparer.file(id)) {
         Err(Errno::CANCELED) => return,
-        // A file was removed past the server, so the standby still has it.
+        // Someone has removed a file without going through the server. The standby still has it, and so must catch up.
         Err(Errno::NOENT) => return volume.update(|outbox, _| outbox.end(session)),
         // The standby stays in step, because it may have the only readable copy.
         ran => ran.err().map(Errno::raw_os_error),
@@ -59,10 +67,12 @@ impl Comparer<'_> {
             self.send(id, Fact::Metadata(metadata.digest()), FILE_BYTES);
             Ok(Arc::clone(handle))
         });
-        // While the file is open, no other gets its ID.
+        // The open handle keeps the inode number, and so the ID, from going to another file.
         match opened? {
-            Some(it) if it.kind.is_dir() => each_entry(self.volume, id, &it, |at| self.name(at)),
-            Some(it) if it.kind.is_file() => self.content(id, &it),
+            Some(handle) if handle.kind.is_dir() => {
+                each_entry(self.volume, id, &handle, |at| self.name(at))
+            }
+            Some(handle) if handle.kind.is_file() => self.content(id, &handle),
             _ => Ok(()),
         }
     }
@@ -81,12 +91,12 @@ impl Comparer<'_> {
     }
 
     fn content(&mut self, id: Id, handle: &Handle) -> Result<()> {
-        // What it gains meanwhile has only just been written.
+        // Bytes that are appended during the comparison are left out, because the standby has only just written them.
         let (size, mut offset) = (handle.size()?, 0);
         while offset < size {
             let bytes = CHUNK.min(size - offset);
             self.wait(bytes)?;
-            // Writers must not wait for the disk's read.
+            // This read fills the cache, so that writers do not wait for the disk when the chunk is read again under the lock.
             handle.read(offset, bytes as usize)?;
             let next = with(self.volume, id, |handle| {
                 let (data, _) = handle.next_data(offset, size)?;
@@ -108,10 +118,10 @@ impl Comparer<'_> {
     fn send(&mut self, id: Id, fact: Fact<'_>, bytes: u64) {
         let record = Record::Check(id, fact);
         let number = self.volume.send(Some(self.session), &record);
-        self.sent.push((number, bytes));
+        self.sent.push(SentFact { number, bytes });
     }
 
-    /// Waits until so many bytes may be read.
+    /// Waits until the rate and the window allow `bytes` more to be read.
     fn wait(&mut self, bytes: u64) -> Result<()> {
         if !self.comparison.is_urgent {
             std::thread::sleep(Duration::from_micros(bytes * 1_000_000 / RATE));
@@ -121,8 +131,8 @@ impl Comparer<'_> {
             let queue = (streams.outbox.queue(self.session))
                 .filter(|it| it.comparison == Some(self.comparison))
                 .ok_or(Errno::CANCELED)?;
-            self.sent.retain(|(number, _)| !queue.has_passed(*number));
-            if self.sent.iter().map(|it| it.1).sum::<u64>() + bytes <= WINDOW {
+            self.sent.retain(|it| !queue.has_passed(it.number));
+            if self.sent.iter().map(|it| it.bytes).sum::<u64>() + bytes <= WINDOW {
                 return Ok(());
             }
             drop(self.volume.answered.wait_timeout(streams, LOOK_AGAIN));

@@ -36,8 +36,10 @@ pub(crate) const SOCKET: &[u8] = b"socket";
 const LINE_LIMIT: Duration = Duration::from_secs(5);
 /// The most bytes of a line: an order has a few IDs.
 const MAX_LINE: u64 = 64 << 10;
-/// The most bytes of the line with all changes, and how long it may take: it waits for the change in progress.
-const CHANGES_LIMIT: (u64, Duration) = (64 << 20, Duration::from_secs(60));
+/// The most bytes of the line that lists all changes.
+const MAX_CHANGES_LINE: u64 = 64 << 20;
+/// How long the daemon waits for that line. The server answers only after the change in progress, which may wait for the disk.
+const CHANGES_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Serialize, Deserialize)]
 enum Call {
@@ -47,53 +49,54 @@ enum Call {
     Changes(Option<Mark>),
 }
 
-/// What a server says of itself.
+/// The state that a server reports to the daemon.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Status {
-    /// Its version of Starling.
+    /// The server's version of Starling.
     pub version: String,
-    /// What it asks of the leader.
+    /// The list of standbys in step that the server asks the leader to commit.
     pub request: Option<Request>,
     /// Whether a writer has been waiting for seconds.
     pub is_stalled: bool,
     /// Whether a writer has been waiting for longer than the removal of a standby takes.
     #[serde(default)]
     pub holds_writers: bool,
-    /// The changes that it has made to the directory. Absent in 0.5.0, as is the rest.
+    /// The number of changes that the server has made to the directory. Servers of 0.5.0 send neither this nor the fields
+    /// below.
     #[serde(default)]
     pub changes: Option<u64>,
-    /// Whether it answers [`Server::changes`].
+    /// Whether the server answers [`Server::changes`].
     #[serde(default)]
     pub tracks_blocks: bool,
-    /// Whether a standby is far slower than its own disk.
+    /// Whether a standby is far slower than the primary's disk.
     #[serde(default)]
     pub has_slow_standby: bool,
-    /// What its writers have waited for.
+    /// How long the writers have waited, and for what.
     #[serde(default)]
     pub waits: Option<Waits>,
 }
 
-/// Sums since a server's start.
+/// Totals of commits and of waiting times since a server's start.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Waits {
-    /// The syncs that its own disk has ended.
+    /// The number of syncs that the primary's disk has completed.
     pub commits: u64,
-    /// The time that those took.
+    /// The time that those syncs took.
     pub disk: Duration,
-    /// The further time that they and other changes have waited for standbys, or for the leader to remove one.
+    /// The additional time that syncs and other changes have waited for standbys, or for the leader to remove a standby.
     pub standby: Duration,
     /// The syncs that were sent to the standbys.
     pub round_trips: u64,
 }
 
-/// The lines that answer [`Call::Flush`]: `None` while it goes on.
+/// A line that answers [`Call::Flush`]. It is `None` while the flush goes on, and has the result at the end.
 type Flushed = Option<Result<(), String>>;
 
 fn send(mut socket: &UnixStream, value: &impl Serialize) -> io::Result<()> {
     socket.write_all((serde_json::to_string(value)? + "\n").as_bytes())
 }
 
-/// Neither side sends more before it has an answer, except for the lines of a flush.
+/// Reads one line. A caller may drop its buffered reader afterwards, because only a flush sends several lines in a row.
 fn receive<T: DeserializeOwned>(from: impl BufRead) -> io::Result<T> {
     let mut line = String::new();
     from.take(MAX_LINE).read_line(&mut line)?;
@@ -105,7 +108,7 @@ fn receive<T: DeserializeOwned>(from: impl BufRead) -> io::Result<T> {
 pub struct Server(pub PathBuf);
 
 impl Server {
-    /// Where the volume is mounted. After the server's end, each access fails there, so nothing is written past it.
+    /// Where the volume is mounted. After the server's end, each access there fails, so no write can bypass the server.
     pub fn mountpoint(&self) -> PathBuf {
         self.0.join(MOUNT)
     }
@@ -152,7 +155,7 @@ impl Server {
             .stdout(writer)
             .stderr(Stdio::null())
             .spawn();
-        // The command has the pipe's other end, which would keep the read below from ending.
+        // The command holds the pipe's writing end, which would keep the read below from ending.
         drop(program);
         let read = child.and_then(|mut child| {
             std::thread::Builder::new().spawn(move || child.wait())?;
@@ -185,19 +188,20 @@ impl Server {
 
     /// Ends the server like [`Server::stop`], but leaves its directory, as a crash does.
     pub fn abort(&self) {
-        // The watchdog keeps the mount busy, so this fails after it has aborted the connection.
+        // The unmount aborts the FUSE connection, and then fails as expected, because the watchdog keeps the mount busy.
         let _ = rustix::mount::unmount(self.mountpoint(), UnmountFlags::FORCE);
     }
 
-    /// Waits until the volume's directory has what was written through mappings, or at most `until` then, because readers
-    /// can keep requests open.
+    /// Waits until the pages that were written through memory mappings have reached the volume's directory. It stops waiting at
+    /// `until`, because readers can keep requests open indefinitely.
     ///
     /// # Errors
     /// When the server has ended, or could not write a page.
     pub fn write_back(&self, until: Instant) -> io::Result<()> {
         let mount = File::open(self.mountpoint())?;
         rustix::fs::syncfs(&mount)?;
-        // Before Linux 6.16, that only queues the pages. The kernel counts open requests, but has no event for the last.
+        // Before Linux 6.16, `syncfs` only queues the pages. So this polls the kernel's count of open requests, for which
+        // there is no event.
         let context = fsopen("fusectl", FsOpenFlags::FSOPEN_CLOEXEC)?;
         fsconfig_create(&context)?;
         let connections = fsmount(
@@ -227,7 +231,7 @@ impl Server {
     /// The process that answers the kernel, even if that hangs.
     pub(crate) fn worker(&self) -> io::Result<rustix::process::Pid> {
         let socket = self.call(&Call::Exchange(None))?;
-        // A server pauses after an answer that it could not send.
+        // The answer is read only because a server pauses after an answer that it could not send.
         let _ = receive::<Status>(BufReader::new(&socket));
         Ok(rustix::net::sockopt::socket_peercred(socket)?.pid)
     }
@@ -256,13 +260,13 @@ impl Server {
     /// When the server does not answer.
     pub fn changes(&self, since: Option<Mark>) -> io::Result<Changes> {
         let socket = self.call(&Call::Changes(since))?;
-        socket.set_read_timeout(Some(CHANGES_LIMIT.1))?;
+        socket.set_read_timeout(Some(CHANGES_LIMIT))?;
         let mut line = Vec::new();
-        (BufReader::new(socket).take(CHANGES_LIMIT.0)).read_until(b'\n', &mut line)?;
+        (BufReader::new(socket).take(MAX_CHANGES_LINE)).read_until(b'\n', &mut line)?;
         Ok(serde_json::from_slice(&line)?)
     }
 
-    /// The other end for a standby's [`crate::Replica`].
+    /// Opens the stream of changes for a standby. Its [`crate::Replica`] reads from this socket.
     ///
     /// # Errors
     /// When the server does not answer.
@@ -272,7 +276,7 @@ impl Server {
         socket.set_read_timeout(None).map(|()| socket)
     }
 
-    /// Waits until the standby's disk has all changes so far, for which it may have to catch up. Calls `step` meanwhile.
+    /// Waits until the standby's disk has all changes so far, which may include catching up. Calls `step` regularly meanwhile.
     ///
     /// # Errors
     /// When the standby has no stream for some time, or `step` fails.
@@ -287,7 +291,7 @@ impl Server {
     }
 }
 
-/// Answers calls in their order, so that an order that was given up cannot follow a later one.
+/// Answers calls in the order of their arrival, so that an order on which the daemon has timed out cannot override a later one.
 pub(crate) fn serve(volume: &Arc<Volume>, listener: &UnixListener) {
     let unreadable = Arc::default();
     for socket in listener.incoming() {
@@ -295,13 +299,13 @@ pub(crate) fn serve(volume: &Arc<Volume>, listener: &UnixListener) {
             .and_then(|socket| answer(volume, &unreadable, socket))
             .is_err()
         {
-            // The process may lack descriptors.
+            // The process may have run out of descriptors, so it pauses before it accepts again.
             std::thread::sleep(link::PING);
         }
     }
 }
 
-/// `unreadable` has the reason why catching up has last failed, until a flush reports it.
+/// Answers one call. `unreadable` keeps the error with which catching up has last failed, until a flush reports it.
 fn answer(
     volume: &Arc<Volume>,
     unreadable: &Arc<Mutex<Option<Errno>>>,

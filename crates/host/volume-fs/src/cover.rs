@@ -1,7 +1,8 @@
-//! A read-only bind mount of a served directory on itself, the *cover*. A write there would reach neither the server's
-//! caches nor a standby, so it must fail. Readers see the same files and inodes as before, also if the server has ended.
+//! A read-only bind mount of a served directory on itself, the *cover*. A direct write to that directory would reach neither
+//! the kernel's caches of the FUSE mount nor a standby, so it must fail. Readers see the same files and inodes as before, also
+//! if the server has ended.
 //!
-//! The server's directory has the cover's mount ID, so that an administrator's mount is never taken for one.
+//! The server's directory records the cover's mount ID, so that an administrator's mount is never mistaken for a cover.
 
 use crate::Server;
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
@@ -30,7 +31,8 @@ impl Server {
         }
     }
 
-    /// Makes `content` read-only for all but this server, which has started, and those who have opened it before.
+    /// Makes `content` read-only. The server must be running already: only processes that have opened the directory before can
+    /// still write to it.
     ///
     /// # Errors
     /// When it cannot be mounted.
@@ -42,7 +44,8 @@ impl Server {
             | OpenTreeFlags::OPEN_TREE_CLOEXEC
             | OpenTreeFlags::AT_RECURSIVE;
         let cover = mount::open_tree(CWD, content, clone)?;
-        // A later remount would not reach the copies that propagate to containers.
+        // The mount is made read-only before it is attached, because a later remount would not reach the copies that propagate
+        // to containers.
         sandbox::make_read_only(cover.as_fd())?;
         std::fs::write(self.0.join(RECORD), mount_id(&cover, Path::new(""))?)?;
         let flags = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_SYMLINKS;
@@ -59,7 +62,8 @@ impl Server {
         }
         match mount::unmount(content, UnmountFlags::empty()) {
             Err(Errno::BUSY) => {
-                // Otherwise the unmount of what is below it propagates to the originals.
+                // The cover is made private first. Otherwise, unmounting the mounts below it would also unmount their
+                // originals.
                 let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
                 mount::mount_change(content, private)?;
                 mount::unmount(content, UnmountFlags::DETACH)?;

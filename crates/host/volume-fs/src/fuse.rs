@@ -20,18 +20,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-/// How long the kernel keeps names and attributes. It sees every change itself.
+/// How long the kernel caches names and attributes. The cache cannot become stale, because every change passes the kernel.
 const CACHED: Duration = Duration::from_secs(24 * 3600);
 /// The threads that read requests. Only reads from the disk gain from more.
 const THREADS: usize = 6;
-/// How many of them may be in a sync. Further syncs go to the pool, which costs a switch of threads.
+/// How many of those threads may run a sync at once. Further syncs go to the pool, which costs a switch of threads.
 const DIRECT_SYNCS: usize = 2;
 
 pub(crate) struct FileSystem {
     volume: Arc<Volume>,
     pool: Pool,
     syncs: AtomicUsize,
-    /// The thread that has last removed a file's capabilities, until it sets attributes.
+    /// The thread that has last removed a file's capabilities. That thread's next `setattr` request clears this.
     capability_remover: AtomicU32,
 }
 
@@ -86,12 +86,13 @@ fn attributes(tree: &mut Tree, id: Id) -> Result<FileAttr> {
     })
 }
 
-/// The attributes of a file to which the kernel gets a reference.
+/// Returns a file's attributes, and counts the reference that the kernel gets with this answer.
 fn entry(tree: &mut Tree, id: Id) -> Result<FileAttr> {
     attributes(tree, id).inspect(|_| tree.refer(id))
 }
 
-/// Does what the kernel would for a writer without privileges, which the server is not.
+/// Clears a file's setuid and setgid bits, as the kernel does for a writer without privileges. The server has privileges, so
+/// its own writes would leave the bits.
 fn drop_set_ids(editor: &mut Editor<'_>, id: Id) -> Result<()> {
     let old = Mode::from_raw_mode(rustix::fs::fstat(&editor.files.tree.open(id)?.file)?.st_mode);
     let new = old
@@ -107,12 +108,13 @@ fn drop_set_ids(editor: &mut Editor<'_>, id: Id) -> Result<()> {
     }
 }
 
-/// Whether the sender's writes leave the setuid and setgid bits.
+/// Whether the process that sent a request may write to a file without clearing its setuid and setgid bits.
 fn keeps_set_ids(request: &Request) -> bool {
     request.uid() == Some(0) && has_bit(request.pid(), &["CapEff:"], CapabilitySet::FSETID.bits())
 }
 
-/// Works with a user's right to the blocks that the disk reserves for root. The server's capabilities stay.
+/// Runs `work` with this user as the file system UID, so that only root can use the blocks that the disk reserves for root. The
+/// server keeps its capabilities.
 fn as_user<T>(user: u32, work: impl FnOnce() -> T) -> T {
     if user == 0 {
         return work();
@@ -136,7 +138,8 @@ impl FileSystem {
         Session::from_fd(own, device.into(), SessionACL::All, config)
     }
 
-    /// A killed writer gets the true result too, because the kernel caches it.
+    /// Runs `work` under the lock on the files, and answers once the standbys allow it. Even a killed writer gets the true
+    /// result, because the kernel caches it.
     fn edit<T: Send + 'static>(
         &self,
         request: &Request,
@@ -167,7 +170,7 @@ impl FileSystem {
         });
     }
 
-    /// The standbys sync at the same time.
+    /// Syncs a file on this disk while the standbys sync it on theirs, and answers when all have finished.
     fn sync(&self, request: &Request, reply: ReplyEmpty, id: Id, only_data: bool) {
         let (handle, number) = match self.volume.edit().sync(id, only_data) {
             Ok(begun) => begun,

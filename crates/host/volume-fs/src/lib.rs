@@ -9,8 +9,9 @@
 //!
 //! # Invariants
 //!
-//! A change is applied and queued under one lock, by the code that the standby runs too. So the standby's directory goes
-//! through the primary's states, with the same syncs, and a power cut leaves there what it could leave on the primary.
+//! The server applies and queues a change under one lock, and the standby applies it with the same code. So the standby's
+//! directory goes through the primary's states, with the same syncs, and a power cut leaves there what it could leave on the
+//! primary.
 //!
 //! Neither a volume nor a stream is trusted. Each name is opened alone, without following a symlink or entering a mount.
 //!

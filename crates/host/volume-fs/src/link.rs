@@ -15,13 +15,13 @@ use std::time::Duration;
 
 /// The interval between signs of life.
 pub(crate) const PING: Duration = Duration::from_millis(250);
-/// How long a small change waits for others or for its sync.
+/// How long a small change waits to be sent together with further changes, or with its sync.
 const LINGER: Duration = Duration::from_millis(5);
 /// The records that are taken from the queue at a time.
 const BATCH: usize = 64;
 /// The bytes that are buffered on each side of a connection.
 pub(crate) const BUFFER: usize = 256 << 10;
-/// The blocks that a standby may ask for at a time: several times those that are being compared.
+/// The most blocks that a standby may have asked for at a time. That is several times the number of blocks under comparison.
 const MAX_NEEDED: usize = 4096;
 /// How long a flush waits for a standby that has no stream, or is silent.
 pub(crate) const FLUSH_PATIENCE: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ struct Link<'a> {
     connection: u64,
 }
 
-/// Serves a connection until it breaks. `report` gets the reason why catching up has failed.
+/// Serves a connection until it breaks. If catching up fails, `report` is called with the reason.
 pub(crate) fn serve(
     volume: &Arc<Volume>,
     standby: &str,
@@ -49,7 +49,7 @@ pub(crate) fn serve(
         let session = outbox
             .session_of(standby)
             .filter(|it| Some(*it) == hello.session)?;
-        // The standby's disk may have been restored from a snapshot.
+        // A standby that has lost records it had confirmed cannot resume. Its disk may have been restored from a snapshot.
         let queue = outbox
             .queue(session)
             .filter(|it| it.last_applied <= hello.applied)?;
@@ -119,7 +119,8 @@ impl Link<'_> {
             let mut frames = self.queue(&mut streams.outbox)?.take(BATCH);
             let idle = self.volume.now() - sent_at;
             if frames.is_empty() && idle < PING {
-                // While it is busy, writers need not wake it for each change.
+                // Shortly after sending, this thread polls, so that writers need not wake it for each change. Once it is idle,
+                // the next change wakes it.
                 let pause = if idle < LINGER { LINGER } else { PING - idle };
                 streams.until_wake *= usize::from(idle < LINGER);
                 drop(self.volume.queued.wait_timeout(streams, pause));

@@ -1,7 +1,8 @@
-//! Where the files have changed since a standby's queue has overflowed, so that it catches up without reading the rest.
+//! Records which ranges of which files have changed since a standby's queue overflowed, so that it can catch up without a
+//! comparison of the rest.
 //!
-//! These are the places of the very records that it would have got. They count only for a standby that still has its place
-//! in that session, which it loses when it crashes or finds damage.
+//! The ranges come from exactly the records that the standby would have got. So they are valid only if the standby still knows
+//! its position in that session, which it forgets when it crashes or finds damage.
 
 use crate::outbox::Queue;
 use crate::ranges::Ranges;
@@ -10,18 +11,18 @@ use std::collections::BTreeMap;
 
 /// The most ranges: 8 GiB of scattered pages, in about 30 MB. Beyond that, everything is compared.
 const MAX_RANGES: usize = 1 << 20;
-/// The ranges that take as much memory as a file's entry.
+/// How many ranges take as much memory as the entry of one file.
 const RANGES_PER_FILE: usize = 8;
 
 pub(crate) struct Missed {
     pub(crate) standby: String,
-    /// The standby has the records up to this one.
+    /// The last record that the standby had confirmed. The ranges cover all later records.
     applied: u64,
     files: BTreeMap<Id, Ranges>,
     ranges: usize,
 }
 
-/// The bytes of a file from some offset up to an end.
+/// Whether a file's bytes from a given offset on have changed. The number is the offset at which that part ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Unchanged(u64),
@@ -29,7 +30,8 @@ pub(crate) enum Part {
 }
 
 impl Missed {
-    /// Returns it with its session, unless the standby had no complete copy.
+    /// Collects the changes in a queue that has overflowed, and returns them with the queue's session. Returns `None` if the
+    /// standby had no complete copy, or there are too many ranges.
     pub(crate) fn of(standby: String, queue: &Queue) -> Option<(u64, Missed)> {
         let mut missed = Missed {
             standby,
@@ -37,12 +39,13 @@ impl Missed {
             files: BTreeMap::new(),
             ranges: 0,
         };
-        let mut note = |frame| wire::parse::<(u64, _)>(frame).is_ok_and(|it| missed.note(&it.1));
+        let mut note =
+            |frame| wire::parse::<(u64, _)>(frame).is_ok_and(|(_, record)| missed.note(&record));
         let is_complete = queue.unapplied()?.all(&mut note);
         is_complete.then_some((queue.session, missed))
     }
 
-    /// Returns false if it has become too large.
+    /// Adds the range that a record replaces. Returns false once there are too many ranges.
     pub(crate) fn note(&mut self, record: &Record<'_>) -> bool {
         if let Record::Change(id, change) = record
             && let Some(bytes) = change.replaced().filter(|it| !it.is_empty())
@@ -55,7 +58,8 @@ impl Missed {
         self.ranges + RANGES_PER_FILE * self.files.len() <= MAX_RANGES
     }
 
-    /// Whether a standby of its session lacks nothing else. Its disk may have been restored from a snapshot.
+    /// Whether the ranges cover all that this standby lacks. They do not if it has lost records that it had confirmed, as when
+    /// its disk was restored from a snapshot.
     pub(crate) fn covers(&self, hello: &Hello) -> bool {
         self.applied <= hello.applied
     }

@@ -1,9 +1,11 @@
-//! What each standby has yet to confirm, and so when a writer gets its answer. Pure: the simulator runs it too.
+//! Tracks what each standby has yet to confirm, and decides from that when a writer gets its answer. This module does no I/O,
+//! so the simulator runs it too.
 //!
 //! The leader keeps a [`List`] of the standbys that are *in step*, and lets no other take over. A commit is answered once every
 //! standby that is listed, **or could be**, has it:
 //!
-//! 1. The server waits for a standby before it asks for its listing, and asks once that has all earlier records.
+//! 1. The server makes writers wait for a standby before it asks the leader to list it. It asks only once the standby has
+//!    all earlier records.
 //! 2. A [`Request`] replaces exactly one version of the list. So when the server sees a later version, none of its earlier
 //!    requests can still succeed. Only then does it go on without a standby.
 //! 3. A new server does not know what its predecessor has asked for, so it answers nothing until the list names it.
@@ -25,13 +27,13 @@ use std::time::Duration;
 /// The standbys of a volume that are in step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct List {
-    /// The term of the volume's group. A new one begins with an empty list.
+    /// The term of the volume's group. A new term begins with an empty list.
     pub term: String,
     /// Rises with each change within the term.
     pub version: u64,
-    /// The server that has asked for it.
+    /// The server that has asked for this list.
     pub server: String,
-    /// The IDs of their copies.
+    /// The IDs of the standbys' copies.
     pub standbys: BTreeSet<String>,
 }
 
@@ -41,9 +43,9 @@ pub type Request = List;
 /// What the leader has committed for a volume.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
-    /// It has no synchronous standbys.
+    /// The volume has no synchronous standbys.
     Alone,
-    /// It has some, or should have.
+    /// The volume has synchronous standbys, or should have some.
     Replicate(Replication),
 }
 
@@ -56,9 +58,9 @@ pub struct Replication {
     pub needs_standby: bool,
     /// The copies that may get the stream.
     pub members: BTreeSet<String>,
-    /// Those that may not be added to the list yet, because they lack a complete copy of the group.
+    /// The members that may not be added to the list yet, because they lack a complete copy of the group.
     pub incomplete: BTreeSet<String>,
-    /// Those of them that are in step.
+    /// The members that are in step.
     pub list: List,
 }
 
@@ -67,20 +69,20 @@ pub struct Replication {
 pub struct Outbox {
     server: String,
     order: Option<Order>,
-    /// The standbys in requests for the present version.
+    /// The standbys that this server has asked to add to the present version of the list.
     requested: BTreeSet<String>,
     queues: BTreeMap<String, Queue>,
-    /// The queues that have ended for their length, until they are taken.
+    /// The queues that were ended because they grew too long, until `take_overflowed` collects them.
     overflowed: BTreeMap<String, Queue>,
     last_number: u64,
-    /// Until the first change, a listed standby lacks nothing, even without a stream.
+    /// Whether this server has queued a change. Until then, a listed standby lacks nothing, even without a stream.
     has_changes: bool,
     own: pace::OwnPace,
     paces: BTreeMap<String, pace::Pace>,
 }
 
 impl Outbox {
-    /// `server` is unique.
+    /// `server` identifies this server, and no other may ever have the same ID.
     pub fn new(server: String) -> Outbox {
         Outbox {
             server,
@@ -95,7 +97,7 @@ impl Outbox {
         }
     }
 
-    /// Takes an order that is at least as new as the last.
+    /// Applies the leader's order, which must be at least as new as the previous one.
     pub fn follow(&mut self, order: Order) {
         let old = self.replication().map(|it| it.list.clone());
         match (old, &order) {
@@ -131,12 +133,13 @@ impl Outbox {
         self.queues.values_mut().find(|it| it.session == session)
     }
 
-    /// Ends a session. Its standby must catch up again.
+    /// Ends a session, so that its standby must catch up again.
     pub fn end(&mut self, session: u64) {
         self.queues.retain(|_, it| it.session != session);
     }
 
-    /// Queues a record for one session, or else for all, and returns its number. A queue that gets too long ends.
+    /// Queues a record for the session `only`, or else for all sessions, and returns the record's number. A session whose queue
+    /// gets too long is ended.
     pub fn push(
         &mut self,
         only: Option<u64>,
@@ -165,7 +168,8 @@ impl Outbox {
         std::mem::take(&mut self.overflowed)
     }
 
-    /// Whether `holds` for all standbys that are listed or could be, and that suffices.
+    /// Whether `holds` is true of every standby that is listed or could be. It is always false until the list names this
+    /// server, and while writers need a standby and none is listed.
     fn all_awaited(&self, holds: impl Fn(&Queue) -> bool) -> bool {
         let Some(Replication {
             list,
@@ -191,9 +195,9 @@ impl Outbox {
         self.all_awaited(|queue| queue.has(number))
     }
 
-    /// Whether a change waits for [its confirmation](Self::is_confirmed), as a sync always does. A disk would soon have it
-    /// even without a sync, so a listed standby must not fall far behind. A silent one may be taking over, so changes then wait
-    /// until it answers or the leader has removed it.
+    /// Whether a change must wait for [its confirmation](Self::is_confirmed), as a sync always does. A disk would soon store a
+    /// change even without a sync, so a listed standby must not fall far behind. A silent standby may be taking over, so
+    /// changes then wait until it answers or the leader has removed it.
     pub fn delays_changes(&self, now: Duration) -> bool {
         self.replication().is_some_and(|it| it.each_write)
             || !self.all_awaited(|queue| queue.keeps_up(now))
@@ -204,7 +208,7 @@ impl Outbox {
         self.queues.values().any(|it| it.is_congested(now))
     }
 
-    /// Decides for whom to wait, and returns what to ask of the leader.
+    /// Decides for which standbys the writers wait, and returns the list to ask the leader for, if one is needed.
     pub fn request(&mut self, now: Duration) -> Option<Request> {
         let Some(Order::Replicate(Replication {
             list,

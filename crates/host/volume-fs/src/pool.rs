@@ -1,4 +1,4 @@
-//! Threads for syncs, so that a checkpoint's delays no commit.
+//! A pool of threads for syncs, so that the long sync of a checkpoint does not delay a commit.
 
 use isolation::lock;
 use std::sync::{Arc, Mutex, mpsc};

@@ -1,5 +1,5 @@
-//! The server's two processes. The *worker* answers the kernel. Its parent, the *watchdog*, ends it if it hangs, which
-//! frees all that wait for it. Neither needs the daemon, and each ends with the other.
+//! The server's two processes. The *worker* answers the kernel. Its parent, the *watchdog*, ends the worker if it hangs, which
+//! frees all processes that wait for it. Neither needs the daemon, and each ends when the other does.
 
 use crate::control::{self, MOUNT, SOCKET};
 use crate::fuse::FileSystem;
@@ -24,12 +24,14 @@ use std::time::{Duration, Instant};
 /// The first argument of the program that runs [`main`].
 pub const COMMAND: &str = "volume-server";
 const WORKER: &str = "worker";
-/// The interval between the watchdog's requests, and between the worker's looks for killed writers. Neither has an event.
+/// The interval between the watchdog's probes, and between the worker's checks for killed writers. Both must poll, because the
+/// kernel has no event for either.
 const PERIOD: Duration = Duration::from_millis(500);
-/// The periods without an answer after which the worker counts as hung: 30 s, the kernel's limit for a disk's command.
-/// They are counted, so that a suspended host does not reach the limit.
+/// The periods without an answer after which the worker counts as hung: 30 s, the kernel's limit for a disk's command. Periods
+/// are counted instead of time, so that a suspended host does not reach the limit.
 const HANG_PERIODS: u32 = 60;
-/// The periods after which the worker returns free memory. Each thread would keep as much as it has ever queued.
+/// The periods after which the worker returns free memory to the kernel. Otherwise each thread would keep as much as it has
+/// ever queued.
 const TRIM_PERIODS: u64 = 10;
 /// How long a worker waits for its predecessor's end.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
@@ -41,7 +43,7 @@ pub fn main(args: &[OsString]) -> i32 {
         [directory, content, role] if role == WORKER => work(directory.as_ref(), content.as_ref()),
         _ => Err(io::Error::other("only the daemon runs this command")),
     };
-    // Nobody reads a later line.
+    // The daemon reads only the first line, so an error after the start is lost.
     i32::from(
         ran.map_err(|error| writeln!(io::stdout(), "{error}"))
             .is_err(),
@@ -62,7 +64,8 @@ fn watch(directory: &Path, content: &Path) -> io::Result<()> {
         .arg(COMMAND)
         .args([directory, content])
         .arg(WORKER)
-        // Each of the 448 free blocks that a thread would cache keeps a page of a former queue from being returned.
+        // This turns off glibc's cache of up to 448 free blocks for each thread. Each block would keep a page of a former queue
+        // from being returned.
         .env("GLIBC_TUNABLES", "glibc.malloc.tcache_count=0")
         .stdin(Stdio::null())
         .stdout(writer)
@@ -72,7 +75,7 @@ fn watch(directory: &Path, content: &Path) -> io::Result<()> {
     if said != "\n" {
         return Err(io::Error::other(said));
     }
-    // A later server may have the path.
+    // The watchdog uses a descriptor of the mount, because a later server may be mounted at the same path.
     let mount = rustix::fs::open(directory.join(MOUNT), OFlags::PATH, Mode::empty())?;
     writeln!(io::stdout())?;
     let ((answered, answers), probed) = (mpsc::channel(), mount.try_clone()?);
@@ -89,14 +92,15 @@ fn watch(directory: &Path, content: &Path) -> io::Result<()> {
             Err(mpsc::RecvTimeoutError::Disconnected) => break,
         };
     }
-    // This aborts the connection even if the worker waits for a disk. It then fails, because the mount is in use.
+    // The unmount aborts the FUSE connection, even if the worker waits for a disk. It then fails as expected, because the mount
+    // is in use.
     let _ = rustix::mount::unmount(rooted::proc_path(&mount, b""), UnmountFlags::FORCE);
     worker.kill()?;
     worker.wait().map(drop)
 }
 
 fn work(directory: &Path, content: &Path) -> io::Result<()> {
-    // Each deleted file that is still open takes one.
+    // The limit of descriptors is raised, because each deleted file that is still open takes one.
     let limit = rustix::process::getrlimit(Resource::Nofile);
     rustix::process::setrlimit(
         Resource::Nofile,
@@ -105,9 +109,10 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
             ..limit
         },
     )?;
-    // Without it, the worker could wait for memory that only its own answers free. It needs a capability that some hosts lack.
+    // As an I/O flusher, the worker never waits for memory that only its own answers would free. The call may fail, because it
+    // needs a capability that some hosts lack.
     let _ = rustix::process::configure_io_flusher_behavior(true);
-    // Each thread would get 2 MiB for the few pages of its buffer that it uses.
+    // With huge pages, each thread would get 2 MiB for the few pages of its buffer that it uses.
     rustix::thread::disable_transparent_huge_pages(true)?;
     sandbox::return_freed_memory();
     let (root, began) = (Handle::of_directory(content)?, Instant::now());
@@ -128,7 +133,8 @@ fn work(directory: &Path, content: &Path) -> io::Result<()> {
     let session = FileSystem::session(Arc::clone(&volume), device)?;
     let controlled = Arc::clone(&volume);
     thread::spawn(move || control::serve(&controlled, &listener));
-    // A thread that creates files loses the signal of its parent's death, so this one does not.
+    // The session gets a thread of its own. Creating files changes a thread's file system UID, which clears its signal for the
+    // parent's death, and the main thread must keep that signal.
     let session = thread::spawn(move || session.run());
     writeln!(io::stdout())?;
     for period in (1_u64..).take_while(|_| !session.is_finished()) {

@@ -30,7 +30,7 @@ impl Ranges {
         self.0.iter().map(|(start, end)| (*start, *end))
     }
 
-    /// The first that ends after an offset.
+    /// The first range that ends after `offset`.
     pub(crate) fn next(&self, offset: u64) -> Option<(u64, u64)> {
         let before = self.0.range(..=offset).next_back();
         let next = before.filter(|(_, end)| **end > offset);

@@ -26,6 +26,7 @@ use crate::link::{BUFFER, PING};
 use crate::pool::Pool;
 use crate::tree;
 use crate::wire::{self, Answer, Comparison, Hello, Record};
+use comparisons::Wanted;
 use isolation::lock;
 use session::{Session, Unsynced};
 use std::io::{self, BufReader, Write};
@@ -35,13 +36,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-/// A connection that is silent for this long is given up. TCP would repeat its packets only after ever longer pauses.
+/// A connection that is silent for this long is given up. A new one recovers sooner, because TCP repeats lost packets after
+/// ever longer pauses.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
 
-/// Is called often during long work.
+/// A function that long work calls often, to report progress. An error ends the work.
 type Step<'a> = &'a mut dyn FnMut() -> io::Result<()>;
 
-/// The copy of one volume. It must catch up again if this is dropped without [`Replica::suspend`].
+/// A standby's copy of one volume. If this is dropped without [`Replica::suspend`], the copy must catch up again.
 pub struct Replica {
     paths: CopyPaths,
     session: Option<Session>,
@@ -56,11 +58,13 @@ struct CopyPaths {
 /// The answers to the server.
 struct Answers {
     socket: Mutex<UnixStream>,
-    /// After a failed sync, the next may succeed without its data.
+    /// The error of the first sync that failed. Nothing is confirmed afterwards, because a later sync may succeed although the
+    /// data is lost.
     failure: OnceLock<io::Error>,
-    /// What the next sync of all changes has to do.
+    /// What the next [`Record::SyncAll`] has to sync.
     unsynced: Mutex<Vec<Unsynced>>,
-    /// Held during such a sync, because it may do the work of a later one.
+    /// Held during the sync for a [`Record::SyncAll`]. That sync may take over the files of a later one, which must not be
+    /// confirmed before it ends.
     syncing: Mutex<()>,
 }
 
@@ -68,7 +72,7 @@ impl Answers {
     fn send(&self, answer: &Answer) {
         let mut socket = lock(&self.socket);
         if self.failure.get().is_some() || socket.write_all(&wire::frame(answer)).is_err() {
-            // The reader then ends.
+            // The shutdown also ends the thread that reads the records.
             let _ = socket.shutdown(Shutdown::Both);
         }
     }
@@ -104,18 +108,18 @@ impl Replica {
         Arc::clone(&self.comparisons)
     }
 
-    /// Stores the place in the stream, from which the next replica of these directories goes on.
+    /// Stores the position in the stream, so that the next `Replica` with these directories can resume there.
     ///
     /// # Errors
-    /// On an I/O error. That replica then catches up.
+    /// On an I/O error. The next `Replica` then catches up.
     pub fn suspend(&mut self) -> io::Result<()> {
         self.session
             .take()
             .map_or(Ok(()), |it| it.save(&self.paths))
     }
 
-    /// Ends the session, and leaves only the last complete tree. `until` then, it looks for files that have changed,
-    /// which it notes in [`DAMAGED`]. This precedes each use of the content.
+    /// Ends the session, and leaves only the last complete tree. Up to the time `until`, it looks for files that have changed,
+    /// and notes them in [`DAMAGED`]. Call this before each use of the content.
     ///
     /// # Errors
     /// On an I/O error. It can be repeated.
@@ -135,8 +139,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Applies a connection's records until it ends. `similar` is another tree with content of the volume. `heard` is called
-    /// at each sign of life. When this returns, nothing is changed or confirmed any more.
+    /// Applies a connection's records until it ends. `similar` is another tree with content of the volume, from which catching
+    /// up may take blocks. `heard` is called at each sign of life. When this returns, nothing is changed or confirmed any more.
     ///
     /// # Errors
     /// When a record cannot be applied, or `heard` fails. The copy is then what a crash of the primary would have left. Also
@@ -177,7 +181,7 @@ impl Replica {
             true => self.paths.note_damage(&error)?,
             false => self.comparisons.end(u64::MAX, Err(error.to_string())),
         }
-        // The next session tries again.
+        // If this cleanup fails, the next session repeats it.
         let _ = self.paths.clear();
         Err(error)
     }
@@ -212,7 +216,7 @@ impl Replica {
         let (mut answered, mut asked) = (Instant::now(), None);
         while let Ok((number, record)) = wire::read::<(u64, Record<'_>)>(&mut input, &mut buffer) {
             heard()?;
-            // The end of a sync confirms the records before it.
+            // A sync needs no `Applied` answer, because the answer at its end also confirms all records before it.
             let is_sync = matches!(record, Record::Sync { .. });
             self.apply(&mut session, number, record, answers, pool)?;
             session.applied = session.applied.max(number);
@@ -224,14 +228,18 @@ impl Replica {
             match self.comparisons.heard() {
                 _ if session.rebuild.is_some() => {}
                 wanted if compares && asked.replace(wanted) != Some(wanted) => {
-                    answers.send(&Answer::Wants(wanted.map(|(ticket, urgency)| Comparison {
-                        ticket,
-                        is_urgent: urgency > Urgency::Background,
+                    answers.send(&Answer::Wants(wanted.map(|wanted| Comparison {
+                        ticket: wanted.ticket,
+                        is_urgent: wanted.urgency > Urgency::Background,
                     })));
                 }
-                // Catching up compares everything too.
-                Some((_, Urgency::Required)) if !compares => return Ok(()),
-                Some((ticket, _)) if !compares => self.comparisons.end(ticket, Ok(())),
+                // This server knows no comparisons. Dropping the session makes the standby catch up, which compares everything
+                // too.
+                Some(Wanted {
+                    urgency: Urgency::Required,
+                    ..
+                }) if !compares => return Ok(()),
+                Some(Wanted { ticket, .. }) if !compares => self.comparisons.end(ticket, Ok(())),
                 _ => {}
             }
         }
@@ -248,7 +256,8 @@ impl Replica {
         pool: &Pool,
     ) -> io::Result<()> {
         let (applied, mut answered) = (session.applied, Instant::now());
-        // The server and those who wait would take long work for a lost connection.
+        // Long work sends signs of life. Otherwise the server, and callers that wait for a comparison, would consider the
+        // connection lost.
         let mut step = || {
             if answered.elapsed() > PING {
                 answers.send(&Answer::Applied(applied));
@@ -289,7 +298,7 @@ impl Replica {
                 let ticket = session.complete(&self.paths, &has_failed, &mut step)?;
                 self.comparisons.end(ticket, Ok(()));
                 let scratch = self.paths.scratch.clone();
-                // If this fails, the next session removes it.
+                // If the removal fails, the next session removes the directory.
                 pool.run(move || drop(remove(&scratch)));
             }
             (Record::Check(id, fact), None) => {
@@ -297,8 +306,8 @@ impl Replica {
                 damage::check_fact(tree, id, fact)?;
             }
             (Record::Compared { ticket, error }, None) => {
-                let outcome = error.map_or(Ok(()), |it| {
-                    let error = io::Error::from_raw_os_error(it);
+                let outcome = error.map_or(Ok(()), |code| {
+                    let error = io::Error::from_raw_os_error(code);
                     Err(format!(
                         "the primary cannot read all of its volume: {error}"
                     ))

@@ -1,4 +1,5 @@
-//! A directory whose files have IDs. It remembers their names, so that few of them need to stay open.
+//! A directory tree whose files are addressed by ID. The tree remembers each file's names and can open it again by them, so few
+//! files need to stay open.
 
 mod apply;
 mod handle;
@@ -15,16 +16,22 @@ use rustix::io::{Errno, Result};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The files that stay open in each of two generations. Opening one again takes four system calls.
+/// The most open files in each of the two caches, `recent` and `older`. Opening a file again takes four system calls.
 const OPEN_FILES: usize = 256;
+
+/// An entry of a directory. Unlike [`Name`], it owns its bytes.
+struct KnownName {
+    directory: Id,
+    name: Box<[u8]>,
+}
 
 #[derive(Default)]
 struct Node {
     /// The names that are known. On the primary, the file may have others.
-    names: Vec<(Id, Box<[u8]>)>,
-    /// The kernel's references.
+    names: Vec<KnownName>,
+    /// The number of references that the kernel holds.
     lookups: u64,
-    /// Keeps a file without a known name open, and so its inode number from being reused.
+    /// Keeps a file open while it has no known name, so that its inode number is not reused.
     pinned: Option<Arc<Handle>>,
 }
 
@@ -32,8 +39,9 @@ pub(crate) struct Tree {
     nodes: HashMap<Id, Node>,
     recent: HashMap<Id, Arc<Handle>>,
     older: HashMap<Id, Arc<Handle>>,
-    /// The device and the inode of the root.
-    root: (u64, u64),
+    /// The device of the root directory.
+    root_device: u64,
+    root_inode: u64,
 }
 
 impl Tree {
@@ -43,7 +51,8 @@ impl Tree {
             nodes: HashMap::new(),
             recent: HashMap::new(),
             older: HashMap::new(),
-            root: (stat.st_dev, stat.st_ino),
+            root_device: stat.st_dev,
+            root_inode: stat.st_ino,
         };
         tree.add_top(ROOT, root);
         Ok(tree)
@@ -57,27 +66,28 @@ impl Tree {
     /// Forgets [`UNPLACED`], and the files that are only there.
     pub(crate) fn drop_unplaced(&mut self) {
         self.nodes.retain(|id, node| {
-            node.names.retain(|name| name.0 != UNPLACED);
+            node.names.retain(|it| it.directory != UNPLACED);
             *id == ROOT || !node.names.is_empty()
         });
         self.recent.clear();
         self.older.clear();
     }
 
-    /// The root exchanges its number with that of any other file.
+    /// Converts an inode number to an ID. They are equal, except that the root must have the ID [`ROOT`], and so swaps numbers
+    /// with any file whose inode has that number.
     pub(crate) fn id_of_inode(&self, inode: u64) -> Id {
         match inode {
-            _ if inode == self.root.1 => ROOT,
-            ROOT => self.root.1,
+            _ if inode == self.root_inode => ROOT,
+            ROOT => self.root_inode,
             _ => inode,
         }
     }
 
-    /// Finds the file of a name on the primary.
+    /// Looks up a name on disk, and returns its file's ID. Only the primary can do that, because IDs are its inode numbers.
     pub(crate) fn find(&mut self, at: Name<'_>) -> Result<Id> {
         let stat = rustix::fs::statat(&self.parent(at)?.file, &**at.1, AtFlags::SYMLINK_NOFOLLOW)?;
-        // The inode numbers of another file system, or of a subvolume, could be those of other files.
-        if stat.st_dev != self.root.0 {
+        // A file on another file system or subvolume is refused, because its inode number could also be that of another file.
+        if stat.st_dev != self.root_device {
             return Err(Errno::XDEV);
         }
         let id = self.id_of_inode(stat.st_ino);
@@ -90,8 +100,8 @@ impl Tree {
         self.nodes.entry(id).or_default().lookups += 1;
     }
 
-    /// Ends references of the kernel. A file with a name stays known, because a standby may be catching up. Returns
-    /// one that is forgotten.
+    /// Drops references of the kernel. A file that has a name stays known, because a standby may be catching up. If the file is
+    /// forgotten, its handle is returned for the caller to close.
     pub(crate) fn forget(&mut self, id: Id, lookups: u64) -> Option<Arc<Handle>> {
         let node = self.nodes.get_mut(&id).filter(|_| id != ROOT)?;
         node.lookups = node.lookups.saturating_sub(lookups);
@@ -102,7 +112,7 @@ impl Tree {
         self.nodes.remove(&id)?.pinned
     }
 
-    /// Whether the file is gone, or is only still open. No standby needs it.
+    /// Whether the file is gone, or has lost its last name and is merely still open. No standby needs such a file.
     pub(crate) fn is_deleted(&self, id: Id) -> bool {
         let has_no_link =
             |handle: &Arc<Handle>| rustix::fs::fstat(&handle.file).is_ok_and(|it| it.st_nlink == 0);
@@ -120,7 +130,7 @@ impl Tree {
             if let Some(handle) = self.older.remove(&at) {
                 break self.keep_open(at, handle);
             }
-            // Only a false stream can make a cycle.
+            // The limit stops a cycle of parents, which only an invalid stream can create.
             let node = self
                 .nodes
                 .get(&at)
@@ -129,9 +139,9 @@ impl Tree {
             if let Some(handle) = &node.pinned {
                 break Arc::clone(handle);
             }
-            let (parent, name) = node.names.last().ok_or(Errno::STALE)?;
+            let KnownName { directory, name } = node.names.last().ok_or(Errno::STALE)?;
             closed.push((at, name.clone()));
-            at = *parent;
+            at = *directory;
         };
         for (id, name) in closed.into_iter().rev() {
             handle = self.keep_open(id, Arc::new(handle.below(&name)?));
@@ -143,20 +153,20 @@ impl Tree {
     pub(crate) fn path(&self, mut id: Id) -> Option<Vec<u8>> {
         let mut names = Vec::new();
         while id != ROOT {
-            let (parent, name) = self
+            let KnownName { directory, name } = self
                 .nodes
                 .get(&id)?
                 .names
                 .last()
                 .filter(|_| names.len() < nix::libc::PATH_MAX as usize)?;
             names.push(&**name);
-            id = *parent;
+            id = *directory;
         }
         names.reverse();
         Some(names.join(&b'/'))
     }
 
-    /// The directory of a name that leads nowhere else.
+    /// Opens the directory of a name. Fails if the name could lead out of that directory.
     fn parent(&mut self, Name(directory, name): Name<'_>) -> Result<Arc<Handle>> {
         if matches!(&**name, b"" | b"." | b"..") || name.contains(&b'/') {
             return Err(Errno::INVAL);
@@ -180,17 +190,21 @@ impl Tree {
     fn add_name(&mut self, id: Id, at: Name<'_>) {
         let node = self.nodes.entry(id).or_default();
         node.names
-            .retain(|name| (name.0, &*name.1) != (at.0, &**at.1));
+            .retain(|it| (it.directory, &*it.name) != (at.0, &**at.1));
         node.names.reserve_exact(1);
-        node.names.push((at.0, at.1[..].into()));
+        node.names.push(KnownName {
+            directory: at.0,
+            name: at.1[..].into(),
+        });
         node.pinned.take_if(|_| id != ROOT);
     }
 
-    /// `handle` was opened while the file had the name.
+    /// Forgets one name of a file. `handle` was opened before the name was removed, and keeps the file open if it has no other
+    /// name.
     fn remove_name(&mut self, id: Id, at: Name<'_>, handle: Arc<Handle>) {
         let node = self.nodes.entry(id).or_default();
         node.names
-            .retain(|name| (name.0, &*name.1) != (at.0, &**at.1));
+            .retain(|it| (it.directory, &*it.name) != (at.0, &**at.1));
         if node.names.is_empty() {
             node.pinned = Some(handle);
             self.forget(id, 0);

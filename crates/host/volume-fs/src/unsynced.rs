@@ -1,4 +1,5 @@
-//! The files that the standbys may not have synced. They have synced all others at the end of catching up.
+//! Tracks which files the standbys may not have synced. A file that this server has not changed is synced, because catching up
+//! ends with a sync of everything.
 
 use crate::wire::{Id, Record};
 use std::collections::HashMap;
@@ -15,7 +16,7 @@ struct LastSync {
 pub(crate) struct Unsynced(HashMap<Id, Option<LastSync>>);
 
 impl Unsynced {
-    /// Takes a record that all standbys get.
+    /// Notes a record that is sent to all standbys.
     pub(crate) fn note(&mut self, number: u64, record: &Record<'_>) {
         match *record {
             Record::Sync { id, only_data } => {
@@ -34,7 +35,8 @@ impl Unsynced {
         self.0.remove(&deleted);
     }
 
-    /// The record after which such a sync has nothing to do, if there is one. 0 stands for catching up.
+    /// Returns the number of an earlier record that has already synced the file as far as requested, if there is one. The
+    /// number is 0 if the sync at the end of catching up has done so.
     pub(crate) fn covered_by(&self, id: Id, only_data: bool) -> Option<u64> {
         match self.0.get(&id) {
             None => Some(0),

@@ -18,11 +18,13 @@ use std::time::{Duration, Instant};
 
 /// The bytes of changes that are worth sending at once. Smaller ones go with the sync that usually follows.
 const BATCH: usize = 128 << 10;
-/// The longest pause of one write for a congested standby. A queue overflows only if that takes less than ten writes a second.
+/// The longest time for which one write is held back while a standby is congested. So a queue overflows only if its standby
+/// takes fewer than ten writes a second.
 const MAX_THROTTLE: Duration = Duration::from_millis(100);
-/// A writer that has waited this long may be what keeps another from being killed.
+/// After a writer has waited this long, the server reports a stall. That writer may hold a lock which keeps another process
+/// from being killed.
 const STALL: Duration = Duration::from_secs(5);
-/// A writer that has waited this long is unlikely to go on soon. The removal of a silent standby takes less.
+/// A writer that has waited this long is unlikely to go on soon. Removing a silent standby from the list takes less time.
 const HOLD: Duration = Duration::from_secs(3);
 /// SIGKILL in the masks of `/proc/PID/status`.
 const KILLED: u64 = 1 << 8;
@@ -31,9 +33,9 @@ pub(crate) struct Volume {
     /// Locked before `streams`.
     files: Mutex<Files>,
     pub(crate) streams: Mutex<Streams>,
-    /// There is something to send.
+    /// Notified when there is something to send.
     pub(crate) queued: Condvar,
-    /// A standby has answered, or a session has ended.
+    /// Notified when a standby has answered, or a session has ended.
     pub(crate) answered: Condvar,
     started: Instant,
 }
@@ -47,14 +49,14 @@ pub(crate) struct Files {
 
 pub(crate) struct Streams {
     pub(crate) outbox: Outbox,
-    /// By the session that has overflowed.
+    /// What standbys have missed, by the session whose queue has overflowed.
     pub(crate) missed: BTreeMap<u64, Missed>,
     waiters: Vec<Waiter>,
     /// The bytes that may be queued before the senders are woken.
     pub(crate) until_wake: usize,
     unsynced: Unsynced,
     changes: u64,
-    /// Without those that go on.
+    /// The totals of the waits that have ended.
     waits: Waits,
 }
 
@@ -62,7 +64,7 @@ struct Waiter {
     number: u64,
     thread: u32,
     since: Duration,
-    /// Gets false if the writer was killed.
+    /// Answers the writer. The argument is false if the writer was killed before its record was confirmed.
     answer: Box<dyn FnOnce(bool) + Send>,
 }
 
@@ -114,7 +116,7 @@ impl Volume {
 
     pub(crate) fn changes(&self, since: Option<Mark>) -> Changes {
         let Files { tree, tracker, .. } = &mut *lock(&self.files);
-        // The exchange of the root's number is its own inverse.
+        // `id_of_inode` only swaps two numbers, so it also converts an ID back to an inode.
         tracker.changes(since, |id| tree.id_of_inode(id))
     }
 
@@ -203,13 +205,13 @@ impl Volume {
     pub(crate) fn throttle(&self) {
         drop(
             self.answered
-                .wait_timeout_while(lock(&self.streams), MAX_THROTTLE, |it| {
-                    it.outbox.is_congested(self.now())
+                .wait_timeout_while(lock(&self.streams), MAX_THROTTLE, |streams| {
+                    streams.outbox.is_congested(self.now())
                 }),
         );
     }
 
-    /// Takes the time of a sync on its own disk.
+    /// Records how long a sync took on the primary's disk.
     pub(crate) fn note_sync(&self, took: Duration) {
         let mut streams = lock(&self.streams);
         streams.outbox.note_own_sync(took);
@@ -241,8 +243,8 @@ impl Volume {
         }
     }
 
-    /// Lets killed writers exit. FUSE's interrupts are of no use for that: the kernel sends one only for the first signal,
-    /// and a database ends if a sync fails for a harmless one.
+    /// Answers the waiting writers that were killed, so that they can exit. FUSE's interrupts cannot be used for that: the
+    /// kernel sends one only for the first signal, which may be harmless, and a database shuts down if a sync fails.
     pub(crate) fn release_killed(&self) {
         let mut killed = Vec::from_iter(
             lock(&self.streams)
@@ -283,7 +285,8 @@ impl Editor<'_> {
         self.touch(new.at.0);
         let Files { tree, tracker, .. } = &mut *self.files;
         let created = tree.create(new, None);
-        // Without an ID, a file that was made after all could be taken for an earlier one with its inode.
+        // The file may exist despite the error. It would have no ID, and could be mistaken for an earlier file with the same
+        // inode, so the tracked changes become unknown.
         let id = created.inspect_err(|error| {
             if *error != Errno::EXIST && tree.find(new.at) != Err(Errno::NOENT) {
                 tracker.give_up();
@@ -321,7 +324,7 @@ impl Editor<'_> {
         Ok(())
     }
 
-    /// Returns the bytes written, which on a full disk may be fewer.
+    /// Returns the number of bytes written, which on a full disk may be less than the length of `data`.
     pub(crate) fn write(&mut self, id: Id, offset: u64, data: &[u8]) -> Result<usize> {
         let is_sent = self.prepare(id, &[]);
         let whole = Bytes::new(data);
@@ -340,10 +343,12 @@ impl Editor<'_> {
         Ok(written)
     }
 
-    /// Makes the standbys sync a file, unless they are known to have done so. Returns it, and the record to wait for.
+    /// Makes the standbys sync a file, unless they are known to have done so. Returns the file, and the number of the record to
+    /// wait for.
     pub(crate) fn sync(mut self, id: Id, only_data: bool) -> Result<(Arc<Handle>, Option<u64>)> {
         let streams = lock(&self.volume.streams);
-        // Waiting for an earlier record would not do: only a new one makes the server give up a standby that is away.
+        // An earlier sync suffices only if it is confirmed. Waiting for it could last forever, because only a new record makes
+        // the server give up on a standby that is away.
         let earlier = streams.unsynced.covered_by(id, only_data);
         let is_synced = earlier.is_some_and(|it| streams.outbox.is_confirmed(it));
         drop(streams);
@@ -366,7 +371,7 @@ impl Editor<'_> {
         awaited.inspect(|_| volume.queued.notify_all())
     }
 
-    /// Marks a file, and the directories above it.
+    /// Tells the tracker that a file and the directories above it have changed.
     fn touch(&mut self, id: Id) {
         let (Files { tree, tracker, .. }, mut pending) = (&mut *self.files, Vec::new());
         let mut next = Some(id);
@@ -378,7 +383,8 @@ impl Editor<'_> {
         }
     }
 
-    /// Marks the blocks that a change is about to alter, because one that fails may have altered some.
+    /// Tells the tracker which blocks a change is about to alter. That happens first, because a change that fails may have
+    /// altered some of them.
     fn track(&mut self, id: Id, change: Change<'_>) {
         change.touched(id).for_each(|it| self.touch(it));
         let Files { tree, tracker, .. } = &mut *self.files;
@@ -414,7 +420,8 @@ impl Editor<'_> {
         self.last_number = Some(self.volume.send(None, record));
     }
 
-    /// Makes sure that all standbys know a file and these entries. Returns false if it is deleted.
+    /// Sends a file and these entries to the standbys that are catching up and lack them. Returns false if the file is deleted,
+    /// so that its changes need not be sent.
     fn prepare(&mut self, id: Id, names: &[Name<'_>]) -> bool {
         let (Files { tree, listings, .. }, volume) = (&mut *self.files, self.volume);
         if tree.is_deleted(id) {

@@ -9,7 +9,7 @@ use serde_bytes::Bytes;
 use std::io::{self, Read};
 
 pub(crate) const VERSION: u32 = 1;
-/// Follows the value of each side's first frame, where 0.5.0 ignores it.
+/// This side's revision. It is appended to the first frame, where 0.5.0 ignores it.
 const REVISION: Revision = Revision(2);
 /// The most bytes of one write or comparison: the most that the kernel sends by default.
 pub(crate) const CHUNK: u64 = 1 << 20;
@@ -34,7 +34,7 @@ pub(crate) type Time = (i64, u32);
 pub(crate) struct Revision(u8);
 
 impl Revision {
-    /// And estimates.
+    /// Whether the side knows the records of comparisons, and [`Record::Estimate`].
     pub(crate) fn knows_comparisons(self) -> bool {
         self.0 >= 1
     }
@@ -44,7 +44,7 @@ impl Revision {
     }
 }
 
-/// An entry of a directory.
+/// An entry of a directory: the directory's ID, and the name.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Name<'a>(pub(crate) Id, #[serde(borrow)] pub(crate) &'a Bytes);
 
@@ -96,7 +96,7 @@ pub(crate) enum Change<'a> {
 }
 
 impl Change<'_> {
-    /// The bytes of its file that it replaces. What it adds beyond them are zeros.
+    /// The bytes of the file that this change replaces. Any other bytes by which it extends the file are zeros.
     pub(crate) fn replaced(self) -> Option<std::ops::Range<u64>> {
         let (start, length) = match self {
             Change::Create(_) => (0, u64::MAX),
@@ -112,7 +112,7 @@ impl Change<'_> {
         Some(start..start.saturating_add(length))
     }
 
-    /// The files whose metadata it may alter, if it is a change of `id`.
+    /// The files whose metadata this change of the file `id` may alter.
     pub(crate) fn touched(self, id: Id) -> impl Iterator<Item = Id> + Clone + use<> {
         let others = match self {
             Change::Create(new) => [Some(new.at.0), None, None],
@@ -134,7 +134,7 @@ pub(crate) struct Range {
     pub(crate) length: u64,
 }
 
-/// What the server sends, after its number. Numbers rise, with gaps.
+/// What the server sends. Each record is preceded by its number. The numbers rise, but have gaps.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Record<'a> {
     /// A sign of life, with the number 0.
@@ -145,20 +145,20 @@ pub(crate) enum Record<'a> {
         only_data: bool,
     },
     SyncAll,
-    /// The hashes of a range's blocks. The standby takes them from its old files, or says that it needs them.
+    /// The hashes of a range's blocks. The standby takes matching blocks from its old files, and asks for the others.
     Compare(Range, Vec<Hash>),
     /// The new tree equals the volume. The standby syncs it, and replaces its old one.
     Complete,
-    /// The bytes that the volume's files occupy. It follows the names, and precedes the content.
+    /// The bytes that the volume's files occupy. This record follows the names, and precedes the content.
     Estimate(u64),
-    /// What a complete copy must have at this place in the stream.
+    /// A fact that the standby checks against its complete copy. It holds at this position in the stream.
     Check(Id, #[serde(borrow)] Fact<'a>),
     /// The end of a comparison, with the number of the error if the primary could not read everything.
     Compared {
         ticket: u64,
         error: Option<i32>,
     },
-    /// In place of a comparison: the range is as in the standby's previous session.
+    /// Replaces `Compare` for a range that has not changed since the standby's previous session.
     Keep(Range),
 }
 
@@ -166,11 +166,11 @@ pub(crate) enum Record<'a> {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Fact<'a> {
     Name(#[serde(borrow)] Name<'a>),
-    /// The hash of all but its content and its times.
+    /// The hash of the file's metadata, without its times.
     Metadata(Hash),
     /// The hash of the [`CHUNK`] at an offset.
     Content(u64, Hash),
-    /// It has only zeros between these offsets.
+    /// The file has only zeros between these offsets.
     Zeros(u64, u64),
 }
 
@@ -187,10 +187,10 @@ pub(crate) struct Comparison {
 pub(crate) enum Answer {
     /// All records up to this one are applied, and their syncs have begun.
     Applied(u64),
-    /// This sync has ended too.
+    /// All records up to this one are applied, and the sync with this number has ended.
     Synced(u64),
     Needs(Range),
-    /// Replaces the comparison that runs, unless it is the same.
+    /// Asks for a comparison, or for none. A different comparison that is running ends.
     Wants(Option<Comparison>),
 }
 
@@ -199,7 +199,7 @@ pub(crate) enum Answer {
 pub(crate) struct Hello {
     pub(crate) version: u32,
     pub(crate) session: Option<u64>,
-    /// The last record that it has applied. All syncs before it have ended.
+    /// The last record that the standby has applied. All syncs before that record have ended.
     pub(crate) applied: u64,
 }
 

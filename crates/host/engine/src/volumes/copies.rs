@@ -1,7 +1,8 @@
 //! The volumes of this host that are copies of claimed ones; see [`model::volume::copies`].
 //!
-//! `<data root>/volumes/<name>/chain` has one mark on each line: the copy's own, and then those that it succeeds. It
-//! counts only if its first line is the mark in `claim`, which 0.3.0 changes alone. A retired copy has no `claim`.
+//! `<data root>/volumes/<name>/chain` has one mark on each line: first the copy's own, and then the marks of the copies that it
+//! succeeds. The chain is valid only if its first line is the mark in the file `claim`, because 0.3.0 changes `claim` without
+//! updating the chain. A retired copy has no `claim`.
 
 use super::mark::{MARK, WRITING};
 use super::{ANONYMOUS_LABEL, Volume};
@@ -44,8 +45,9 @@ fn read_marks(path: &Path) -> io::Result<Vec<String>> {
     Ok(text.split_whitespace().map(str::to_owned).collect())
 }
 
-/// Records the chain of the copy with this mark, unless it has that much already. A full disk must stop neither a task
-/// nor a move, and without a chain the copy is only left to an operator after a restore.
+/// Records the chain of the copy with this mark, unless the recorded chain is at least as long. A failure is only logged,
+/// because a full disk must stop neither a task nor a move. Without a chain, an operator has to decide about the copy after a
+/// restore.
 pub(super) fn write_chain(directory: &Path, mark: &str, follows: &[String]) {
     write_chain_if(directory, mark, follows, true);
 }
@@ -58,7 +60,7 @@ pub(super) fn write_unmarked_chain(directory: &Path, mark: &str, follows: &[Stri
 fn write_chain_if(directory: &Path, mark: &str, follows: &[String], needs_mark: bool) {
     let path = directory.join(CHAIN);
     let write = || -> io::Result<()> {
-        // A task and the leader's order write the chain at once after a move, and would share the temporary file.
+        // After a move, a task and the leader's order write the chain at the same time, and would share the temporary file.
         let _turn = isolation::lock(&WRITING);
         // An import may have replaced the mark and the chain since the caller looked.
         if needs_mark && read_marks(&directory.join(MARK))? != [mark] {
@@ -100,7 +102,7 @@ impl Engine {
         self.read_copy(&volume.name, former)
     }
 
-    /// `former` is the name that the volume had, if it was retired.
+    /// Reads the marks of the volume `name`. `former` is the name that the volume had, if it was retired.
     fn read_copy(&self, name: &str, former: Option<&str>) -> io::Result<Option<VolumeCopy>> {
         let directory = self.0.paths.volumes().join(name);
         let claimed = read_marks(&directory.join(MARK))?.into_iter().next();
@@ -125,12 +127,13 @@ impl Engine {
         }))
     }
 
-    /// All copies, also those in standby copies, without their usage. One whose record is damaged still has its data, so it counts.
+    /// All copies on this host, including the volumes within standby copies, without their usage. A volume whose record is
+    /// damaged is listed too, because it still has its data.
     ///
     /// # Errors
-    /// When a volume's directory cannot be read: a list without it would say that it is gone.
+    /// When a volume's directory cannot be read. A list without that volume would wrongly say that it is gone.
     pub fn volume_copies(&self) -> io::Result<Vec<VolumeCopy>> {
-        // These come first, so that one that becomes a volume meanwhile is not missed.
+        // Standby copies are read first, so that one that becomes a volume meanwhile is not missed.
         let mut standbys = self.0.volumes.standbys.volume_copies()?;
         let volumes = self.volumes().into_iter().map(|view| view.volume);
         let mut copies = Vec::new();
@@ -140,14 +143,15 @@ impl Engine {
         }
         copies.append(&mut standbys);
         for name in self.0.volumes.unreadable() {
-            // Its label is in the record, so only its name says that it is retired.
+            // The label of a retired volume is in the unreadable record, so only the volume's name shows that it is retired.
             let former = name.rsplit_once(".retired-").map(|(former, _)| former);
             copies.extend(self.read_copy(&name, former)?);
         }
         Ok(copies)
     }
 
-    /// All volumes but the anonymous ones. One that cannot be read, or whose files are elsewhere, is not empty.
+    /// All volumes but the anonymous ones. A volume is not reported as empty if it cannot be read, or its files are on a
+    /// device.
     pub fn named_volumes(&self) -> Vec<NamedVolume> {
         let containers = self.0.all();
         let written = BTreeSet::from_iter(containers.iter().flat_map(|it| self.written_by(it)));
@@ -164,7 +168,7 @@ impl Engine {
         named.map(describe).collect()
     }
 
-    /// Visits all files of a volume. Returns `None` if it is missing, or its files are on a device or a server.
+    /// Measures a volume by visiting all its files. Returns `None` if it is missing, or its files are on a device or a share.
     pub fn volume_usage(&self, name: &str) -> Option<Usage> {
         let volume = self.volume(name).ok()?.volume;
         let is_local = volume.options.is_empty();

@@ -181,7 +181,7 @@ impl TreeCopy<'_> {
             parent = rustix::fs::openat(&parent, directory, flags, Mode::empty())?;
         }
         match rustix::fs::linkat(parent, first, to, name, AtFlags::empty()) {
-            // The volume's file system has no hard links, or no more.
+            // The volume's file system supports no hard links, or the file has reached their limit.
             Err(Errno::PERM | Errno::NOTSUP | Errno::MLINK) => Ok(false),
             linked => Ok(linked.map(|()| true)?),
         }
@@ -251,7 +251,7 @@ fn owner(stat: &Stat) -> (Option<Uid>, Option<Gid>) {
     )
 }
 
-/// Owner first: changing it clears set-id bits and capabilities.
+/// Copies the metadata. The owner comes first, because changing it clears set-id bits and capabilities.
 fn finish(from: BorrowedFd<'_>, to: BorrowedFd<'_>, stat: &Stat) -> io::Result<()> {
     let (uid, gid) = owner(stat);
     rustix::fs::fchown(to, uid, gid)?;

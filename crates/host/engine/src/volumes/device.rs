@@ -74,8 +74,8 @@ fn option<'a>(volume: &'a Volume, name: &str) -> &'a str {
 /// Succeeds only when nothing is mounted on the volume any more. A busy mount is detached, as in Docker.
 pub(super) fn unmount(volume: &Volume) -> io::Result<()> {
     let target = &volume.mountpoint;
-    let may_be_bind =
-        volume.options.is_empty() || flags(option(volume, "o")).0.contains(MountFlags::BIND);
+    let (mount_flags, _) = flags(option(volume, "o"));
+    let may_be_bind = volume.options.is_empty() || mount_flags.contains(MountFlags::BIND);
     loop {
         match is_mount_point(target) {
             Ok(true) => {}
@@ -90,7 +90,8 @@ pub(super) fn unmount(volume: &Volume) -> io::Result<()> {
             }
         }
         if may_be_bind {
-            // Otherwise the unmount of what is below it propagates to the host's originals.
+            // The mount is made private first. Otherwise, unmounting the mounts below it would also unmount their originals on
+            // the host.
             let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
             rustix::mount::mount_change(target, private)?;
         }

@@ -60,7 +60,7 @@ impl Engine {
         mounted.collect()
     }
 
-    /// Uses an overlay even for one layer, because no privilege can make that writable.
+    /// Mounts one image. It uses an overlay even for one layer, because no privilege can make such an overlay writable.
     fn mount_image(&self, image: &ImageMount, name: &str) -> io::Result<PathBuf> {
         let paths = &self.0.paths;
         let layers = image

@@ -3,8 +3,8 @@
 //! ```text
 //! <data root>/volumes/<name>/leased   an empty file: no writer starts until this daemon was given a lease
 //! ```
-//! A container's spec names every volume that it writes to, with or without a deadline. A start is sent to the supervisor
-//! either with a change of a lease or before it, so no writer misses one.
+//! A container's spec names every volume that it writes to, with or without a deadline. A start either includes a change of a
+//! lease, or reaches the supervisor before that change, so no writer misses one.
 
 mod starts;
 
@@ -30,22 +30,24 @@ const MARKER: &str = "leased";
 /// How long containers of this host may write to a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lease {
-    /// It needs no lease.
+    /// The volume needs no lease.
     Unlimited,
-    /// Its writers are paused from this [`boot_time`](crate::boot_time) on.
+    /// The volume's writers are paused from this [`boot_time`](crate::boot_time) on.
     Until(Duration),
-    /// Another host has taken over, so its writers are killed.
+    /// Another host has taken over, so the volume's writers are killed.
     Revoked,
 }
 
-/// What this daemon was told.
+/// The leases that this daemon was given since its start.
 #[derive(Default)]
 pub(crate) struct Leases {
-    /// By volume. A deadline counts only while the marker exists, and the other values last only while they are applied.
+    /// The lease of each volume. A deadline is valid only while the volume's marker file exists. `Unlimited` and `Revoked` are
+    /// here only while they are being applied.
     known: watch::Sender<BTreeMap<String, Lease>>,
-    /// Shared by a start from reading `known` until its request is queued, and exclusive for a change of `known`.
+    /// A start holds this for reading, from its look at `known` until its request to the supervisor is queued. A change of
+    /// `known` holds it for writing.
     order: Arc<RwLock<()>>,
-    /// The changes of one volume take turns.
+    /// A lock for each volume, so that the changes of its lease run one at a time.
     turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -65,7 +67,7 @@ impl Leases {
     }
 }
 
-/// A volume's directory.
+/// What a volume's directory shows about its lease.
 #[derive(Clone, Copy)]
 struct Found {
     /// See [`VolumeLease::directory`]. A writer's mount keeps the inode from being reused.
@@ -98,7 +100,7 @@ pub(super) fn has_marker(directory: &Path) -> io::Result<bool> {
     directory.join(MARKER).try_exists()
 }
 
-/// The file is empty, so that it needs no block of a full disk.
+/// Creates the marker durably. The file is empty, so that this works on a full disk.
 fn write_marker(directory: &Path) -> io::Result<()> {
     let marker = directory.join(MARKER);
     if !marker.try_exists()? {
@@ -117,8 +119,8 @@ pub(super) fn remove_marker(directory: &Path) -> io::Result<()> {
 }
 
 impl Engine {
-    /// Changes the lease of a volume. A deadline before the one in force changes nothing. Only [`Lease::Revoked`] reaches
-    /// the writers of a retired copy that had this name. Runs to completion even if the caller is cancelled.
+    /// Changes the lease of a volume. A deadline that is earlier than the one in force changes nothing. Only [`Lease::Revoked`]
+    /// reaches the writers of a retired copy that had this name. Runs to completion even if the caller is cancelled.
     ///
     /// # Errors
     /// When the supervisor or the disk fails, or killed writers do not exit. For [`Lease::Until`], also when the volume
@@ -164,7 +166,8 @@ impl Engine {
         !self.writers_of(volumes).is_empty()
     }
 
-    /// Works in a volume's directory without the store's locks, which others hold while they wait for the disk.
+    /// Runs `work` on a volume's directory. It takes none of the store's locks, because others hold those while they wait for
+    /// the disk.
     async fn in_volume<T: Send + 'static>(
         &self,
         name: &str,
@@ -184,7 +187,8 @@ impl Engine {
             Some(Lease::Until(earlier)) if found.is_leased => until = until.max(earlier),
             _ => {
                 self.check_supervisors(name)?;
-                // The marker must not revive the lease of an earlier volume of this name.
+                // Any known lease is forgotten first. It may be that of an earlier volume of this name, and the marker would
+                // make it valid again.
                 leases.record(name, None).await;
                 self.in_volume(name, write_marker).await?;
             }
@@ -232,7 +236,8 @@ impl Engine {
             .revoke_lease(name)
             .await
             .map_err(io::Error::other)?;
-        // This also waits for starts in progress to fail, cancels restarts by policy, and reaches older supervisors.
+        // The daemon kills the writers too. That waits for starts in progress to fail, cancels restarts by policy, and reaches
+        // the containers of older supervisors.
         let mut writers = self.0.all();
         writers.retain(|it| self.written_by(it).contains(name));
         let kills = join_all(writers.iter().map(|it| self.kill_writer(it))).await;
@@ -248,7 +253,7 @@ impl Engine {
         }
     }
 
-    /// Takes the supervisor's report that it has paused or resumed a writer.
+    /// Records the supervisor's report that it has paused or resumed a writer.
     pub(crate) fn note_fencing(&self, id: &str, run: u64, fencing: Fencing) {
         let Some(container) = self.0.get(id) else {
             return;
@@ -273,7 +278,7 @@ impl Engine {
 }
 
 impl Container {
-    /// Whether the run of this state is paused for lack of a lease.
+    /// Whether the container is running in this state, but paused for lack of a lease.
     pub(crate) fn lacks_lease(&self, state: &State) -> bool {
         state.phase == Phase::Running && self.fencing_of(state.run).since.is_some()
     }

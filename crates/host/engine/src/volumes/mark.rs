@@ -9,7 +9,8 @@ use std::io;
 use std::sync::Mutex;
 
 pub(super) const MARK: &str = "claim";
-/// The replicas of a service mark their volume at the same time, and would share the temporary file.
+/// Held while a mark or a chain is written. The replicas of a service mark their volume at the same time, and would share the
+/// temporary file.
 pub(super) static WRITING: Mutex<()> = Mutex::new(());
 
 /// What is on disk under a volume's name.

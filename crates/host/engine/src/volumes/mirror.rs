@@ -1,16 +1,17 @@
 //! Copies a changing directory tree into a snapshot, or to an [older](super::older) host, in passes over one stream.
 //!
-//! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous
-//! pass. Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after
-//! writing. They compare them for each file, so a pass needs no round trip. That takes about 150 bytes of memory for
-//! each file, and 0.4 MB for each GB.
+//! Each pass lists the whole tree in the order of its names, but carries only the blocks that changed since the previous pass.
+//! Both sides remember a hash of each block: the sender of what it read, the receiver of what it read back after writing. They
+//! compare these hashes for each file, so a pass needs no round trip. The hashes take about 150 bytes of memory for each file,
+//! and 0.4 MB for each GB.
 //!
 //! Neither the tree nor the stream is trusted. Both sides open one name at a time, without following symlinks or
 //! entering mounts, and then act on the descriptor.
 //!
-//! A pass, like the index of a [`LiveTree`], skips a file only if its change time is reliable: the file's pages were written back at least 2 s after that
-//! time, so that a later write through a mapping sets another, and it was read after the writes [`in_flight`] had ended.
-//! Every other file is hashed again, unless the volume's server knows its [`writes`]. A file of the copy that another program has changed fails the pass, or is cloned again.
+//! A pass, like the index of a [`LiveTree`], skips a file only if its change time is reliable. That takes two things. The
+//! file's pages were written back at least 2 s after that time, so that a later write through a mapping sets a new time. And
+//! the file was read after the writes [`in_flight`] had ended. Every other file is hashed again, unless the volume's server
+//! knows its [`writes`]. If another program has changed a file of the copy, the pass fails, or clones that file again.
 
 pub(super) mod chunk;
 mod clone;
@@ -51,25 +52,33 @@ use std::time::Duration;
 
 /// The bytes that are compared and sent as one. Smaller blocks need more memory, larger ones a longer last pass.
 const BLOCK: u64 = 64 << 10;
-/// The blocks in one of [`volume_fs::changes`].
+/// How many of these blocks make up one block of [`volume_fs::changes`].
 const PARTS: u64 = volume_fs::changes::BLOCK / BLOCK;
 /// The most passes before the last one. A volume that changes faster than it is copied never converges.
 const MAX_PASSES: usize = 5;
-/// After a pass with fewer bytes, another one would not noticeably shorten the last.
+/// After a pass that has copied fewer bytes than this, another pass would not noticeably shorten the last one.
 const FEW_BYTES: u64 = 4 << 20;
-/// After a longer reading of a move's copy, further passes fetch what was written meanwhile, to keep the last one short.
+/// If reading a move's copy back from the disk takes longer than this, further passes fetch what was written meanwhile. That
+/// keeps the last pass short.
 pub(super) const SHORT_READING: Duration = Duration::from_secs(1);
 /// The bytes that are buffered on each side of a stream, so that small files share a system call.
 pub(super) const BUFFER: usize = 64 << 10;
-/// The directory beside a mirror for [`Receiver::new`].
+/// The name of the directory beside a copy that [`Receiver::new`] gets as `inodes`.
 pub(super) const INODES: &str = "inodes";
 
 /// The first half of a SHA-256 or a BLAKE3.
 pub(super) type Hash = [u8; 16];
 /// Counts a step of work, and fails if the work must end.
 pub(super) type Step<'a> = &'a dyn Fn() -> io::Result<()>;
-/// The numbers and hashes of those blocks of a file that are not holes, in order.
-type Blocks = Box<[(u64, Hash)]>;
+/// The blocks of a file that are not holes, in order.
+type Blocks = Box<[Hashed]>;
+
+/// A block or a chunk of a file, with the hash of its content.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Hashed {
+    pub(crate) number: u64,
+    pub(crate) hash: Hash,
+}
 
 /// The state of a volume's transfer that other threads see.
 #[derive(Debug, Default)]
@@ -78,13 +87,14 @@ pub struct Transfer {
     pub bytes: AtomicU64,
     /// The source's estimate of the volume's size in bytes.
     pub total: AtomicU64,
-    /// Grows while either side works, even if nothing has changed.
+    /// A count of steps, which grows while either side works, even if no file has changed.
     pub steps: AtomicU64,
     /// Once this is set, the copy is not sealed.
     pub is_canceled: AtomicBool,
 }
 
-/// Repeats a pass, which returns the bytes that it has copied, while that makes the remaining difference smaller.
+/// Repeats `pass`, which returns the bytes that it has copied, for as long as each pass copies clearly less than the one
+/// before.
 pub(super) fn converge(mut pass: impl FnMut() -> io::Result<u64>) -> io::Result<()> {
     let mut previous = u64::MAX;
     for _ in 0..MAX_PASSES {
@@ -97,10 +107,10 @@ pub(super) fn converge(mut pass: impl FnMut() -> io::Result<u64>) -> io::Result<
     Ok(())
 }
 
-/// Words an error of the receiving host for the user, and keeps its kind.
+/// Rewords an error of the receiving host for the user, and keeps its kind.
 pub(super) fn explain(error: io::Error) -> io::Error {
     let text = match error.kind() {
-        // This one has the figures.
+        // This error already says how much space is needed and how much is free.
         ErrorKind::StorageFull if error.get_ref().is_some_and(|it| it.is::<LackOfRoom>()) => {
             return error;
         }
@@ -156,7 +166,7 @@ pub(super) fn fast_hash(data: &[u8]) -> Hash {
 /// How a [`Sender`] and its [`Receiver`] hash blocks.
 #[derive(Clone, Copy, Default)]
 pub(crate) enum BlockHash {
-    /// Between hosts, because 0.3.0 uses it.
+    /// Used between hosts, because 0.3.0 uses it.
     #[default]
     Sha256,
     Blake3,
@@ -172,9 +182,9 @@ impl BlockHash {
 }
 
 /// The hash of a file's content.
-pub(super) fn digest(blocks: &[(u64, Hash)]) -> Hash {
+pub(super) fn digest(blocks: &[Hashed]) -> Hash {
     let mut context = Context::new(&SHA256);
-    for (number, hash) in blocks {
+    for Hashed { number, hash } in blocks {
         context.update(&number.to_be_bytes());
         context.update(hash);
     }

@@ -38,7 +38,7 @@ pub struct IncomingVolume {
     id: String,
     volume: Volume,
     directory: PathBuf,
-    /// Opened before the writes, since `syncfs` reports only errors after that.
+    /// A descriptor for `syncfs`. It is opened before the writes, since `syncfs` reports only errors from after the opening.
     disk: File,
     stream: BufReader<UnixStream>,
     receiver: Receiver,
@@ -90,7 +90,7 @@ impl Engine {
             Ok(())
         };
         serve().inspect_err(|error| {
-            // This fails if the socket was the cause.
+            // Telling the receiver fails if the socket caused the error.
             let told = Frame::Failed(error.to_string()).write(&mut out);
             let _ = told.and_then(|()| out.flush());
         })
@@ -132,7 +132,7 @@ impl Engine {
             disk,
             engine: self.clone(),
             id: id.into(),
-            // Options would let the sender mount any path of this host.
+            // The sender's options are not copied, because they would let it mount any path of this host.
             volume: Volume {
                 name: name.into(),
                 labels: header.labels,
@@ -172,7 +172,7 @@ impl IncomingVolume {
                 false => Ok(()),
             }
         };
-        // A cancellation is not the fault of the file at which it has ended the reading.
+        // A cancellation is reported by itself, without the path of the file at which the reading happened to stop.
         let verified = self.receiver.verify(reads, &step);
         step().and(verified)
     }
@@ -194,7 +194,8 @@ impl IncomingVolume {
         self.pass(LAST_PASS).map_err(explain)?;
         let outline = self.verify(false)?;
         outline.write_seal(&self.directory).map_err(explain)?;
-        // After the seal, which would otherwise vouch for damage from between the two readings.
+        // The copy is compared after the seal is written. In the other order, the seal could vouch for damage that occurred in
+        // between.
         if outline.is_small() {
             self.verify(true)?;
         }
@@ -204,7 +205,7 @@ impl IncomingVolume {
     }
 
     fn pass(&mut self, request: u8) -> io::Result<()> {
-        // If the sender has given up, its reason can still be read.
+        // A failed write is ignored: if the sender has given up, the read below returns its reason.
         let _ = self.stream.get_mut().write_all(&[request]);
         let is_last = request == LAST_PASS;
         self.receiver

@@ -1,11 +1,11 @@
-//! Snapshots: copies of volumes on this host that have one point in time.
+//! Snapshots: copies of volumes on this host, as they were at one point in time.
 //!
 //! ```text
 //! <data root>/snapshots/<random>/<volume>/_data   only root can reach it; the next daemon deletes it
 //! ```
-//! A first copy is made while the writers run. They are then paused or stopped, and starts and `cp` wait, during a last
-//! pass. Of paused writers, a snapshot has what killing them all would leave. Processes of the host are not paused, but a
-//! last pass that notices a change fails.
+//! A first copy is made while the writers run. During a last pass they are paused or stopped, and starts and `cp` wait. With
+//! paused writers, the snapshot has what killing them all would leave. Processes of the host are not paused, but a last pass
+//! that notices a change fails.
 
 mod area;
 mod before;
@@ -43,7 +43,8 @@ use std::time::{Duration, Instant};
 use volume_fs::changes::{Baseline, PartialCopy};
 use writers::Probes;
 
-/// The longest wait for the mapped pages of served volumes. A power cut would lose the rest too.
+/// The longest wait for the mapped pages of served volumes to be written back. Later pages are left out, as a power cut would
+/// lose them too.
 const WRITE_BACK_LIMIT: Duration = Duration::from_secs(2);
 
 /// A snapshot that lacks its last pass. It is deleted when dropped.
@@ -52,7 +53,7 @@ pub struct PreparedSnapshot {
     volumes: Vec<String>,
     options: SnapshotOptions,
     area: Owner,
-    /// Absent during a pass.
+    /// One for each volume. Empty while a thread has them for a pass, and after that pass has failed.
     copiers: Vec<Copier>,
     /// Whether the copies are used again after a missed deadline.
     is_kept: bool,
@@ -67,21 +68,21 @@ pub struct PreparedSnapshot {
 pub struct Snapshot {
     engine: Engine,
     area: Owner,
-    /// Of its directory, when it was complete.
+    /// The fingerprint of the snapshot's directory when it was complete.
     fingerprint: Hash,
     taken_at: Timestamp,
     pause: Duration,
-    /// By volume.
+    /// What each partial copy contains, by volume.
     partial: BTreeMap<String, PartialCopy>,
 }
 
-/// When the writers were still, and how long they could not run.
+/// The snapshot's point in time in nanoseconds since 1970, and how long the writers could not run.
 type Taken = (u64, Duration);
 
 impl Engine {
-    /// Checks the space, runs `options.before` and makes the first copy. `work` rises meanwhile, and during
-    /// [`PreparedSnapshot::take`]. Dropping the future cancels it. The command runs in a managed container that has the
-    /// label `before_in`, or without one in a standalone container.
+    /// Checks the space, runs `options.before` and makes the first copy. The counter `work` rises meanwhile, and during
+    /// [`PreparedSnapshot::take`]. Dropping the future cancels it. The command runs in a managed container that has the label
+    /// `before_in`. If no label is given, it runs in a standalone container.
     ///
     /// # Errors
     /// When a volume is missing or on a device, the disk has too little space, a writer cannot be paused, or the command
@@ -97,7 +98,7 @@ impl Engine {
         self.prepare_partial_snapshot(whole, options, before_in, work)
     }
 
-    /// As [`Engine::prepare_snapshot`], but the copy of a volume with a baseline leaves out what that has.
+    /// As [`Engine::prepare_snapshot`], but the copy of a volume with a baseline leaves out the blocks that the baseline has.
     ///
     /// # Errors
     /// Also when such a volume has no [`Engine::tracking_server`] that knows the baseline's mark.
@@ -140,7 +141,7 @@ impl Engine {
         options: SnapshotOptions,
         work: Arc<AtomicU64>,
     ) -> Result<PreparedSnapshot, FilesError> {
-        // Gates are locked in this order.
+        // The names are sorted, so that all snapshots lock the volumes' gates in the same order.
         let volumes = Vec::from_iter(baselines.keys().cloned());
         self.check_snapshot(&volumes, options.stop)?;
         let host = self.clone();
@@ -230,7 +231,8 @@ impl PreparedSnapshot {
         let (pause, pauses) = (begun.elapsed(), &engine.0.pauses);
         drop((probes, gates));
         if is_kept && copied.is_err() {
-            // The missed deadline is the error to report.
+            // The pass is completed, so that the copies stay usable. Its result is ignored, because the missed deadline is the
+            // error to report.
             let _ = (&mut pass).await;
         }
         drop(pass);
@@ -252,7 +254,8 @@ impl PreparedSnapshot {
         let writers = engine.writers_of(&self.volumes);
         let has_writers = !writers.is_empty();
         let stopped = engine.stop_for_snapshot(writers).await?;
-        // Not before the stops: they wait for starts in progress, which would wait here.
+        // The gates are closed only after the stops. A stop waits for a start in progress, and that start would wait at a
+        // closed gate.
         let gates = engine.close_gates(&self.volumes).await?;
         if let Some(writer) = engine.writers_of(&self.volumes).first() {
             return Err(refusal(
@@ -275,7 +278,7 @@ impl PreparedSnapshot {
         ))
     }
 
-    /// Returns the snapshot's point in time.
+    /// Runs the last pass, and returns the snapshot's point in time.
     async fn last_pass(
         &mut self,
         resumes_at: Option<Instant>,
@@ -284,8 +287,8 @@ impl PreparedSnapshot {
         self.copiers
             .iter_mut()
             .for_each(|it| it.set_resume(resumes_at));
-        let left = resumes_at.map_or(Duration::MAX, |it| {
-            it.saturating_duration_since(Instant::now())
+        let left = resumes_at.map_or(Duration::MAX, |resume| {
+            resume.saturating_duration_since(Instant::now())
         });
         let until = Instant::now() + WRITE_BACK_LIMIT.min(left / 3);
         for server in self
@@ -309,12 +312,13 @@ impl PreparedSnapshot {
         }
     }
 
-    /// If the future is dropped, the work ends when the snapshot is.
+    /// Runs a stage of the snapshot on a blocking thread. If the future is dropped, the work ends once the snapshot is dropped
+    /// too.
     async fn on_thread(&mut self, work: copier::Work) -> Result<(), FilesError> {
         let (mut copiers, area) = (std::mem::take(&mut self.copiers), self.area.share());
         let done = isolation::blocking::<_, FilesError>(move || {
             let done = work(&mut copiers, &area);
-            // An abort is the cause of any other error.
+            // An abort is reported first, because it causes the other errors.
             area.check().and(done).map(|()| copiers)
         });
         self.copiers = done.await?;
@@ -343,7 +347,7 @@ impl Snapshot {
             .join(copier::CONTENT)
     }
 
-    /// Its point in time, by this host's clock.
+    /// The snapshot's point in time, by this host's clock.
     pub fn taken_at(&self) -> Timestamp {
         self.taken_at
     }
@@ -361,7 +365,8 @@ impl Snapshot {
         self.area.check()
     }
 
-    /// A function that blocks, and succeeds if the snapshot has been complete, and no program has changed it, until then.
+    /// Returns a function that checks that the snapshot was not aborted, and that no program has changed it. That function
+    /// blocks.
     pub fn verifier(&self) -> impl FnOnce() -> Result<(), FilesError> + Send + use<> {
         let (area, taken) = (self.area.share(), self.fingerprint);
         move || match fingerprint_of(&area)? == taken {
@@ -380,7 +385,7 @@ impl Snapshot {
 
 fn fingerprint_of(area: &Area) -> Result<Hash, FilesError> {
     let found = File::open(&area.directory).and_then(|it| fingerprint(&it));
-    // An abort is the cause of any other error.
+    // An abort is reported first, because it causes the other errors.
     area.check()?;
     Ok(found?)
 }

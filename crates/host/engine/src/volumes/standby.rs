@@ -11,8 +11,8 @@
 //!                           read-back           how far the daily reading has come
 //!                           trees/<volume>/     while it is reserved: the volume, made of hard links to `files`, and its seal
 //! ```
-//! Nothing in `files` changes before a round is verified, synced and committed. Applying the journal can be repeated, and
-//! precedes each use of the copy, and so does a [`check`]. A round fetches whatever that has found damaged. The trees are
+//! Nothing in `files` changes before a round is verified, synced and committed. Before each use of the copy, the journal is
+//! applied, which can be repeated, and a [`check`] runs. A round fetches whatever the check has found damaged. The trees are
 //! made only for a takeover, so no round acts on a path that the peer chose.
 //!
 //! A move to a host without a standby uses the same rounds: [`live`] serves them from the volume itself, and [`incoming`]
@@ -64,7 +64,7 @@ const MAX_ID: usize = 128;
 /// A standby copy on this host.
 #[derive(Clone, Debug)]
 pub struct StandbyCopy {
-    /// Its ID.
+    /// The copy's ID.
     pub id: String,
     /// The names of its volumes, sorted.
     pub volumes: Vec<String>,
@@ -72,16 +72,16 @@ pub struct StandbyCopy {
     pub snapshot: Option<StandbySnapshot>,
     /// What is damaged, until a round has repaired it.
     pub damage: Option<String>,
-    /// The mark whose sealed copy it is.
+    /// If the copy is reserved for a takeover, the mark that its volumes will get.
     pub reserved_for: Option<String>,
 }
 
 /// What a standby copy holds.
 #[derive(Clone, Debug)]
 pub struct StandbySnapshot {
-    /// [`RoundOptions::term`] of its round.
+    /// The [`RoundOptions::term`] of the round that brought the snapshot.
     pub term: String,
-    /// The time since it was taken, or slightly more. Only this host's clocks are compared.
+    /// The time since the snapshot was taken, or slightly more. Only this host's clocks are compared.
     pub age: Duration,
     /// The size of its files without their holes.
     pub bytes: u64,
@@ -90,14 +90,16 @@ pub struct StandbySnapshot {
 /// The standby copies of this host.
 pub(super) struct Standbys {
     paths: Paths,
-    /// Each is locked while its copy is changed, and before the index of volumes.
+    /// A lock for each copy, with the progress of its unfinished round. It is held while the copy is changed, and is taken
+    /// before the lock of the index of volumes.
     locks: Mutex<BTreeMap<PathBuf, Arc<Mutex<Option<Progress>>>>>,
     /// The transfers of temporary copies, by the names of their directories.
     incoming: Mutex<BTreeMap<String, Weak<Transfer>>>,
     /// When the rate allows the next step of reading a copy back.
     reads_from: Mutex<Instant>,
     streams: Mutex<streamed::Streams>,
-    /// Whether the daily comparison of a synchronous copy runs. They take turns, so that their rate holds for the host.
+    /// Whether the daily comparison of a synchronous copy is running. Only one runs at a time, so that its rate limits the
+    /// whole host.
     is_comparing: AtomicBool,
 }
 
@@ -141,7 +143,7 @@ impl Standbys {
         standbys
     }
 
-    /// The IDs and directories.
+    /// The directories of all copies, by ID.
     fn all(&self) -> io::Result<BTreeMap<String, PathBuf>> {
         let mut all = BTreeMap::new();
         let entries = match std::fs::read_dir(self.paths.standbys()) {
@@ -172,7 +174,7 @@ impl Standbys {
         self.change_at(&self.paths.standbys().join(id), work)
     }
 
-    /// The same for the copy in any directory.
+    /// As [`Standbys::change`], for the copy in any directory.
     fn change_at(
         &self,
         directory: &Path,
@@ -279,7 +281,7 @@ impl Engine {
         })
     }
 
-    /// The copies whose records can be read. It waits for no round.
+    /// The copies whose records can be read. This does not wait for a round in progress.
     ///
     /// # Errors
     /// When their directory cannot be listed.
@@ -295,10 +297,10 @@ impl Engine {
             let snapshot = record
                 .snapshot
                 .filter(|_| damage.is_none())
-                .map(|it| StandbySnapshot {
-                    age: now.since(&it.taken_at),
-                    term: it.term,
-                    bytes: it.bytes,
+                .map(|committed| StandbySnapshot {
+                    age: now.since(&committed.taken_at),
+                    term: committed.term,
+                    bytes: committed.bytes,
                 });
             let volumes = record.volumes.into_keys().collect();
             copies.push(StandbyCopy {

@@ -43,7 +43,7 @@ const META: &str = "volume.json";
 const COPY: &str = "volume.json.copy";
 /// The temporary name of either file while it is written.
 const UNFINISHED: &str = "volume.json.new";
-/// Mark of a volume that an image's content is being copied to.
+/// A file that exists while an image's content is being copied to the volume.
 const FILLING: &str = "filling";
 /// Where Docker keeps the options of a volume.
 const DOCKER_OPTIONS: &str = "opts.json";
@@ -57,7 +57,7 @@ const QUEUE: usize = 1024;
 #[derive(Serialize, Deserialize)]
 struct Row {
     format: u32,
-    /// CRC-32C of the volume's text; none in what version 0.1.0 wrote.
+    /// CRC-32C of the volume's text. Records that version 0.1.0 wrote have none.
     #[serde(default)]
     sum: Option<u32>,
     volume: Box<RawValue>,
@@ -71,7 +71,7 @@ pub(crate) struct Entry {
     busy: Mutex<()>,
     /// The running containers that keep its device mounted. They are added under `busy`.
     mounted_for: Mutex<BTreeSet<String>>,
-    /// Has a clone for each `cp` that may write to it. That needs no running container, and outlasts one.
+    /// Each `cp` that may write to the volume holds a clone of this. A `cp` needs no running container, and may outlast one.
     uploads: Arc<()>,
     /// Shared while a writer starts or a `cp` begins, and exclusive during the last pass of a snapshot.
     gate: Arc<RwLock<()>>,
@@ -228,7 +228,7 @@ impl Store {
         Ok(Claim(entry))
     }
 
-    /// Finds or creates a volume. The index stays locked during the write, which takes a millisecond and is rare.
+    /// Finds or creates a volume. The index stays locked while the record is written, which takes a millisecond and is rare.
     fn ensure(
         &self,
         index: &mut Index,
@@ -295,7 +295,8 @@ impl Store {
         }
     }
 
-    /// Releases a removed container's volumes and, with `with_own`, removes its anonymous ones.
+    /// Unregisters a removed container as a user of its volumes. With `with_own`, it also removes the container's anonymous
+    /// volumes.
     pub(crate) fn release(
         &self,
         names: impl Iterator<Item = String>,
@@ -365,7 +366,7 @@ impl Store {
         entry.unmount_idle()?;
         let _uncovered = self.uncover(name)?;
         match self.paths.discard_volume(name) {
-            // Its directory was already deleted.
+            // The volume's directory was already deleted.
             Err(_) if matches!(self.paths.volumes().join(name).try_exists(), Ok(false)) => {}
             other => other?,
         }
@@ -415,8 +416,9 @@ impl Store {
         })
     }
 
-    /// A partial copy, left by a full disk or a crash, is redone from scratch. The exception is a volume that others
-    /// may have written to since: running containers, or other hosts that share its device.
+    /// Fills a volume from an image, if it is empty. A partial copy, left by a full disk or a crash, is redone from scratch.
+    /// The exception is a volume that others may have written to since: running containers, or other hosts that share its
+    /// device.
     fn fill_once(
         &self,
         volume: &Volume,
@@ -469,7 +471,7 @@ impl Store {
         let directory = self.paths.volumes().join(&mount.name);
         let entry = match entry {
             Some(entry) => entry,
-            // Its record was lost, not its content.
+            // The volume's record was lost, but its content is still there.
             None if disk::is_dir(&directory).map_err(io_error(&directory))? => {
                 self.claim(mount, container)?.0
             }
@@ -477,9 +479,10 @@ impl Store {
         };
         let busy = lock(&entry.busy);
         self.check_not_leaving(&mount.name)?;
-        // Even if it is in use: an adopted container has its own mount, but the host may not.
+        // The device is mounted even if the volume is in use: a container of an earlier daemon has its own mount, but the host
+        // may have none.
         device::mount(&entry.volume)?;
-        // From now on its content is the container's.
+        // From now on the content belongs to the container, and must not be cleared as a partial copy of an image.
         let directory = self.paths.volumes().join(&mount.name);
         end_filling(&directory).map_err(io_error(&directory))?;
         let content = self.content_for(&entry, mount)?;
@@ -654,7 +657,7 @@ pub(super) fn check_driver(driver: &str) -> Result<(), VolumeError> {
     }
 }
 
-/// Docker's rule and texts.
+/// Checks a volume's name, with Docker's rule and messages.
 fn check_name(name: &str) -> Result<(), VolumeError> {
     if name.len() < 2 {
         let text = "volume name is too short, names should be at least two alphanumeric characters";

@@ -29,7 +29,7 @@ pub(super) fn create(root: &Path, subpath: &str) -> io::Result<()> {
             Err(Errno::EXIST) => return Ok(()),
             made => made?,
         }
-        // The daemon's umask has applied.
+        // The mode is set again, because the daemon's umask has cleared some bits.
         let flags = copy::LIST | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         rustix::fs::fchmod(rustix::fs::openat(parent, name, flags, mode)?, mode)
     })?;
@@ -47,7 +47,7 @@ pub(super) fn fill(
     paths: &Paths,
 ) -> io::Result<()> {
     let part = match open(&volume.mountpoint, subpath, copy::LIST) {
-        // It is a file, or the start will say what is wrong with it.
+        // The subpath is a file, or it is invalid, which the container's start reports.
         Err(Errno::NOTDIR | Errno::NOENT | Errno::XDEV | Errno::LOOP) => return Ok(()),
         opened => opened?,
     };
@@ -132,7 +132,7 @@ pub(super) fn clear(mounts: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Only the mount point itself is removed, never what is in it.
+/// Unmounts a temporary mount. Only the mount point itself is removed, never what is in it.
 fn remove_mount(path: &Path) -> io::Result<()> {
     match rustix::mount::unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW) {
         Ok(()) | Err(Errno::INVAL) => {}

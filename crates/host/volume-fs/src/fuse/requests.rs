@@ -1,5 +1,6 @@
-//! FUSE's requests. The kernel does without those that are left out: it opens, closes and locks files by itself, creates
-//! them with `mknod`, and copies them by reading and writing. It reports no holes, which is right for mapped pages that the server lacks.
+//! Handles FUSE's requests. The kernel does without the requests that are left out here: it opens, closes and locks files by
+//! itself, creates them with `mknod`, and copies them by reading and writing. It also reports no holes. That is correct,
+//! because a hole on disk may have a mapped page that the server has not got yet.
 
 use super::{FileSystem, Reply, as_user, attributes, drop_set_ids, entry, keeps_set_ids};
 use crate::volume::Editor;
@@ -58,7 +59,7 @@ fn kind(of: FileType) -> fuser::FileType {
         FileType::Socket => fuser::FileType::Socket,
         FileType::CharacterDevice => fuser::FileType::CharDevice,
         FileType::BlockDevice => fuser::FileType::BlockDevice,
-        // The data root's file system knows the types of entries, or it could have no overlays.
+        // `Unknown` does not occur: overlayfs needs the data root's file system to report the types of entries.
         FileType::RegularFile | FileType::Unknown => fuser::FileType::RegularFile,
     }
 }
@@ -85,7 +86,7 @@ impl fuser::Filesystem for FileSystem {
         self.edit(request, reply, |editor| {
             let tree = &mut editor.files.tree;
             match tree.find(Name(parent.0, bytes(name))) {
-                // With the number 0, the kernel remembers that the name is free.
+                // The inode number 0 makes the kernel cache that the name does not exist.
                 Err(Errno::NOENT) => Ok(FileAttr { ino: INodeNo(0), ..attributes(tree, ROOT)? }),
                 id => entry(tree, id?),
             }
@@ -93,7 +94,7 @@ impl fuser::Filesystem for FileSystem {
     }
 
     fn forget(&self, _: &Request, file: INodeNo, lookups: u64) {
-        // Closing a large deleted file takes long, so that happens after the lock.
+        // Closing a large deleted file takes long, so the handle is dropped only after the lock is released.
         let _closed = self.volume.edit().files.tree.forget(file.0, lookups);
     }
 
@@ -193,10 +194,11 @@ impl fuser::Filesystem for FileSystem {
             }
             editor.write(file.0, offset, data)
         };
-        // These are mapped pages. A process cannot exit before they are written, and `msync` is followed by a sync.
+        // This write has mapped pages, and does not wait for the standbys: a process could not exit until the write is
+        // answered, and `msync` is followed by a sync, which does wait.
         if flags.contains(WriteFlags::FUSE_WRITE_CACHE) {
             let mut editor = self.volume.edit();
-            // The kernel does not say who has written them.
+            // The kernel does not say who has written the pages, so they are written as the file's owner.
             let stat = editor.files.tree.open(file.0).and_then(|it| rustix::fs::fstat(&it.file));
             let written = stat.and_then(|it| as_user(it.st_uid, || write(&mut editor)));
             drop(editor);
@@ -208,11 +210,12 @@ impl fuser::Filesystem for FileSystem {
     fn fallocate(&self, request: &Request, file: INodeNo, _: FileHandle, offset: u64, length: u64, mode: i32, reply: ReplyEmpty) {
         self.edit(request, reply, |editor| {
             let size = attributes(&mut editor.files.tree, file.0)?.size;
-            // A failure could leave a part of the range zeroed, which no standby would learn. Programs then punch a hole.
+            // Zeroing is refused, because a failure could leave a part of the range zeroed, which no standby would learn.
+            // Programs then punch a hole instead.
             if mode & libc::FALLOC_FL_ZERO_RANGE != 0 {
                 return Err(Errno::OPNOTSUPP);
             }
-            // On a full disk, the file may have grown by a part.
+            // A failed allocation on a full disk may have grown the file, so its size is restored.
             editor.change(file.0, Change::Allocate { offset, length, mode: mode.cast_unsigned() })
                 .or_else(|error| editor.change(file.0, Change::Resize(size)).and(Err(error)))
         });
@@ -235,7 +238,7 @@ impl fuser::Filesystem for FileSystem {
     }
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
-        // The watchdog asks for this, and must notice if either lock is stuck.
+        // The watchdog probes the server with `statfs`. Both locks are taken, so that the watchdog notices if either is stuck.
         drop(isolation::lock(&self.volume.streams));
         reply.send(self.volume.open(ROOT).and_then(|it| rustix::fs::fstatvfs(&it.file)));
     }

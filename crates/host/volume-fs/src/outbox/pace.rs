@@ -1,7 +1,7 @@
 //! Finds standbys that answer, but stay far slower than the primary's own disk.
 //!
-//! The mean delays within a window are compared, so neither a checkpoint among quick commits counts, nor a single stall.
-//! Repeated stalls do, because each makes the writers wait until the standby is removed.
+//! The mean delays within a window of time are compared. So neither one checkpoint among quick commits nor a single stall makes
+//! a standby slow. Repeated stalls do, because each makes the writers wait until the standby is removed from the list.
 
 use super::{Order, Outbox};
 use std::time::Duration;
@@ -10,15 +10,17 @@ use std::time::Duration;
 const WINDOW: Duration = Duration::from_secs(5);
 /// The slow windows in a row that make a standby slow.
 const SLOW_WINDOWS: u32 = 3;
-/// The stalls that make it slow, if each is within [`PROBATION`] of the last.
+/// The number of stalls that make a standby slow, if each is within [`PROBATION`] of the previous one.
 const STALLS: u32 = 3;
-/// A window is slow from this delay on, which no distance explains, plus a multiple of the primary's own.
+/// A window is slow if the standby's mean delay exceeds `TOLERANCE` plus `OWN_FACTOR` times the primary's own. No distance
+/// between hosts explains a delay of `TOLERANCE`.
 const TOLERANCE: Duration = Duration::from_secs(1);
 const OWN_FACTOR: u32 = 4;
-/// How long a standby counts as slow after its last slow window. This doubles with each relapse, so that it does not flap.
+/// How long a standby counts as slow after its last slow window. The time doubles each time that the standby becomes slow
+/// again, so that it does not keep joining and leaving the list.
 const PROBATION: Duration = Duration::from_secs(60);
 const MAX_DOUBLINGS: u32 = 4;
-/// The time without a slow window after which the next does not count as a relapse.
+/// After this long without a slow window, the doubling of [`PROBATION`] starts over.
 const FORGOTTEN: Duration = Duration::from_secs(3600);
 
 /// The delays in one window.
@@ -45,20 +47,22 @@ impl Mean {
 pub(super) struct OwnPace {
     window_began: Duration,
     syncs: Mean,
-    /// The means of the last two windows that had any. A standby may end the same sync in the next.
+    /// The mean delays of the last two windows that had syncs. Two are kept, because a standby may finish a sync one window
+    /// later than the primary.
     recent: [Duration; 2],
 }
 
-/// The slow windows of one standby. It outlasts the sessions.
+/// The record of one standby's slow windows and stalls. It outlasts the standby's sessions.
 #[derive(Default)]
 pub(super) struct Pace {
-    /// Until when its delays count. One that stalls again and again is often not listed.
+    /// Until when the standby's delays count. They still count for a while after it has left the list, because a standby that
+    /// keeps stalling is often not listed.
     watched_until: Duration,
     in_a_row: u32,
     last: Duration,
     stalls: u32,
     last_stall: Duration,
-    /// How often it has become slow.
+    /// How often the standby has become slow.
     times: u32,
     slow_until: Duration,
 }
@@ -92,7 +96,7 @@ impl Pace {
 }
 
 impl Outbox {
-    /// Takes the time of a sync on the primary's disk.
+    /// Records how long a sync took on the primary's disk.
     pub(crate) fn note_own_sync(&mut self, took: Duration) {
         self.own.syncs.add(took);
     }
@@ -120,7 +124,8 @@ impl Outbox {
             if order.list.standbys.contains(standby) {
                 pace.watched_until = now + PROBATION;
             }
-            // Any other is working off what it has missed.
+            // Only a standby that was listed recently, or is slow, is judged. Any other has delays because it is working off
+            // what it has missed.
             if now < pace.watched_until.max(pace.slow_until) {
                 if has_stalled {
                     pace.note_stall(now);

@@ -16,22 +16,23 @@ const OVERHEAD: u64 = 100;
 const KEPT_RECORDS: usize = 1024;
 /// The age of an unconfirmed record at which further changes wait.
 const MAX_LAG: Duration = Duration::from_secs(1);
-/// How long writers wait for a standby that is silent. TCP repeats a lost packet three times within it. It must
-/// be shorter than the silence after which a standby takes over.
+/// How long writers wait for a standby that is silent. TCP repeats a lost packet three times in this time. It must be shorter
+/// than the silence after which a standby takes over.
 const MAX_SILENCE: Duration = Duration::from_secs(2);
-/// How long they wait for one that answers, but whose disk or link is slow. The sync of a checkpoint can take that long.
+/// How long writers wait for a standby that answers, but whose disk or link is slow. The sync of a checkpoint can take that
+/// long.
 const MAX_DELAY: Duration = Duration::from_secs(20);
 
 /// What a record means for its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It is confirmed once it is applied.
+    /// The record is confirmed once the standby has applied it.
     Change,
-    /// It needs a confirmation of its own.
+    /// The record is confirmed only when the standby reports the end of this sync.
     Sync,
-    /// It makes the standby read a chunk.
+    /// The record makes the standby read a chunk, so it fills the queue more than its size suggests.
     Comparison,
-    /// It ends catching up, and syncs all that was written before it.
+    /// The record ends catching up. The standby syncs all that was written before it.
     Completion,
 }
 
@@ -57,7 +58,7 @@ impl Queued {
 /// A sync that has not ended.
 struct Syncing {
     at: Duration,
-    /// Whether a writer has asked for it.
+    /// Whether a writer has asked for the sync. Otherwise it is for this standby alone, as during catching up.
     is_commit: bool,
 }
 
@@ -65,31 +66,31 @@ struct Syncing {
 #[derive(Default)]
 pub struct Queue {
     pub(crate) session: u64,
-    /// Counts its connections. Only the last may use the queue.
+    /// The number of the session's latest connection. Only that connection may use the queue.
     pub connection: u64,
     records: VecDeque<Queued>,
     bytes: u64,
-    /// Those of them that are for catching up.
+    /// The part of `bytes` that belongs to records for catching up.
     catch_up_bytes: u64,
     /// How many of the records this connection has got.
     sent: usize,
     syncs: BTreeMap<u64, Syncing>,
     heard: Duration,
-    /// When it last connected or caught up. The time before says nothing of its pace.
+    /// When the standby last connected or caught up. Earlier delays say nothing about its pace.
     measured_from: Duration,
     change_delays: Mean,
     commit_delays: Mean,
-    /// Whether it has ended a silence at which writers give it up, without a new connection.
+    /// Whether the standby has answered again on the same connection, after a silence of more than [`MAX_SILENCE`].
     pub(super) has_stalled: bool,
     pub(super) is_too_slow: bool,
     has_caught_up: bool,
-    /// The last record before writers began to wait for it.
+    /// Set while writers wait for this standby: the number of the last record before they began to wait.
     pub(super) awaited_from: Option<u64>,
-    /// What the standby has asked for while it catches up.
+    /// The ranges that the standby has asked for while it catches up.
     pub(crate) needed: Vec<Range>,
-    /// The comparison that it has asked for.
+    /// The comparison that the standby has asked for.
     pub(crate) comparison: Option<Comparison>,
-    /// The last record that it has applied, and so the earliest after which it can resume.
+    /// The last record that the standby has applied. Earlier records have left the queue, so it cannot resume before this one.
     pub(crate) last_applied: u64,
 }
 
@@ -102,7 +103,7 @@ impl Queue {
         }
     }
 
-    /// Returns whether it fits.
+    /// Appends a record. Returns false if the queue is now too long.
     pub(super) fn push(
         &mut self,
         number: u64,
@@ -171,7 +172,7 @@ impl Queue {
         }
     }
 
-    /// It has also ended the sync with that number.
+    /// The standby has applied all records up to `number`, and has finished the sync with that number.
     pub fn synced(&mut self, number: u64, now: Duration) {
         self.applied(number, now);
         let ended = self.syncs.remove(&number);
@@ -181,7 +182,7 @@ impl Queue {
         }
     }
 
-    /// It has connected again, after it applied the records and ended the syncs up to `number`.
+    /// The standby has connected again. It has applied the records and finished the syncs up to `number`.
     pub fn resume(&mut self, number: u64, now: Duration) {
         (self.heard, self.measured_from) = (now, now);
         self.applied(number, now);
@@ -196,12 +197,12 @@ impl Queue {
             && !self.syncs.contains_key(&number)
     }
 
-    /// Whether the standby's complete copy has that record.
+    /// Whether the standby has caught up, and has confirmed this record.
     pub(crate) fn has(&self, number: u64) -> bool {
         self.has_caught_up && self.has_passed(number)
     }
 
-    /// Whether catching up may go on. It has a window of its own, so that no writer starves it.
+    /// Whether more records for catching up may be queued. They have a window of their own, so that writers cannot starve them.
     pub(crate) fn has_room(&self) -> bool {
         self.catch_up_bytes < WINDOW
     }
@@ -212,12 +213,12 @@ impl Queue {
             && !self.is_too_slow
     }
 
-    /// The mean delay of its commits or of its changes since the last call, whichever is longer.
+    /// The mean delay of the standby's commits or of its changes since the last call, whichever is longer.
     pub(super) fn take_delay(&mut self) -> Option<Duration> {
         self.commit_delays.take().max(self.change_delays.take())
     }
 
-    /// Whether it answers, but has taken too long for a commit.
+    /// Whether the standby answers, but has taken too long for a commit.
     pub(super) fn has_overdue_commit(&self, now: Duration) -> bool {
         let oldest = self.syncs.values().find(|it| it.is_commit);
         self.has_caught_up
@@ -236,7 +237,8 @@ impl Queue {
             && self.records.front().is_none_or(|it| now < it.at + MAX_LAG)
     }
 
-    /// Whether writers should go on without it. Silence does not make one late that lacks nothing, so it can still take over.
+    /// Whether writers should go on without this standby. A silent standby that lacks nothing is not late, so it stays listed
+    /// and can still take over.
     pub(super) fn is_late(&self, now: Duration) -> bool {
         let oldest = self
             .records
@@ -250,7 +252,8 @@ impl Queue {
             || oldest.is_some_and(|at| now > at + MAX_DELAY || self.silence(now) > MAX_SILENCE)
     }
 
-    /// Begins or ends the writers' wait for it. Returns whether it has all that they did not wait for.
+    /// Decides whether writers wait for this standby from now on. Returns true if they do, and it has confirmed all records
+    /// from before they began to wait.
     pub(super) fn judge(&mut self, last_number: u64, now: Duration) -> bool {
         if self.is_late(now) {
             self.awaited_from = None;

@@ -1,4 +1,5 @@
-//! Where those who want a copy compared with its volume wait for the thread that applies the stream.
+//! Lets other threads ask for a comparison of a copy with its volume, and wait for the result. The thread that applies the
+//! stream carries it out.
 
 use crate::link::{FLUSH_PATIENCE, PING};
 use isolation::lock;
@@ -9,11 +10,11 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 /// How much a comparison may cost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
-    /// It reads at a limited rate.
+    /// The comparison reads at a limited rate.
     Background,
-    /// It reads at full speed.
+    /// The comparison reads at full speed.
     Soon,
-    /// The same, and with a server of 0.5.0, which knows no comparisons, the standby catches up instead.
+    /// As `Soon`. But if the server is of 0.5.0, and so knows no comparisons, the standby catches up instead.
     Required,
 }
 
@@ -23,19 +24,33 @@ pub struct Comparisons {
     ended: Condvar,
 }
 
+/// A comparison that a caller waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Wanted {
+    pub(super) ticket: u64,
+    pub(super) urgency: Urgency,
+}
+
+/// The comparison that has ended last.
+struct Ended {
+    ticket: u64,
+    /// Whether the server knows comparisons, or why the comparison has failed.
+    outcome: Result<bool, String>,
+}
+
 struct State {
     last_ticket: u64,
-    wanted: Option<(u64, Urgency)>,
-    ended: Option<(u64, Result<bool, String>)>,
+    wanted: Option<Wanted>,
+    ended: Option<Ended>,
     /// The stream's last sign of life.
     heard: Instant,
-    /// Whether its server knows comparisons.
+    /// Whether the server of the latest connection knows comparisons.
     is_known: bool,
 }
 
 impl Comparisons {
     pub(super) fn new() -> Comparisons {
-        // A session may still have the tickets of an earlier process.
+        // Tickets begin at the current time, because a resumed session may still have those of an earlier process.
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         Comparisons {
             state: Mutex::new(State {
@@ -58,16 +73,19 @@ impl Comparisons {
         let (mut state, began, mut own) = (lock(&self.state), Instant::now(), None);
         let earlier = state.last_ticket;
         let outcome = loop {
-            if let Some((_, outcome)) = state.ended.as_ref().filter(|it| it.0 > earlier) {
-                break outcome.clone().map_err(io::Error::other);
+            if let Some(ended) = state.ended.as_ref().filter(|it| it.ticket > earlier) {
+                break ended.outcome.clone().map_err(io::Error::other);
             } else if state.heard.max(began).elapsed() > FLUSH_PATIENCE {
                 break Err(io::Error::other("the stream of changes is interrupted"));
             } else if let Err(error) = step() {
                 break Err(error);
             }
-            if state.wanted.is_none_or(|it| it.1 < urgency) {
+            if state.wanted.is_none_or(|it| it.urgency < urgency) {
                 state.last_ticket += 1;
-                own = Some((state.last_ticket, urgency));
+                own = Some(Wanted {
+                    ticket: state.last_ticket,
+                    urgency,
+                });
                 state.wanted = own;
             }
             let waited = self.ended.wait_timeout(state, PING);
@@ -77,8 +95,8 @@ impl Comparisons {
         outcome
     }
 
-    /// Notes a sign of life, and returns the ticket of the comparison that is wanted.
-    pub(super) fn heard(&self) -> Option<(u64, Urgency)> {
+    /// Notes a sign of life, and returns the comparison that a caller is waiting for.
+    pub(super) fn heard(&self) -> Option<Wanted> {
         let mut state = lock(&self.state);
         state.heard = Instant::now();
         state.wanted
@@ -91,11 +109,14 @@ impl Comparisons {
         state.last_ticket
     }
 
-    /// Ends the comparison that is wanted, unless it was asked for after this ticket.
+    /// Ends the wanted comparison with this outcome, unless its ticket is later than `ticket`.
     pub(super) fn end(&self, ticket: u64, outcome: Result<(), String>) {
         let mut state = lock(&self.state);
-        if let Some((wanted, _)) = state.wanted.take_if(|it| it.0 <= ticket) {
-            state.ended = Some((wanted, outcome.map(|()| state.is_known)));
+        if let Some(wanted) = state.wanted.take_if(|it| it.ticket <= ticket) {
+            state.ended = Some(Ended {
+                ticket: wanted.ticket,
+                outcome: outcome.map(|()| state.is_known),
+            });
             self.ended.notify_all();
         }
     }

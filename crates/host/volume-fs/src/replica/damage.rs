@@ -1,7 +1,7 @@
-//! Finds what has changed a complete copy past the stream.
+//! Finds changes to a complete copy that did not come from the stream.
 //!
-//! A program's write shows in a file's *stamp*, which needs no primary. What a disk has changed shows in a comparison, or
-//! in [`super::sums`].
+//! A write by another program changes the file's *stamp*, a hash of its metadata, which can be checked without the primary.
+//! Bytes that the disk has changed show in a comparison with the primary, or in [`super::sums`].
 
 use super::CopyPaths;
 use crate::tree::{Handle, Metadata, Tree};
@@ -13,7 +13,7 @@ use std::io::{self, Write};
 use std::num::NonZeroU64;
 use std::time::Instant;
 
-/// While a file of this name is beside a copy's content, that is damaged. Its text says where.
+/// While a file of this name is beside a copy's content, the copy is damaged. The file's text says where.
 pub const DAMAGED: &str = "damaged";
 
 /// The error for a file that differs, with its path.
@@ -54,7 +54,8 @@ impl CopyPaths {
     }
 }
 
-/// It leaves out the change time, which a backup program or a new link changes too.
+/// Hashes a file's mode, owner, size and modification time. The change time is left out, because a backup program or a new link
+/// changes it too.
 pub(super) fn stamp(handle: &Handle) -> Result<Hash> {
     let stat = fs::fstat(&handle.file)?;
     let size = handle.kind.is_file().then_some(stat.st_size);
@@ -84,7 +85,8 @@ impl Stamps {
         expect(is_equal, || tree.path(id).unwrap_or_default())
     }
 
-    /// Checks the files from `first` on, at least one. Returns the next one if the time is up.
+    /// Checks the stamps of the files from `first` on, and always at least one. If the time runs out, returns the file to check
+    /// next.
     pub(super) fn check_from(
         &self,
         tree: &mut Tree,
@@ -102,9 +104,9 @@ impl Stamps {
     }
 }
 
-/// Reads what the disk has, as far as it is synced, and leaves nothing in the cache.
+/// Reads from the disk instead of the page cache, except for pages that are not synced yet. It leaves nothing in the cache.
 pub(super) fn read_from_disk(file: &Handle, offset: u64, length: u64) -> Result<Vec<u8>> {
-    // This is only advice. Pages that are read ahead would be dropped unused.
+    // Advice may fail without harm. Reading ahead is turned off, because the next call would drop those pages unused.
     let advise = |advice| fs::fadvise(&file.file, offset, NonZeroU64::new(length), advice);
     let _ = advise(Advice::Random).and(advise(Advice::DontNeed));
     let data = file.read(offset, length as usize);
@@ -136,7 +138,7 @@ fn holds(tree: &mut Tree, id: Id, fact: Fact<'_>) -> Result<bool> {
             Ok(wire::hash(&read_from_disk(&file, offset, CHUNK)?) == hash)
         }
         Fact::Zeros(mut offset, end) if file.kind.is_file() => loop {
-            // File systems differ in what they store as a hole.
+            // Data is read too, because this file system may store zeros where the primary's has a hole.
             let (start, stop) = file.next_data(offset, end)?;
             if start >= stop {
                 return Ok(true);

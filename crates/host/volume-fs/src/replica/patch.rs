@@ -1,4 +1,5 @@
-//! Replaces the old tree by the new one. Once the journal is durable, this can be repeated, and precedes each use of the copy.
+//! Replaces the old tree by the new one. Once the journal is durable, the replacement can be repeated after a crash. It is
+//! completed before each use of the copy.
 
 use super::room::punch;
 use super::{CopyPaths, DAMAGED, Step, remove};
@@ -15,7 +16,8 @@ pub(super) const NEXT: &str = "tree";
 pub(super) const PATCHES: &str = "patches";
 const JOURNAL: &str = "journal";
 
-/// An old file that is in the new tree. All but these ranges is to become as in the new file. Both are in [`PATCHES`].
+/// The pending update of an old file that the new tree reuses. The `kept` ranges stay, and everything else is copied from the
+/// new file. Both files have a link in [`PATCHES`].
 #[derive(Serialize, Deserialize)]
 pub(super) struct Patch {
     pub(super) inode: u64,
@@ -59,7 +61,7 @@ impl Patch {
     }
 }
 
-/// Passes on the writes that copy a part of a file.
+/// Calls `apply` with the writes that copy the bytes from `start` to `end` of a file.
 pub(super) fn copy(
     from: &Handle,
     start: u64,
@@ -80,7 +82,8 @@ pub(super) fn write_checked(path: &Path, value: &impl Serialize) -> io::Result<(
     disk::replace(path, disk::PRIVATE).write(bytes)
 }
 
-/// A file that is damaged has an error of the kind `InvalidData`.
+/// Reads what [`write_checked`] wrote, or `None` if the file is missing. A damaged file gives an error of the kind
+/// `InvalidData`.
 pub(super) fn read_checked<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     let mut bytes = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -98,21 +101,21 @@ pub(super) fn read_checked<T: DeserializeOwned>(path: &Path) -> io::Result<Optio
 }
 
 impl CopyPaths {
-    /// Commits the new tree, which is synced.
+    /// Commits the new tree by writing the journal. The tree must be synced already.
     pub(super) fn commit(&self, patches: &[Patch]) -> io::Result<()> {
         write_checked(&self.scratch.join(JOURNAL), &patches)
     }
 
-    /// Puts a tree that is committed in its place.
+    /// If a new tree is committed, applies its patches and puts it in place of the old one.
     pub(super) fn finish(&self, step: Step<'_>) -> io::Result<()> {
         let (journal, next) = (self.scratch.join(JOURNAL), self.scratch.join(NEXT));
         let Some(patches) = read_checked::<Vec<Patch>>(&journal)? else {
             return Ok(());
         };
-        // Its writer may have failed after the rename.
+        // The journal may not be durable yet, if the process that wrote it failed just after renaming it.
         disk::sync_parent(&journal)?;
         if next.try_exists()? {
-            // Nobody may take files that are half patched for a copy.
+            // The old tree is moved away first, so that nobody mistakes half-patched files for a complete copy.
             if self.content.try_exists()? {
                 fs::rename(&self.content, self.scratch.join("old"))?;
             }

@@ -1,7 +1,7 @@
 //! The standby's side of catching up. It builds a new tree, whose files have only what differs from the old one.
 //!
-//! The old tree does not change before the new one is complete. Each old file that mostly stays then takes the place of
-//! the new one, which becomes its [`Patch`].
+//! The old tree does not change before the new one is complete. Then each old file that mostly stays the same takes the place
+//! of the new file, and the new file's data is written into it as a [`Patch`].
 
 use super::damage::{expect, read_from_disk, stamp};
 use super::patch::{self, PATCHES, Patch};
@@ -18,22 +18,24 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-/// The most names of an old and a new file together, if one is to replace the other: well below any file system's limit.
+/// An old file replaces a new one only if both together have fewer names than this, which is well below any file system's limit
+/// of hard links.
 const MAX_LINKS: usize = 1000;
 
 pub(super) struct Rebuild {
     old: Option<Handle>,
     /// Another tree with content of the volume, which is only read.
     similar: Option<Handle>,
-    /// The session that has left the old tree, if that is known.
+    /// The session that produced the old tree, if it is known.
     earlier: Option<Box<Session>>,
     patches: Handle,
     bases: BTreeMap<Id, Base>,
-    /// The last comparison that was asked for before it began, or 0 if it has not compared everything.
+    /// The ticket of the last comparison that was asked for before catching up began. Catching up fulfils that comparison,
+    /// unless it keeps a range without comparing it, which sets this to 0.
     pub(super) ticket: u64,
 }
 
-/// The old file that has parts of a new one.
+/// An old file from which a new file takes the `kept` ranges.
 struct Base {
     path: Vec<u8>,
     stamp: Hash,
@@ -45,7 +47,7 @@ fn file_in(tree: Option<&Handle>, path: &[u8]) -> Option<Handle> {
 }
 
 impl Rebuild {
-    /// Also returns the new tree.
+    /// Begins catching up, and also returns the new tree, which is empty.
     pub(super) fn begin(
         paths: &CopyPaths,
         similar: Option<&Path>,
@@ -70,7 +72,7 @@ impl Rebuild {
         Ok((rebuild, tree))
     }
 
-    /// Refuses a volume of so many bytes if it cannot fit even with all that the old tree may have of it.
+    /// Fails if a volume of this many bytes cannot fit on the disk, even if all old files with the same paths are reused.
     pub(super) fn expect_bytes(
         &self,
         tree: &mut Tree,
@@ -95,7 +97,7 @@ impl Rebuild {
         }
     }
 
-    /// Notes a change of the new tree. What it replaces no longer comes from the old one.
+    /// Notes a change of the new tree, so that the bytes it replaces are no longer taken from the old file.
     pub(super) fn note(&mut self, id: Id, change: Change<'_>) {
         if matches!(change, Change::Create(_)) {
             self.bases.remove(&id);
@@ -104,7 +106,7 @@ impl Rebuild {
         }
     }
 
-    /// Takes a range, and its `sums`, from the file that had this ID in the earlier session.
+    /// Takes a range from the file that had this ID in the earlier session, and copies the range's hashes into `sums`.
     pub(super) fn keep(&mut self, range: Range, sums: &mut Sums) -> io::Result<()> {
         let unknown = || wire::invalid("a range to keep is of no known file");
         let earlier = self.earlier.as_ref().ok_or_else(unknown)?;
@@ -130,7 +132,8 @@ impl Rebuild {
         Ok(())
     }
 
-    /// Finds each block in an old file of the same path. Returns the others.
+    /// Compares each block of a range with the old file of the same path, and reuses those that match. Returns the blocks that
+    /// must be fetched.
     pub(super) fn reuse(
         &mut self,
         tree: &mut Tree,
@@ -151,7 +154,7 @@ impl Rebuild {
             let (stamp, kept) = (stamp(own)?, Ranges::default());
             self.bases.entry(id).or_insert(Base { path, stamp, kept });
         }
-        // What cannot be read is fetched.
+        // If the old file cannot be read, its blocks are fetched from the primary.
         let old = own.as_ref().or(similar.as_ref());
         let old = old.and_then(|it| read_from_disk(it, offset, length).ok());
         let (mut blocks, mut needed) = (old.as_deref().unwrap_or(&[]).chunks(BLOCK), Vec::new());
@@ -170,7 +173,8 @@ impl Rebuild {
         Ok(needed)
     }
 
-    /// Gives the new tree what it keeps of the old one. It equals the volume once the patches are applied.
+    /// Adds the ranges that are kept from the old tree to the new one. The new tree equals the volume once the returned patches
+    /// are applied.
     pub(super) fn join(
         self,
         tree: &mut Tree,
@@ -208,7 +212,7 @@ impl Rebuild {
                 fs::linkat(CWD, file, &directory.file, name, flags)
             };
             let names = Vec::from_iter(tree.names(id).map(|it| (it.0, it.1.to_vec())));
-            // The link fails if the old file already stands for another new one.
+            // The link fails if the old file already replaces another new file. The kept ranges are then copied instead.
             if changed < patch.kept.bytes()
                 && names.len() + (stat.st_nlink as usize) < MAX_LINKS
                 && link(&old, &self.patches, patch.old_name().as_bytes()).is_ok()

@@ -1,4 +1,4 @@
-//! Keeps a standby out of its disk's reserve.
+//! Keeps a standby from using the space that its disk must keep free.
 
 use crate::tree::{Handle, Tree};
 use crate::wire::{Change, Id, ROOT};
@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// The bytes and the time after which the free space is measured again.
 const MAX_CREDIT: u64 = 1 << 20;
 const CREDIT_LIFE: Duration = Duration::from_millis(100);
-/// The bytes that any change may take: a usual block.
+/// The fewest bytes that a write, a new name or an attribute counts as: one usual block.
 const LEAST: u64 = 4096;
 
 pub(super) struct Room {
@@ -36,7 +36,7 @@ impl Room {
         Ok(if space.lacks_inodes { 0 } else { spare })
     }
 
-    /// Call it before so many bytes are written.
+    /// Accounts for `bytes` that are about to be written. Fails if they would take from the reserve.
     pub(super) fn take(&mut self, tree: &mut Tree, bytes: u64) -> io::Result<()> {
         if bytes > self.credit || self.measured.elapsed() > CREDIT_LIFE {
             let spare = self.spare(tree)?;
@@ -61,7 +61,8 @@ impl Room {
                 let (file, end) = (tree.open(id)?, offset.saturating_add(length));
                 let size = file.size()?;
                 let bytes = length.min(size.max(end) - file.occupied()?);
-                // The content needs only the size, so the standby stays in step without the blocks.
+                // An allocation that does not fit is skipped, and only the size is set. The content is the same, so the standby
+                // stays in step.
                 if self.take(tree, bytes).is_ok() {
                     if tree.apply(id, change).is_ok() {
                         return Ok(());
@@ -83,10 +84,10 @@ impl Room {
     }
 }
 
-/// Frees what a failed allocation between two offsets has left in a file that had this size.
+/// Frees the blocks that a failed allocation from `offset` to `end` has left. `size` is the file's size before the allocation.
 pub(super) fn deallocate(file: &Handle, size: u64, mut offset: u64, end: u64) -> Result<()> {
     fs::ftruncate(&file.file, size)?;
-    // Blocks that were never written count as holes.
+    // The kernel reports allocated blocks that were never written as holes, so punching the holes frees them.
     while offset < end.min(size) {
         let (data, next) = file.next_data(offset, end.min(size))?;
         punch(file, offset, data)?;

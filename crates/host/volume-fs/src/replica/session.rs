@@ -1,4 +1,5 @@
-//! What a standby knows of its copy in one session of the stream, and how that outlasts its daemon.
+//! What a standby knows about its copy during one session of the stream. It can be saved, so that the next daemon resumes the
+//! session.
 
 use super::damage::Stamps;
 use super::patch::{read_checked, write_checked};
@@ -22,9 +23,9 @@ use std::time::{Duration, Instant};
 const SAVED: &str = "session";
 /// The most files that are synced one by one. Syncing the file system also waits for the writes of all other programs.
 const MAX_UNSYNCED: usize = 256;
-/// The time for checking stamps, and that for hashing, in each [`PING`]. Commits wait meanwhile.
+/// In each [`PING`], this much time goes to checking stamps, and as much to hashing. Commits wait meanwhile.
 const CHECK_SLICE: Duration = Duration::from_millis(1);
-/// The pause after the last file's stamp.
+/// The pause between two passes over all stamps.
 const CHECK_AGAIN: Duration = Duration::from_secs(5);
 
 pub(super) struct Session {
@@ -32,15 +33,16 @@ pub(super) struct Session {
     pub(super) tree: Tree,
     pub(super) applied: u64,
     pub(super) room: Room,
-    /// Present while it catches up.
+    /// Present while the standby catches up.
     pub(super) rebuild: Option<Rebuild>,
-    /// Empty while it catches up.
+    /// Empty while the standby catches up.
     pub(super) stamps: Stamps,
     pub(super) sums: Sums,
     /// The file whose stamp is checked next, and when.
     next_check: (Id, Instant),
     next_sum: Instant,
-    /// The files that have changed since the last sync of all, unless they are too many.
+    /// The files that have changed since the last sync of all changes. `None` if the whole file system must be synced, as when
+    /// they are too many.
     unsynced: Option<BTreeSet<Id>>,
 }
 
@@ -101,10 +103,11 @@ impl Session {
 
     pub(super) fn change(&mut self, id: Id, change: Change<'_>) -> io::Result<()> {
         let (tree, mut touched) = (&mut self.tree, change.touched(id));
-        // Afterwards, their new stamps would hide the damage.
+        // The stamps are checked before the change, because the new stamps would hide any earlier damage.
         (touched.clone()).try_for_each(|it| self.stamps.check(tree, it))?;
         match self.room.apply(tree, id, change) {
-            // A file gets its extended attributes only at the end of catching up.
+            // A removed attribute may be missing here, because a file gets its extended attributes only at the end of catching
+            // up.
             Err(error)
                 if Errno::from_io_error(&error) == Some(Errno::NODATA)
                     && matches!(change, Change::Attribute { value: None, .. }) => {}
@@ -129,7 +132,7 @@ impl Session {
         Ok(touched.try_for_each(|it| self.stamps.renew(tree, it))?)
     }
 
-    /// The caller syncs them.
+    /// Returns what has changed since the previous call. The caller must sync it.
     pub(super) fn take_unsynced(&mut self) -> Result<Vec<Unsynced>> {
         let ids = std::mem::replace(
             &mut self.unsynced,
@@ -138,7 +141,7 @@ impl Session {
         let open =
             |ids: BTreeSet<Id>| Result::from_iter(ids.into_iter().map(|it| self.tree.open(it)));
         let files: Option<Vec<Arc<Handle>>> = ids.map(open).transpose()?;
-        // No other type of file can be synced by itself.
+        // Only regular files and directories can be synced one by one. Any other type needs a sync of the file system.
         match files.filter(|all| all.iter().all(|it| it.kind.is_file() || it.kind.is_dir())) {
             Some(files) => Ok(files.into_iter().map(Unsynced::File).collect()),
             None => Ok(vec![Unsynced::FileSystem(self.tree.open(ROOT)?)]),
@@ -168,7 +171,8 @@ impl Session {
         self.sums.check(&mut self.tree, until)
     }
 
-    /// Ends catching up, unless `has_failed` says that a sync has. Returns the ticket of the comparison that this has made.
+    /// Ends catching up, and puts the new tree in place. Fails if `has_failed` reports a failed sync. Returns the ticket of the
+    /// comparison that catching up has fulfilled.
     pub(super) fn complete(
         &mut self,
         paths: &CopyPaths,
@@ -193,7 +197,7 @@ impl Session {
         Ok(ticket)
     }
 
-    /// Lets another process go on with a session that has caught up, also after a reboot.
+    /// Saves the session, if it has caught up, so that another process can resume it, also after a reboot.
     pub(super) fn save(mut self, paths: &CopyPaths) -> io::Result<()> {
         if self.rebuild.is_some() {
             return Ok(());
@@ -214,7 +218,7 @@ impl Session {
         write_checked(&paths.scratch.join(SAVED), &saved)
     }
 
-    /// Takes the session that was saved. It is gone from the disk, because the next change outdates it.
+    /// Loads the saved session and deletes its file, because the next change makes that file outdated.
     pub(super) fn load(paths: &CopyPaths) -> io::Result<Option<Session>> {
         let path = paths.scratch.join(SAVED);
         let saved = match read_checked::<Saved>(&path) {
@@ -224,7 +228,7 @@ impl Session {
         };
         remove(&path)?;
         disk::sync_parent(&path)?;
-        // Without it, the standby catches up.
+        // If the saved session is damaged or the content cannot be opened, the standby catches up.
         let (Some(saved), Ok(root)) = (saved, Handle::of_directory(&paths.content)) else {
             return Ok(None);
         };

@@ -1,6 +1,7 @@
 //! Hashes of a copy's content, which show what its disk has changed when no primary is left to compare with.
 //!
-//! Hashing at each write would delay commits. So a chunk that has changed has no hash until the standby gets to it.
+//! Hashing at each write would delay commits. So a chunk that has changed has no hash until the standby hashes it in the
+//! background.
 
 use super::damage::{expect, read_from_disk};
 use crate::tree::Tree;
@@ -17,11 +18,11 @@ type Chunk = (Id, u64);
 pub(super) struct Sums {
     known: BTreeMap<Chunk, Hash>,
     changed: BTreeSet<Chunk>,
-    /// Where hashing goes on, so that a busy file does not get all the turns.
+    /// The chunk at which hashing continues, so that a busy file cannot keep the others from being hashed.
     next: Chunk,
 }
 
-/// It stays the same when the file grows beyond the chunk.
+/// Hashes a chunk without its trailing zeros, so that the hash stays the same when the file is extended.
 fn hash(data: &[u8]) -> Hash {
     const ZEROS: &[u8] = &[0; 4096];
     let pages = data
@@ -41,8 +42,8 @@ impl Sums {
         }
     }
 
-    /// Notes a part of a file that is as in an `earlier` session, in which the file had `size` bytes. A chunk with
-    /// other data too gets a new hash.
+    /// Takes over the hashes of a range that has not changed since the `earlier` session, in which the file had `size` bytes. A
+    /// chunk that lies only partly in the range is hashed again.
     pub(super) fn keep(&mut self, earlier: &Sums, Range { id, offset, length }: Range, size: u64) {
         let end = offset + length;
         let chunks = (id, offset / CHUNK)..(id, end.div_ceil(CHUNK));
@@ -76,7 +77,7 @@ impl Sums {
         self.changed.extract_if(chunks, |_| true).for_each(drop);
     }
 
-    /// Hashes at least one chunk that has changed.
+    /// Hashes changed chunks until the time is up, and always at least one.
     pub(super) fn hash_some(&mut self, tree: &mut Tree, until: Instant) -> io::Result<()> {
         while let Some(&(id, number)) =
             (self.changed.range(self.next..).next()).or(self.changed.first())
@@ -97,7 +98,7 @@ impl Sums {
         Ok(())
     }
 
-    /// Reads as much from the disk as the time allows.
+    /// Reads chunks from the disk and compares them with their hashes, until the time is up.
     pub(super) fn check(&self, tree: &mut Tree, until: Instant) -> io::Result<()> {
         for (&(id, number), known) in self.known.iter().take_while(|_| Instant::now() < until) {
             let read = tree

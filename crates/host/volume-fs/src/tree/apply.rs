@@ -39,14 +39,15 @@ fn timespec(time: Option<Time>) -> Timespec {
 }
 
 impl Tree {
-    /// Returns the new file's ID, which on a standby is `given`.
+    /// Creates a file, and returns its ID. On a standby, the ID is `given` by the primary.
     pub(crate) fn create(&mut self, new: NewFile<'_>, given: Option<Id>) -> Result<Id> {
         let (parent, name) = (self.parent(new.at)?, &**new.at.1);
         let (kind, mode) = (
             FileType::from_raw_mode(new.mode),
             Mode::from_raw_mode(new.mode),
         );
-        // With a later `chown`, a crash could leave a file that its application cannot open.
+        // The file is created with its final owner. With a later `chown`, a crash could leave a file that its application
+        // cannot open.
         let before = (setfsuid(new.owner.0.into()), setfsgid(new.owner.1.into()));
         let flags =
             OFlags::CREATE | OFlags::EXCL | OFlags::RDWR | OFlags::NOATIME | OFlags::CLOEXEC;
@@ -76,7 +77,7 @@ impl Tree {
         Ok(id)
     }
 
-    /// Only a write or an allocation can have had an effect if it fails.
+    /// Applies one change. If it fails, nothing has changed, except that a write or an allocation may be partly done.
     pub(crate) fn apply(&mut self, id: Id, change: Change<'_>) -> Result<()> {
         match change {
             Change::Create(new) => drop(self.create(new, Some(id))?),

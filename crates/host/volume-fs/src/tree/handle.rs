@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 /// The bytes of a directory that are read at a time: about what fits in one answer to the kernel.
 const LISTING: usize = 4096;
-/// The bytes of most extended attributes and their lists, and the kernel's limit. It clears as many as it is offered.
+/// The two buffer sizes for an extended attribute or a list of them: one that usually suffices, and the kernel's limit. The
+/// small one is tried first, because the kernel clears as many bytes as it is offered.
 const USUAL_ATTRIBUTE: usize = 256;
 const MAX_ATTRIBUTE: usize = 64 << 10;
 
@@ -34,7 +35,8 @@ impl Handle {
         )?)
     }
 
-    /// Opens a path without symlinks in this directory, or such a symlink itself.
+    /// Opens a path below this directory without following any symlink. If the last component is a symlink, the link itself is
+    /// opened.
     pub(crate) fn below(&self, path: &[u8]) -> Result<Handle> {
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
@@ -103,13 +105,13 @@ impl Handle {
         }
     }
 
-    /// Passes on the entries from the position `from`, while `take` returns true.
+    /// Calls `take` for each entry of the directory from the position `from` on, until it returns false.
     pub(crate) fn list(
         &self,
         from: u64,
         mut take: impl FnMut(&RawDirEntry<'_>) -> Result<bool>,
     ) -> Result<()> {
-        // Each reader needs a position of its own.
+        // The directory is opened again, because each reader needs a position of its own.
         let flags = OFlags::DIRECTORY | OFlags::NOATIME | OFlags::CLOEXEC;
         let directory = fs::openat(&self.file, ".", flags, Mode::empty())?;
         fs::seek(&directory, SeekFrom::Start(from))?;

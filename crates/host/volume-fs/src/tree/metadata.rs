@@ -36,7 +36,8 @@ impl Metadata {
         FileType::from_raw_mode(self.stat.st_mode)
     }
 
-    /// The changes that give it to another file. A new owner would remove the setuid bit and the capabilities, so that comes first.
+    /// The changes that give this metadata to another file. The owner comes first, because changing it removes the setuid bit
+    /// and the capabilities.
     pub(crate) fn changes(&self) -> Vec<Change<'_>> {
         let stat = &self.stat;
         let mut changes = vec![Change::Owner(Some(stat.st_uid), Some(stat.st_gid))];
@@ -51,7 +52,7 @@ impl Metadata {
         changes
     }
 
-    /// A hash of what is equal on the primary and on a standby.
+    /// A hash of the metadata that must be equal on the primary and on a standby, which excludes the times.
     pub(crate) fn digest(&self) -> Hash {
         let stat = &self.stat;
         let size = self.kind().is_file().then_some(stat.st_size);
@@ -75,7 +76,7 @@ impl Handle {
         Ok(fs::fstat(&self.file)?.st_size.cast_unsigned())
     }
 
-    /// Its size without its holes.
+    /// The file's size without its holes.
     pub(crate) fn occupied(&self) -> Result<u64> {
         let stat = fs::fstat(&self.file)?;
         Ok((stat.st_blocks as u64 * SECTOR).min(stat.st_size.cast_unsigned()))

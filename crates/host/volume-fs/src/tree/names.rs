@@ -1,4 +1,4 @@
-//! The names that a tree knows, for those who compare, store or replace them.
+//! Gives access to the names that a tree knows, for the code that compares, stores or replaces them.
 
 use super::Tree;
 use crate::wire::{Id, Name};
@@ -14,10 +14,10 @@ impl Tree {
 
     pub(crate) fn names(&self, id: Id) -> impl Iterator<Item = Name<'_>> {
         let names = self.nodes.get(&id).into_iter().flat_map(|it| &it.names);
-        names.map(|(directory, name)| Name(*directory, Bytes::new(name)))
+        names.map(|it| Name(it.directory, Bytes::new(&it.name)))
     }
 
-    /// Learns a name that [`Tree::names`] of an earlier tree had.
+    /// Adds a name that [`Tree::names`] returned in an earlier process.
     pub(crate) fn restore_name(&mut self, id: Id, at: Name<'_>) {
         self.add_name(id, at);
     }

@@ -69,7 +69,7 @@ impl Engine {
             )
         };
         loop {
-            // The disk is read without the guard, for which renewals wait.
+            // The disk is read before `order` is locked, because renewals of leases wait for that lock.
             let (before, mut found) = (known(), Vec::new());
             for name in &names {
                 let unknown = |error| {

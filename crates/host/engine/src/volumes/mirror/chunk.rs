@@ -9,17 +9,17 @@ use std::io;
 /// The bytes that are compared and sent as one. Databases scatter writes of 4 to 16 KiB, and the hashes take 1 MB of the
 /// primary's memory for each GB.
 pub(crate) const PAGE: u64 = 16 << 10;
-/// The pages of a chunk, so that a set of them is one number.
+/// The number of pages in a chunk. It is 64, so that a set of pages fits in the bits of one `u64`.
 pub(crate) const PAGES: usize = u64::BITS as usize;
 /// The bytes of a chunk: 1 MiB.
 pub(crate) const CHUNK: u64 = PAGE * PAGES as u64;
-/// In place of the hash of a page that is a hole, or lies beyond the end.
+/// Stands in for the hash of a page that is a hole, or lies beyond the file's end.
 pub(crate) const HOLE: Hash = [0; 16];
 
 /// The hashes of a chunk's pages.
 pub(crate) type Hashes = [Hash; PAGES];
 
-/// Without the holes at the end, which is most of a small file's chunk.
+/// Drops the holes at the end of a chunk's hashes, which make up most of a small file's chunk.
 pub(crate) fn trim(hashes: &[Hash]) -> &[Hash] {
     &hashes[..hashes
         .iter()
@@ -49,7 +49,7 @@ pub(crate) fn locate(chunk: u64, page: usize, size: u64) -> (u64, u64) {
     (offset, size.saturating_sub(offset).min(PAGE))
 }
 
-/// Reads the set `pages` of a chunk, and replaces their hashes.
+/// Reads the pages of a chunk whose bits are set in `pages`, and replaces their hashes.
 pub(crate) fn rehash(
     file: &File,
     size: u64,

@@ -15,24 +15,24 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::time::{Instant, SystemTime};
 
-/// Gives an empty file, the second one, the content of the first.
+/// Gives the second file, which is empty, the content of the first.
 pub(super) type Fill = fn(&File, &File) -> io::Result<()>;
 
 /// A file that was cloned.
 #[derive(Default)]
 struct Cloned {
-    /// The stamp that it had then, if any later write changes it, or else 0.
+    /// The source's [`stamp`] when it was cloned, or 0 if a later write might leave that stamp unchanged.
     stamp: u64,
-    /// That of the clone.
+    /// The state of the clone after it was last written, which shows whether another program has changed it.
     last_write: Option<LastWrite>,
-    /// The last pass that found it.
+    /// The last pass that found the file.
     pass: u32,
     is_inode: bool,
     is_large: bool,
     pieces: Option<Vec<Piece>>,
 }
 
-/// After an error, it is unusable.
+/// Keeps a copy of a tree up to date by reflinks. After an error, it is unusable.
 pub(crate) struct Cloner {
     root: File,
     /// Has a hard link to each file that is large or has several names.
@@ -47,7 +47,8 @@ pub(crate) struct Cloner {
     pub(crate) written: Written,
 }
 
-/// Btrfs shares data only between files that agree in this flag, which is often set for databases. `to` is empty.
+/// Copies the flag `NOCOW` to the empty file `to`. Btrfs shares data only between files that agree in this flag, which is often
+/// set for databases.
 fn copy_nocow(from: &File, to: &File) -> io::Result<()> {
     let flags = ioctl_getflags(to)?;
     if (flags ^ ioctl_getflags(from)?).contains(IFlags::NOCOW) {
@@ -89,8 +90,8 @@ impl Cloner {
 
     /// Makes one pass, as [`Sender::pass`](super::Sender::pass) does, and calls `step` for each entry.
     ///
-    /// A clone takes time for each extent, so every pass clones what has changed in a large file. A small file that is
-    /// being written is left to the last pass.
+    /// Cloning takes time for each extent. So every pass clones what has changed in a large file, which leaves little for the
+    /// last pass. A small file that is being written is left to the last pass.
     pub(crate) fn pass(
         &mut self,
         source: &File,
@@ -225,7 +226,8 @@ impl Cloner {
         }
         cloned.pass = self.pass;
         if is_last {
-            // Before the next snapshot, a defragmentation may give the clone other addresses.
+            // The list of pieces is dropped, because a defragmentation may give the clone other addresses before the next
+            // snapshot.
             cloned.pieces = None;
         }
         match is_inode {

@@ -1,4 +1,5 @@
-//! The directories of a sender's previous pass. The next may skip those below which the volume's server has seen no change.
+//! Remembers the directories of a sender's previous pass. The next pass may skip a directory if the volume's server has seen no
+//! change below it.
 
 use super::Hash;
 use super::send::Found;
@@ -8,22 +9,24 @@ use std::os::unix::fs::MetadataExt as _;
 struct Directory {
     inode: u64,
     parent: Option<Hash>,
-    /// Whether a file below it has several names. The server may know only another one.
+    /// Whether a file below the directory has several names. Such a directory is never skipped, because the server may know the
+    /// file only by a name elsewhere.
     has_links: bool,
     is_entered: bool,
 }
 
-/// Each is known by the hash of its path.
+/// The directories of a tree, each identified by the hash of its path.
 #[derive(Default)]
 pub(super) struct Directories {
     all: BTreeMap<Hash, Directory>,
-    /// From the root to the current one.
+    /// The directories from the root to the current one.
     open: Vec<Hash>,
     skipped: Vec<Hash>,
 }
 
 impl Directories {
-    /// Returns false if the pass skips it. `touched` has all inodes that have changed since the previous pass.
+    /// Enters a directory, or returns false if the pass can skip it. `touched` has all inodes that have changed since the
+    /// previous pass.
     pub(super) fn enter(&mut self, found: &Found<'_>, touched: Option<&BTreeSet<u64>>) -> bool {
         let (inode, parent) = (found.stat.ino(), self.open.last().copied());
         let is_same =
@@ -43,7 +46,7 @@ impl Directories {
         true
     }
 
-    /// Notes any other entry, and returns its directory.
+    /// Notes an entry that is not a directory, and returns the directory that contains it.
     pub(super) fn note_file(&mut self, found: &Found<'_>) -> Hash {
         let current = self.open.last().copied().unwrap_or_default();
         if let Some(directory) = self.all.get_mut(&current) {

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 /// `FIEMAP_EXTENT_LAST`, `MERGED` and `SHARED`. With any other flag, an address does not identify the content.
 const HARMLESS: u32 = 0x1 | 0x1000 | 0x2000;
-/// `FIEMAP_EXTENT_UNWRITTEN`: it reads as zeros, and XFS clones it as a hole.
+/// `FIEMAP_EXTENT_UNWRITTEN`. Such an extent reads as zeros, and XFS clones it as a hole.
 const UNWRITTEN: u32 = 0x800;
 /// The most extents that one call clones. The file's writers wait meanwhile, for a few milliseconds.
 const EXTENTS_PER_CLONE: usize = 128;
@@ -23,21 +23,21 @@ const EXTENTS_PER_CLONE: usize = 128;
 pub(super) struct Piece {
     start: u64,
     end: u64,
-    /// Its address minus its offset, if that identifies the content.
+    /// The piece's address on the disk minus its offset in the file. `None` if the address does not identify the content.
     shift: Option<u64>,
 }
 
 /// Appends the pieces within `range`.
 fn read(file: &File, range: Range<u64>, writes_back: bool, map: &mut Vec<Piece>) -> io::Result<()> {
     let mut reached = range.start;
-    visit(file, range.clone(), writes_back, &mut |it| {
+    visit(file, range.clone(), writes_back, &mut |extent| {
         let (start, end) = (
-            it.logical.max(reached),
-            range.end.min(it.logical + it.length),
+            extent.logical.max(reached),
+            range.end.min(extent.logical + extent.length),
         );
-        let flags = it.flags & !HARMLESS;
+        let flags = extent.flags & !HARMLESS;
         if start < end && flags != UNWRITTEN {
-            let shift = (flags == 0).then_some(it.physical.wrapping_sub(it.logical));
+            let shift = (flags == 0).then_some(extent.physical.wrapping_sub(extent.logical));
             map.push(Piece { start, end, shift });
             reached = end;
         }
@@ -54,9 +54,9 @@ fn map(file: &File, size: u64) -> io::Result<Vec<Piece>> {
     read(file, 0..size, true, &mut map).map(|()| map)
 }
 
-/// Returns the pieces that both have, and the ranges that may differ.
+/// Returns the pieces that both files share, and the ranges in which they may differ.
 fn compare(mut ours: &[Piece], mut theirs: &[Piece], size: u64) -> (Vec<Piece>, Vec<Range<u64>>) {
-    /// The end of the piece or hole at `offset`, and the shift of a piece.
+    /// Returns where the piece or hole at `offset` ends, and for a piece also its shift.
     fn at(map: &mut &[Piece], offset: u64) -> (u64, Option<Option<u64>>) {
         loop {
             match *map {
@@ -70,9 +70,10 @@ fn compare(mut ours: &[Piece], mut theirs: &[Piece], size: u64) -> (Vec<Piece>, 
     let (mut same, mut ranges) = (Vec::new(), Vec::<Range<u64>>::new());
     let (mut start, mut joined) = (0, 0);
     while start < size {
-        let (ours, theirs) = (at(&mut ours, start), at(&mut theirs, start));
-        let end = size.min(ours.0).min(theirs.0);
-        match (ours.1, theirs.1, ranges.last_mut()) {
+        let (our_end, our_shift) = at(&mut ours, start);
+        let (their_end, their_shift) = at(&mut theirs, start);
+        let end = size.min(our_end).min(their_end);
+        match (our_shift, their_shift, ranges.last_mut()) {
             (None, None, _) => {}
             (Some(shift @ Some(_)), Some(other), _) if shift == other => {
                 same.push(Piece { start, end, shift });
@@ -90,9 +91,10 @@ fn compare(mut ours: &[Piece], mut theirs: &[Piece], size: u64) -> (Vec<Piece>, 
     (same, ranges)
 }
 
-/// The ranges of the first `size` bytes in which two clones may differ. Nothing writes to either.
+/// The ranges of the first `size` bytes in which two clones may differ. Nothing may write to either meanwhile.
 pub(super) fn differences(ours: &File, theirs: &File, size: u64) -> io::Result<Vec<Range<u64>>> {
-    Ok(compare(&map(ours, size)?, &map(theirs, size)?, size).1)
+    let (_, ranges) = compare(&map(ours, size)?, &map(theirs, size)?, size);
+    Ok(ranges)
 }
 
 /// Brings a clone up to date.
@@ -100,15 +102,16 @@ pub(super) struct Update<'a> {
     pub(super) from: &'a File,
     pub(super) to: &'a File,
     pub(super) size: u64,
-    /// The clone's pieces. They are kept until the last pass, which then has to list only those of the source.
+    /// The clone's pieces. They are kept until the last pass, so that this pass has to list only the source's pieces.
     pub(super) known: &'a mut Option<Vec<Piece>>,
     pub(super) is_last: bool,
-    /// Whether later passes skip the file while its change time stays.
+    /// Whether later passes skip the file for as long as its change time stays the same.
     pub(super) is_settled: bool,
 }
 
 impl Update<'_> {
-    /// Reports each range that it changes. Returns false if the kernel refused one, as it does if the size has changed.
+    /// Clones the ranges that differ, and reports each to `changes`. Returns false if the kernel refused a range, as it does if
+    /// the source's size has changed.
     pub(super) fn run(
         self,
         step: Step<'_>,
@@ -118,7 +121,8 @@ impl Update<'_> {
         let (block, old_size) = (rustix::fs::fstatvfs(to)?.f_frsize, to.metadata()?.len());
         let mut known = self.known.take().map_or_else(|| map(to, old_size), Ok)?;
         if old_size != size {
-            // An end within a block would make the kernel write zeros there, which changes the block's address.
+            // The clone is cut at a block's boundary. A cut within a block would make the kernel write zeros there, which
+            // changes the block's address.
             let kept = old_size.min(size) / block * block;
             changes(kept..u64::MAX);
             to.set_len(kept)?;
@@ -141,13 +145,14 @@ impl Update<'_> {
             io::Result::Ok(())
         };
         if self.is_last || self.is_settled {
-            // Unlike `FIEMAP`, any clone waits for the writes in flight, also those that a paused process has submitted.
+            // The first block is always cloned. Unlike `FIEMAP`, a clone waits for the writes in flight, also those that a
+            // paused process has submitted.
             let first = 0..block.min(size);
             clone(first.clone())?;
             // The clone's first block may now have another address.
-            known.retain_mut(|it| {
-                it.start = it.start.max(first.end);
-                it.start < it.end
+            known.retain_mut(|piece| {
+                piece.start = piece.start.max(first.end);
+                piece.start < piece.end
             });
             let mut pieces = Vec::new();
             read(to, first, false, &mut pieces)?;
@@ -157,7 +162,7 @@ impl Update<'_> {
         for range in ranges {
             clone(range.clone())?;
             if !self.is_last {
-                // The source may have got other addresses since they were listed.
+                // The addresses are read from the clone, because those of the source may have changed since they were listed.
                 read(to, range, false, &mut pieces)?;
             }
         }

@@ -23,7 +23,7 @@ pub(crate) enum Frame {
     /// Anything but a directory. A regular file continues with `Block`, `Hole` and finally `End`.
     File {
         name: Vec<u8>,
-        /// The same in each pass for a file that the receiver already has.
+        /// Identifies the file from one pass to the next, so that the receiver finds the copy that it already has.
         key: Hash,
         /// Whether the key stands for an inode, which may get other names. Otherwise it stands for the path.
         is_inode: bool,
@@ -39,15 +39,16 @@ pub(crate) enum Frame {
     },
     /// A block that has become a hole, or lies beyond the end.
     Hole(u64),
-    /// The digest of the whole file. In a live round, that of a chunk which has changed since the listing.
+    /// The end of a file, with the digest of its content. In a live round, it has the digest of a chunk that has changed since
+    /// the listing.
     End(Hash),
     /// The sender is reading blocks that have not changed.
     Working,
     /// The sender gives up.
     Failed(String),
-    /// The bytes that a moving volume occupies. It precedes the first live round, whose listing takes long.
+    /// The bytes that a moving volume occupies. This frame precedes the first live round, whose listing takes long.
     Estimate(u64),
-    /// A directory that stays as it is. It is never sent to another host.
+    /// A directory that stays as it is. This frame is used only within one host.
     Skip(Vec<u8>),
 }
 
@@ -69,14 +70,23 @@ pub(crate) fn put(out: &mut impl Write, numbers: &[u64], fields: &[&[u8]]) -> io
     Ok(())
 }
 
-pub(super) fn put_metadata(out: &mut impl Write, it: &Metadata) -> io::Result<()> {
-    let ids = [it.mode, it.owner.0, it.owner.1].map(u64::from);
+pub(super) fn put_metadata(out: &mut impl Write, metadata: &Metadata) -> io::Result<()> {
+    let ids = [metadata.mode, metadata.owner.0, metadata.owner.1].map(u64::from);
     put(out, &ids, &[])?;
-    let times = [it.modified.0, it.modified.1, it.accessed.0, it.accessed.1];
+    let times = [
+        metadata.modified.0,
+        metadata.modified.1,
+        metadata.accessed.0,
+        metadata.accessed.1,
+    ];
     put(out, &times.map(i64::cast_unsigned), &[])?;
-    let count = it.attributes.len() as u64;
-    put(out, &[it.size, it.device, count], &[&it.link])?;
-    let mut attributes = it.attributes.iter();
+    let count = metadata.attributes.len() as u64;
+    put(
+        out,
+        &[metadata.size, metadata.device, count],
+        &[&metadata.link],
+    )?;
+    let mut attributes = metadata.attributes.iter();
     attributes.try_for_each(|(name, value)| put(out, &[], &[name, value]))
 }
 
@@ -111,7 +121,7 @@ impl<R: Read> Fields<'_, R> {
         self.bytes(MAX_NAME)?.try_into().map_err(|_| invalid())
     }
 
-    /// A single component of a path. The kernel rejects the empty one.
+    /// Reads a single component of a path. An empty name is allowed here, because the kernel rejects it where it is used.
     fn name(&mut self) -> io::Result<Vec<u8>> {
         let name = self.bytes(MAX_NAME)?;
         if name == b"." || name == b".." || name.contains(&b'/') {

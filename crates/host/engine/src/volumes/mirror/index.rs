@@ -22,9 +22,9 @@ const READ_AHEAD: usize = 32;
 /// Where a file may have changed.
 #[derive(Clone, Default)]
 struct Dirty {
-    /// Sets of pages by chunk.
+    /// The changed pages of each chunk, as a set of bits.
     pages: BTreeMap<u64, u64>,
-    /// This chunk and all later ones.
+    /// This chunk and all later ones have changed entirely.
     from: Option<u64>,
 }
 
@@ -32,26 +32,41 @@ struct Dirty {
 #[derive(Default)]
 pub(crate) struct Written(Option<BTreeMap<u64, Dirty>>);
 
-/// The digests and the trimmed hashes of the chunks that are not holes.
-pub(super) type Chunks = Arc<[(u64, Hash, Arc<[Hash]>)]>;
+/// The chunks of a file that are not holes, in order.
+pub(super) type Chunks = Arc<[HashedChunk]>;
+
+#[derive(Clone, Default)]
+pub(super) struct HashedChunk {
+    number: u64,
+    digest: Hash,
+    /// The hashes of the chunk's pages, after [`chunk::trim`].
+    hashes: Arc<[Hash]>,
+}
+
+/// The name of a directory or a regular file.
+struct Name {
+    /// The position of its directory in [`Index::names`].
+    parent: usize,
+    bytes: Vec<u8>,
+}
 
 struct Indexed {
-    /// Its position in [`Index::names`].
+    /// The file's position in [`Index::names`].
     name: usize,
     inode: u64,
     size: u64,
     chunks: Chunks,
 }
 
-/// Describes one tree.
+/// The listing of one tree, with the hashes of its files.
 pub(crate) struct Index {
     root: File,
-    /// The directories and regular files, each with the position of its parent. The first is the root.
-    names: Vec<(usize, Vec<u8>)>,
+    /// The directories and regular files. The first is the root.
+    names: Vec<Name>,
     /// The regular files by key.
     files: BTreeMap<Hash, Indexed>,
     pub(crate) listing: Vec<u8>,
-    /// The size of its files without their holes.
+    /// The size of the tree's files without their holes.
     pub(crate) bytes: u64,
 }
 
@@ -61,15 +76,16 @@ pub(crate) enum Basis<'a> {
     None,
     /// The previous index of this mirror, and all that was written since.
     Earlier(&'a Index, &'a Written),
-    /// The current index of another mirror by reflinks.
+    /// The current index of another mirror. Both were made by reflinks, so they are equal where they share extents.
     Clone(&'a Index),
 }
 
 impl Dirty {
     fn add(&mut self, range: Range<u64>) {
-        // A range of any length may be a hole, so its pages cannot be listed.
+        // The rest of a file is not listed page by page, because it may be a hole of any length.
         if range.end == u64::MAX {
-            // The pages before it keep their hashes, so that damage to them is not taken for the volume's content.
+            // The earlier pages of that chunk keep their hashes. Hashing them again would accept damage to them as the volume's
+            // content.
             let next = range.start.div_ceil(CHUNK);
             if range.start < next * CHUNK {
                 self.add(range.start..next * CHUNK);
@@ -84,7 +100,7 @@ impl Dirty {
 }
 
 impl Written {
-    /// A range that ends at `u64::MAX` is the rest of the file.
+    /// Records a write to a file. A range that ends at `u64::MAX` stands for the rest of the file.
     pub(super) fn add(&mut self, inode: u64, range: Range<u64>) {
         if let Some(files) = &mut self.0 {
             files.entry(inode).or_default().add(range);
@@ -98,7 +114,7 @@ impl Written {
 }
 
 impl Index {
-    /// Nothing may write to the tree meanwhile.
+    /// Indexes a tree. Nothing may write to the tree meanwhile.
     pub(crate) fn new(
         volume: &str,
         root: &File,
@@ -131,7 +147,8 @@ impl Index {
         Index::list(root, true, listing::Limit::Standby, step, key_of, chunks_of)
     }
 
-    /// Lists a tree. If it should be still, a change is an error. `chunks_of` gets each regular file with its key.
+    /// Lists a tree. With `is_still`, a change during the listing is an error. `chunks_of` is called for each regular file,
+    /// with its key.
     pub(super) fn list(
         root: &File,
         is_still: bool,
@@ -152,7 +169,10 @@ impl Index {
             let (inode, size) = (stat.ino(), stat.len());
             let (metadata, place) = (Metadata::of(found.file, stat)?, names.len());
             if stat.is_dir() || stat.is_file() {
-                names.push((parents.last().copied().unwrap_or(0), name.clone()));
+                names.push(Name {
+                    parent: parents.last().copied().unwrap_or(0),
+                    bytes: name.clone(),
+                });
             }
             if stat.is_dir() {
                 parents.push(place);
@@ -176,7 +196,12 @@ impl Index {
             let chunks = chunks_of(&found, &key)?;
             put(&mut out, &[chunks.len() as u64], &[])?;
             let mut pages = 0;
-            for (number, digest, hashes) in &*chunks {
+            for HashedChunk {
+                number,
+                digest,
+                hashes,
+            } in &*chunks
+            {
                 put(&mut out, &[*number], &[digest])?;
                 pages += hashes.iter().filter(|it| **it != chunk::HOLE).count() as u64;
             }
@@ -204,16 +229,19 @@ impl Index {
     /// The size of a file, and the hashes of one of its chunks.
     pub(crate) fn chunk(&self, key: &Hash, number: u64) -> Option<(u64, chunk::Hashes)> {
         let file = self.files.get(key)?;
-        let position = file.chunks.binary_search_by_key(&number, |it| it.0).ok()?;
-        Some((file.size, chunk::pad(&file.chunks[position].2)))
+        let position = file
+            .chunks
+            .binary_search_by_key(&number, |it| it.number)
+            .ok()?;
+        Some((file.size, chunk::pad(&file.chunks[position].hashes)))
     }
 
-    /// Opens a regular file. If the tree has changed since, it may be another one.
+    /// Opens the regular file with this key, by its path. If the tree has changed since the index, that may be another file.
     pub(crate) fn open(&self, key: &Hash) -> io::Result<File> {
         let (mut place, mut path) = (self.files.get(key).map_or(0, |it| it.name), Vec::new());
         while place != 0 {
-            path.push(&self.names[place].1);
-            place = self.names[place].0;
+            path.push(&self.names[place].bytes);
+            place = self.names[place].parent;
         }
         let file = path
             .iter()
@@ -225,12 +253,12 @@ impl Index {
     }
 }
 
-/// The chunks of a file, all of which is read.
+/// Reads all of a file, and returns its chunks.
 pub(super) fn read_chunks(found: &Found<'_>, step: Step<'_>) -> io::Result<Chunks> {
     refresh(found, None, Dirty::default(), step)
 }
 
-/// The chunks of a file that had this size and these chunks before the blocks were written.
+/// Returns a file's chunks, and reads only the `written` blocks. `old` has the file's size and chunks from before those writes.
 pub(super) fn update_chunks(
     found: &Found<'_>,
     old: (u64, &Chunks),
@@ -245,7 +273,8 @@ pub(super) fn update_chunks(
     refresh(found, Some(old), dirty, step)
 }
 
-/// The chunks of a file that has its `old` size and chunks except where it is dirty.
+/// Returns a file's chunks. It hashes the `dirty` pages, and takes the others from `old`, which has the earlier size and
+/// chunks.
 fn refresh(
     found: &Found<'_>,
     old: Option<(u64, &Chunks)>,
@@ -266,8 +295,8 @@ fn refresh(
     let kept = old
         .iter()
         .flat_map(|(_, chunks)| chunks.iter())
-        .filter(|it| it.0 < next);
-    let mut chunks = BTreeMap::from_iter(kept.map(|it| (it.0, it.clone())));
+        .filter(|it| it.number < next);
+    let mut chunks = BTreeMap::from_iter(kept.map(|it| (it.number, it.clone())));
     // A live file may have grown beyond `size`.
     while let Some(data) =
         seek(&file, SeekFrom::Data(size.min(next * CHUNK)))?.filter(|it| *it < size)
@@ -276,7 +305,7 @@ fn refresh(
         next = data / CHUNK + 1;
     }
     for batch in Vec::from_iter(dirty.pages).chunks(READ_AHEAD) {
-        for &(number, pages) in batch.iter().filter(|it| it.1 != u64::MAX) {
+        for &(number, pages) in batch.iter().filter(|(_, pages)| *pages != u64::MAX) {
             for page in (0..PAGES).filter(|page| pages >> page & 1 == 1) {
                 let (offset, _) = chunk::locate(number, page, size);
                 // This is only advice.
@@ -285,11 +314,18 @@ fn refresh(
         }
         for &(number, pages) in batch {
             step()?;
-            let mut hashes = chunk::pad(&chunks.remove(&number).unwrap_or_default().2);
+            let mut hashes = chunk::pad(&chunks.remove(&number).unwrap_or_default().hashes);
             chunk::rehash(&file, size, number, pages, &mut hashes)?;
             let hashes = chunk::trim(&hashes);
             if !hashes.is_empty() {
-                chunks.insert(number, (number, chunk::digest(hashes), hashes.into()));
+                chunks.insert(
+                    number,
+                    HashedChunk {
+                        number,
+                        digest: chunk::digest(hashes),
+                        hashes: hashes.into(),
+                    },
+                );
             }
         }
     }

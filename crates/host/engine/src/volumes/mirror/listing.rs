@@ -6,7 +6,7 @@ use super::frame::{Fields, invalid};
 use super::metadata::Metadata;
 use super::receive::{advance, create, enter, inode_name, link, open};
 use super::stack::Stack;
-use super::{Frame, Hash, Step, hash};
+use super::{Frame, Hash, Hashed, Step, hash};
 use rustix::fs::FileType;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -14,13 +14,13 @@ use std::io;
 
 /// The most bytes of a listing: about 3 million files, or 16 TiB. It bounds the memory of both sides.
 const MAX_BYTES: u64 = 512 << 20;
-/// The same for a move, which needs that memory only once: over 20 million files.
+/// The most bytes of a move's listing: over 20 million files. It is higher, because a move needs that memory only once.
 const MAX_MOVE_BYTES: u64 = 4 << 30;
-/// The bytes of a chunk in a listing: its number, and its digest after that one's length.
+/// The bytes of a chunk's entry in a listing: its number, the length of its digest, and the digest.
 const CHUNK_ENTRY: usize = 2 * size_of::<u64>() + size_of::<Hash>();
 /// The most names of one file. ext4 allows 65,000, and a standby needs one for itself.
 const MAX_NAMES: u32 = 64_999;
-/// Times that differ only in these bits of their seconds, half a year, are tried as one.
+/// Times that differ only in these bits of their seconds, which span half a year, count as equal in [`try_metadata`].
 const SIMILAR_SECONDS: i64 = (1 << 24) - 1;
 
 /// The most bytes of a path that a message shows.
@@ -30,21 +30,24 @@ const SHOWN_BYTES: usize = 200;
 pub(crate) struct Listed {
     pub(crate) key: Hash,
     pub(crate) size: u64,
-    /// Seconds and nanoseconds.
+    /// The modification time, in seconds and nanoseconds.
     pub(crate) modified: (i64, i64),
     pub(crate) is_nocow: bool,
     /// The numbers and digests of the chunks that are not holes, in order.
-    pub(crate) chunks: Vec<(u64, Hash)>,
+    pub(crate) chunks: Vec<Hashed>,
 }
 
 impl Listed {
     pub(crate) fn digest(&self, number: u64) -> Option<Hash> {
-        let position = self.chunks.binary_search_by_key(&number, |it| it.0).ok()?;
-        Some(self.chunks[position].1)
+        let position = self
+            .chunks
+            .binary_search_by_key(&number, |it| it.number)
+            .ok()?;
+        Some(self.chunks[position].hash)
     }
 }
 
-/// Whose limit a listing has.
+/// Selects the limit for the size of a listing.
 #[derive(Clone, Copy)]
 pub(crate) enum Limit {
     Standby,
@@ -65,13 +68,20 @@ impl Limit {
     }
 }
 
-fn next(listing: &mut &[u8]) -> io::Result<(Frame, Option<Listed>)> {
+/// One entry of a listing.
+struct Item {
+    frame: Frame,
+    /// Present if the frame is that of a regular file.
+    file: Option<Listed>,
+}
+
+fn next(listing: &mut &[u8]) -> io::Result<Item> {
     let frame = Frame::read(listing)?;
     let (key, size, modified, is_nocow) = match &frame {
         Frame::File { key, metadata, .. } if metadata.kind() == FileType::RegularFile => {
             (*key, metadata.size, metadata.modified, metadata.is_nocow())
         }
-        _ => return Ok((frame, None)),
+        _ => return Ok(Item { frame, file: None }),
     };
     i64::try_from(size).map_err(|_| invalid())?;
     let (mut fields, mut chunks, mut lowest) = (Fields(listing), Vec::new(), 0);
@@ -80,26 +90,29 @@ fn next(listing: &mut &[u8]) -> io::Result<(Frame, Option<Listed>)> {
         if !(lowest..size.div_ceil(CHUNK)).contains(&number) {
             return Err(invalid());
         }
-        chunks.push((number, fields.hash()?));
+        chunks.push(Hashed {
+            number,
+            hash: fields.hash()?,
+        });
         lowest = number + 1;
     }
-    Ok((
+    Ok(Item {
         frame,
-        Some(Listed {
+        file: Some(Listed {
             key,
             size,
             modified,
             is_nocow,
             chunks,
         }),
-    ))
+    })
 }
 
 /// The regular files of all trees.
 pub(crate) fn files(mut listing: &[u8]) -> io::Result<Vec<Listed>> {
     let mut files = Vec::new();
     while !listing.is_empty() {
-        files.extend(next(&mut listing)?.1);
+        files.extend(next(&mut listing)?.file);
     }
     Ok(files)
 }
@@ -109,11 +122,11 @@ pub(crate) fn amend(listing: &mut [u8], digests: &BTreeMap<(Hash, u64), Hash>) -
     let mut end = 0;
     while end < listing.len() {
         let mut rest = &listing[end..];
-        let file = next(&mut rest)?.1;
+        let file = next(&mut rest)?.file;
         end = listing.len() - rest.len();
         let Some(file) = file else { continue };
         let entries = listing[..end].rchunks_exact_mut(CHUNK_ENTRY);
-        for ((number, _), entry) in file.chunks.iter().rev().zip(entries) {
+        for (Hashed { number, .. }, entry) in file.chunks.iter().rev().zip(entries) {
             if let Some(digest) = digests.get(&(file.key, *number)) {
                 entry[CHUNK_ENTRY - size_of::<Hash>()..].copy_from_slice(digest);
             }
@@ -126,7 +139,7 @@ pub(crate) fn amend(listing: &mut [u8], digests: &BTreeMap<(Hash, u64), Hash>) -
 pub(crate) fn path_of(mut listing: &[u8], wanted: &Hash) -> io::Result<String> {
     let mut names = Vec::new();
     loop {
-        match next(&mut listing)?.0 {
+        match next(&mut listing)?.frame {
             Frame::Enter { name, .. } => names.push(name),
             Frame::Leave => drop(names.pop()),
             Frame::File { name, key, .. } if key == *wanted => {
@@ -142,8 +155,8 @@ pub(crate) fn path_of(mut listing: &[u8], wanted: &Hash) -> io::Result<String> {
     }
 }
 
-/// Fails unless [`build`] can make this many trees of it on the file system of `scratch`. Unless the trees
-/// were still, metadata may have been read in the middle of a change, and need not be kept exactly.
+/// Fails unless [`build`] can make `trees` trees from the listing on the file system of `scratch`. Without `is_still`, metadata
+/// may have been read in the middle of a change, so the file system need not store it exactly.
 pub(crate) fn check(
     mut listing: &[u8],
     trees: usize,
@@ -154,7 +167,7 @@ pub(crate) fn check(
     // For each key, its tree and the number of its names.
     let (mut keys, mut tried) = (BTreeMap::new(), BTreeSet::new());
     for tree in 0..trees {
-        let Frame::Enter { metadata, .. } = next(&mut listing)?.0 else {
+        let Frame::Enter { metadata, .. } = next(&mut listing)?.frame else {
             return Err(invalid());
         };
         try_metadata(metadata, true, is_still, scratch, &mut tried)?;
@@ -162,7 +175,7 @@ pub(crate) fn check(
         let mut levels = vec![Vec::new()];
         while let Some(previous) = levels.pop() {
             step()?;
-            let (name, metadata, is_directory) = match next(&mut listing)?.0 {
+            let (name, metadata, is_directory) = match next(&mut listing)?.frame {
                 Frame::Leave => continue,
                 Frame::Enter { name, metadata } => (name, Some(metadata), true),
                 Frame::File {
@@ -174,7 +187,7 @@ pub(crate) fn check(
                 Frame::Link { name, key } => {
                     let (_, names) = keys
                         .get_mut(&key)
-                        .filter(|it| it.0 == tree)
+                        .filter(|(own_tree, _)| *own_tree == tree)
                         .ok_or_else(invalid)?;
                     *names += 1;
                     if *names > MAX_NAMES {
@@ -205,7 +218,8 @@ fn explain(name: &[u8], error: io::Error) -> io::Error {
     ))
 }
 
-/// Gives the metadata to an empty file, unless similar metadata was tried. File systems differ in what they can store.
+/// Tests whether the file system can store this metadata, by giving it to an empty file. Metadata that is similar to some in
+/// `tried` is skipped.
 fn try_metadata(
     mut metadata: Metadata,
     is_directory: bool,
@@ -219,7 +233,8 @@ fn try_metadata(
     }
     let mut similar = metadata.clone();
     for (seconds, nanoseconds) in [&mut similar.modified, &mut similar.accessed] {
-        // At the limits of its range, a file system drops the nanoseconds.
+        // Times at the edge of a span are tried exactly, because a file system drops the nanoseconds at the limits of its
+        // range.
         if (1..SIMILAR_SECONDS).contains(&(*seconds & SIMILAR_SECONDS))
             && (1..1_000_000_000).contains(nanoseconds)
         {
@@ -251,7 +266,7 @@ pub(crate) fn build(
     salvages: bool,
     step: Step<'_>,
 ) -> io::Result<()> {
-    let Frame::Enter { metadata, .. } = next(listing)?.0 else {
+    let Frame::Enter { metadata, .. } = next(listing)?.frame else {
         return Err(invalid());
     };
     let place = |key| {
@@ -263,7 +278,7 @@ pub(crate) fn build(
     stack.push(b"", root, metadata)?;
     while let Some(level) = stack.top() {
         step()?;
-        let (name, key, metadata) = match next(listing)?.0 {
+        let (name, key, metadata) = match next(listing)?.frame {
             Frame::Enter { name, metadata } => {
                 let directory = enter(advance(level, None)?, &name)?;
                 stack.push(&name, directory, metadata)?;

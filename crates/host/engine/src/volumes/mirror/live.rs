@@ -17,7 +17,7 @@ use volume_fs::Server;
 /// The hashes of a file.
 struct Known {
     stamp: u64,
-    /// Whether it cannot change without a new [`stamp`].
+    /// Whether any change to the file is certain to change its [`stamp`].
     is_trusted: bool,
     size: u64,
     chunks: Chunks,
@@ -25,7 +25,7 @@ struct Known {
     attempt: u64,
 }
 
-/// What earlier indexes have read, also those that have failed.
+/// The hashes that earlier indexes of a tree have computed, including those of attempts that failed.
 #[derive(Default)]
 pub(crate) struct LiveTree {
     files: BTreeMap<(u64, u64), Known>,
@@ -35,7 +35,8 @@ pub(crate) struct LiveTree {
     writes: Writes,
 }
 
-/// The receiver finds a large file again by its inode, even if it was renamed and changed at both ends.
+/// The key of a file. A large file is keyed by its inode, so that the receiver finds it again even if it was renamed and
+/// changed at both ends.
 fn key_of(found: &Found<'_>) -> Hash {
     let (device, inode) = identity(found.stat);
     match found.stat.len() >= LARGE {
@@ -45,7 +46,7 @@ fn key_of(found: &Found<'_>) -> Hash {
 }
 
 impl LiveTree {
-    /// `settled` is the result of [`settle`](super::settle). If the tree should be still, a change is an error.
+    /// Indexes the tree. `settled` is the result of [`settle`](super::settle). With `is_still`, a change meanwhile is an error.
     pub(crate) fn index(
         &mut self,
         root: &File,

@@ -1,6 +1,6 @@
 //! Reads and sets everything about a file except its content.
 //!
-//! Files are `O_PATH` descriptors, so that no device or FIFO is ever opened. Calls that reject those get the
+//! Files are `O_PATH` descriptors, so that no device or FIFO is ever opened. System calls that reject such descriptors get the
 //! descriptor's path in `/proc`, which leads to the file itself even if that is a symlink.
 
 use super::stack::reopen;
@@ -18,7 +18,8 @@ use std::path::Path;
 /// The kernel's limit in bytes for the names of a file's extended attributes, and for each value.
 const ATTRIBUTE_SIZE: usize = 64 << 10;
 
-/// Stands for Btrfs's flag `chattr +C`, which databases need. Releases before 0.5.0 store it like any other attribute.
+/// The name of an attribute that stands for Btrfs's flag `chattr +C`, which databases need. Releases before 0.5.0 store it like
+/// any other attribute.
 const NOCOW: &[u8] = b"trusted.starling.nocow";
 
 /// Extended attributes by name.
@@ -26,13 +27,13 @@ pub(super) type Attributes = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Metadata {
-    /// With the file's type.
+    /// The permissions and the file's type.
     pub(super) mode: u32,
     pub(super) owner: (u32, u32),
-    /// Only of a regular file.
+    /// The size of a regular file, and 0 for any other type.
     pub(super) size: u64,
     pub(super) device: u64,
-    /// Seconds and nanoseconds.
+    /// This time and the next are in seconds and nanoseconds.
     pub(super) modified: (i64, i64),
     pub(super) accessed: (i64, i64),
     /// The target of a symlink.
@@ -40,7 +41,8 @@ pub(crate) struct Metadata {
     pub(super) attributes: Attributes,
 }
 
-/// Others, such as SELinux labels, belong to the host. XFS lists its own form of ACLs under `trusted.`.
+/// Whether an extended attribute is copied. Others, such as SELinux labels, belong to the host. The form in which XFS lists
+/// ACLs under `trusted.` is left out too.
 fn is_kept(name: &[u8]) -> bool {
     let is_trusted = name.starts_with(b"trusted.") && !name.starts_with(b"trusted.SGI_ACL_");
     is_trusted || KEPT_ATTRIBUTES.iter().any(|it| name.starts_with(it))
@@ -66,7 +68,7 @@ fn attributes(path: &Path) -> io::Result<Attributes> {
 
 /// The flags of a file that may be on Btrfs, with a descriptor for changing them.
 fn flags(file: &File, stat: &std::fs::Metadata) -> io::Result<Option<(File, IFlags)>> {
-    // Btrfs has anonymous devices, which spares the usual file systems three calls for each file.
+    // Only an anonymous device can be Btrfs. This test saves three system calls for each file on the usual file systems.
     if rustix::fs::major(stat.dev()) != 0 || !(stat.is_file() || stat.is_dir()) {
         return Ok(None);
     }
@@ -88,7 +90,7 @@ pub(crate) fn set_nocow(file: &File, is_set: bool) -> io::Result<()> {
 }
 
 impl Metadata {
-    /// That of a regular file without attributes.
+    /// The metadata that `stat` alone gives, which is complete for a regular file without extended attributes.
     pub(super) fn plain(stat: &std::fs::Metadata) -> Metadata {
         Metadata {
             mode: stat.mode(),
@@ -105,12 +107,12 @@ impl Metadata {
     pub(super) fn of(file: &File, stat: &std::fs::Metadata) -> io::Result<Metadata> {
         let mut metadata = Metadata::plain(stat);
         metadata.attributes = attributes(&rooted::proc_path(file, b""))?;
-        if flags(file, stat)?.is_some_and(|it| it.1.contains(IFlags::NOCOW)) {
+        if flags(file, stat)?.is_some_and(|(_, flags)| flags.contains(IFlags::NOCOW)) {
             metadata.attributes.insert(NOCOW.into(), Vec::new());
         }
         if stat.is_symlink() {
             metadata.link = rustix::fs::readlinkat(file, "", Vec::new())?.into_bytes();
-            // Reading a symlink changes its access time.
+            // The access time is not copied, because reading a symlink changes it.
             metadata.accessed = metadata.modified;
         }
         Ok(metadata)

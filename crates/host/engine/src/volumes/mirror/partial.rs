@@ -1,4 +1,5 @@
-//! A copy that leaves out the blocks that a backup already has. Its files have their sizes, and holes instead of those.
+//! A copy that leaves out the blocks that a backup already has. Its files have their full sizes, with holes in place of those
+//! blocks.
 
 use super::changed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ pub(crate) struct Partial {
     mark: Mark,
     since_baseline: BTreeMap<u64, BlockSet>,
     since_previous_pass: BTreeMap<u64, BlockSet>,
-    /// See [`volume_fs::changes::Changes::touched`]; since the previous pass.
+    /// The inodes that have changed since the previous pass; see [`volume_fs::changes::Changes::touched`].
     pub(super) touched: BTreeSet<u64>,
 }
 
@@ -41,14 +42,14 @@ impl Partial {
         let (changes, files) = self.ask(self.mark)?;
         (self.mark, self.touched, self.since_previous_pass) =
             (changes.mark, changes.touched, files);
-        self.since_baseline = self.ask(self.baseline.mark)?.1;
+        (_, self.since_baseline) = self.ask(self.baseline.mark)?;
         Ok(())
     }
 
     /// Fails if anything was written since the pass began.
     pub(super) fn check_still(&self) -> io::Result<()> {
-        let is_still = self.ask(self.mark)?.1.is_empty();
-        is_still.then_some(()).ok_or_else(changed)
+        let (_, written) = self.ask(self.mark)?;
+        written.is_empty().then_some(()).ok_or_else(changed)
     }
 
     /// The blocks of a file that the copy has after a last pass, in the server's units.

@@ -5,7 +5,7 @@ use super::metadata::{Metadata, set_nocow};
 use super::seal::{Outline, open_uncached};
 use super::send::{read, seek, stamp, walk};
 use super::stack::{self, LastWrite, Level, Stack, identity, last_write};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Step, Transfer, Written, digest};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Hashed, Step, Transfer, Written, digest};
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,14 +27,14 @@ const BLOCKS_PER_WRITEBACK: u32 = 128;
 struct Held {
     blocks: Blocks,
     last_write: LastWrite,
-    /// See [`state_of`]; absent unless the file was seen to have the metadata that was sent.
+    /// The result of [`state_of`] after the last update. `None` unless the file then had the metadata that was sent.
     state: Option<u64>,
     /// The last pass that listed the file.
     pass: u32,
     is_inode: bool,
 }
 
-/// After an error, it is unusable.
+/// Applies a sender's passes to a directory. After an error, it is unusable.
 pub(crate) struct Receiver {
     root: File,
     /// Has a hard link to each file whose key stands for an inode, so that the file can get other names.
@@ -94,7 +94,8 @@ pub(super) fn open(directory: &File, name: &[u8]) -> io::Result<File> {
     stack::open(directory, name)?.ok_or_else(invalid)
 }
 
-/// Removes the entries that the sender has passed over to reach `name`, or all that are left. Returns the directory.
+/// Removes the copy's entries that sort before `name` and that the sender has not listed. Without a name, it removes all
+/// entries that are left. Returns the directory.
 pub(super) fn advance<'a>(
     level: &'a mut Level<Metadata>,
     name: Option<&[u8]>,
@@ -110,7 +111,8 @@ pub(super) fn advance<'a>(
 }
 
 impl Receiver {
-    /// Both directories are empty, on one file system, and out of reach for others. The caller removes `inodes`.
+    /// Both directories must be empty, on one file system, and out of reach of other users. The caller removes `inodes`
+    /// afterwards.
     pub(crate) fn new(root: File, inodes: File) -> Receiver {
         Receiver {
             root,
@@ -133,7 +135,7 @@ impl Receiver {
         self.forget_unlisted(|_| false)
     }
 
-    /// The first half of a pass.
+    /// Applies the frames of one pass. The caller then calls [`Receiver::forget_unlisted`].
     pub(crate) fn receive(
         &mut self,
         stream: &mut impl Read,
@@ -166,7 +168,7 @@ impl Receiver {
         Ok(())
     }
 
-    /// The second half. It keeps the files that the sender has skipped.
+    /// Ends a pass by forgetting the files that it has not listed, except those that the sender has skipped.
     pub(crate) fn forget_unlisted(&mut self, is_skipped: impl Fn(&Hash) -> bool) -> io::Result<()> {
         let is_gone = |key: &Hash, held: &mut Held| held.pass != self.pass && !is_skipped(key);
         for (key, held) in self.files.extract_if(.., is_gone) {
@@ -179,12 +181,12 @@ impl Receiver {
 
     /// The inode of the copy of the file with this key.
     pub(crate) fn inode_of(&self, key: &Hash) -> Option<u64> {
-        Some(self.files.get(key)?.last_write.0)
+        Some(self.files.get(key)?.last_write.inode)
     }
 
     /// Fails unless the files are as the last pass has left them. With `reads`, their bytes are read from the disk.
     pub(crate) fn verify(&self, reads: bool, step: Step<'_>) -> io::Result<Outline> {
-        let by_inode = BTreeMap::from_iter(self.files.values().map(|it| (it.last_write.0, it)));
+        let by_inode = BTreeMap::from_iter(self.files.values().map(|it| (it.last_write.inode, it)));
         let mut unseen = BTreeSet::from_iter(by_inode.keys().copied());
         let mut outline = Outline::default();
         walk(&self.root, &|| false, |found| {
@@ -213,13 +215,17 @@ impl Receiver {
         loop {
             step()?;
             let data = seek(file, SeekFrom::Data(size.min(next * BLOCK)))?.map(|it| it / BLOCK);
-            let Some(number) = data.into_iter().chain(blocks.peek().map(|it| it.0)).min() else {
+            let Some(number) = data
+                .into_iter()
+                .chain(blocks.peek().map(|it| it.number))
+                .min()
+            else {
                 return Ok(());
             };
             let offset = number.saturating_mul(BLOCK);
             let data = read(file, offset, size.saturating_sub(offset).min(BLOCK))?;
-            let is_equal = match blocks.next_if(|it| it.0 == number) {
-                Some((_, hash)) => self.block_hash.of(&data) == *hash,
+            let is_equal = match blocks.next_if(|it| it.number == number) {
+                Some(block) => self.block_hash.of(&data) == block.hash,
                 // A file system may report a hole as data.
                 None => data.iter().all(|it| *it == 0),
             };
@@ -302,7 +308,7 @@ pub(super) fn enter(parent: &File, name: &[u8]) -> io::Result<File> {
     }
 }
 
-/// Creates an empty file of any other kind, in place of whatever has its name.
+/// Creates an empty file of any kind but a directory, in place of whatever has its name.
 pub(super) fn create(directory: &File, name: &[u8], metadata: &Metadata) -> io::Result<()> {
     replace(directory, name, || match metadata.kind() {
         FileType::Symlink => rustix::fs::symlinkat(&metadata.link[..], directory, name),
@@ -311,7 +317,7 @@ pub(super) fn create(directory: &File, name: &[u8], metadata: &Metadata) -> io::
     })
 }
 
-/// Gives a file in `inodes` a name.
+/// Links the file with this key in `inodes` into `parent`, under `name`.
 pub(super) fn link(inodes: &File, key: &Hash, parent: &File, name: &[u8]) -> io::Result<()> {
     let inode = inode_name(key);
     let wanted = identity(&open(inodes, &inode)?.metadata()?);
@@ -324,7 +330,7 @@ pub(super) fn link(inodes: &File, key: &Hash, parent: &File, name: &[u8]) -> io:
     replace(parent, name, make)
 }
 
-/// Changes with a file of the copy, and with the metadata that it should have.
+/// A hash that changes when a file of the copy does, or when the metadata that it should have does.
 fn state_of(stat: &std::fs::Metadata, metadata: &Metadata) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one((stamp(stat), metadata))
 }
@@ -388,7 +394,7 @@ fn receive_blocks(
     input: &mut Input<'_, impl Read>,
     mut changes: impl FnMut(std::ops::Range<u64>),
 ) -> io::Result<Blocks> {
-    let mut blocks: BTreeMap<u64, Hash> = old.into_iter().collect();
+    let mut blocks: BTreeMap<u64, Hash> = old.into_iter().map(|it| (it.number, it.hash)).collect();
     let (mut written, mut flushed) = (0_u32, 0);
     let mut range = |number: u64| {
         let offset = number.checked_mul(BLOCK).ok_or_else(invalid)?;
@@ -433,7 +439,10 @@ fn receive_blocks(
             _ => return Err(invalid()),
         }
     };
-    let blocks: Blocks = blocks.into_iter().collect();
+    let blocks: Blocks = blocks
+        .into_iter()
+        .map(|(number, hash)| Hashed { number, hash })
+        .collect();
     if digest(&blocks) != expected {
         return Err(io::Error::other("the copy differs from the source"));
     }

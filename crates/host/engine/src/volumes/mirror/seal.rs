@@ -1,7 +1,7 @@
 //! Shows whether a complete copy has changed while it waited to become the volume.
 //!
-//! The file `seal` beside its `_data` has a hash of the names, modes, owners, sizes and times, which a program's write
-//! changes. A small copy also has a hash of its bytes there, since a disk can change those by itself.
+//! The file `seal` beside the copy's `_data` has a hash of the names, modes, owners, sizes and times, so it reveals any write
+//! by a program. For a small copy it also has a hash of the bytes, since a disk can change those by itself.
 
 use super::chunk::CHUNK;
 use super::send::{Found, read, walk};
@@ -16,15 +16,16 @@ use std::path::Path;
 pub(crate) const SEAL: &str = "seal";
 /// Describes the damage that a seal shows.
 pub(crate) const BROKEN: &str = "files were changed or removed after the copy was complete";
-/// The most bytes of a copy that is read while its service is down. A cloud's disk delivers them in about 2 s.
+/// The most bytes of a copy whose seal covers its content. Such a copy is read while its service is down, and a cloud's disk
+/// delivers this much in about 2 s.
 const SMALL_BYTES: u64 = 256 << 20;
-/// The bytes that opening a file counts as.
+/// The fewest bytes that a file counts as, for the cost of opening it.
 const FILE_BYTES: u64 = 64 << 10;
-/// More bytes than a seal has.
+/// The bytes that are read of a seal, which is more than a valid one has.
 const MAX_SEAL: u64 = 64;
 
-/// What a tree shows without being read. Inodes and change times are left out: they differ after a restore of the disk,
-/// or when a standby's own links are removed.
+/// A hash of a tree's names and metadata, and the cost of reading its content. Inodes and change times are left out, because
+/// they differ after a restore of the disk, or when a standby's own links are removed.
 #[derive(Default)]
 pub(crate) struct Outline {
     sum: Hash,
@@ -39,7 +40,8 @@ pub(super) fn open_uncached(file: &File) -> io::Result<File> {
     Ok(file)
 }
 
-/// Gives the errors of unreadable blocks a kind, which outlasts the addition of the file's path.
+/// Gives the error of an unreadable block the kind `InvalidData`. Unlike the error's number, the kind survives when the file's
+/// path is added.
 fn mark_damage(error: io::Error) -> io::Error {
     match Errno::from_io_error(&error) {
         Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG) => {
@@ -116,7 +118,7 @@ pub(crate) fn refusal(retired: &str) -> io::Error {
     io::Error::other(text)
 }
 
-/// Whether the copy in `directory` differs from its seal. One that 0.4.0 has made has none.
+/// Whether the copy in `directory` differs from its seal. A copy that 0.4.0 has made has no seal, and counts as intact.
 pub(crate) fn is_broken(directory: &Path) -> io::Result<bool> {
     let mut seal = Vec::new();
     match File::open(directory.join(SEAL)) {

@@ -4,7 +4,7 @@ use super::directories::Directories;
 use super::in_flight::InFlight;
 use super::metadata::Metadata;
 use super::stack::{self, Stack, identity};
-use super::{BLOCK, BlockHash, Blocks, Frame, Hash, PARTS, Partial, Writes, digest, hash};
+use super::{BLOCK, BlockHash, Blocks, Frame, Hash, Hashed, PARTS, Partial, Writes, digest, hash};
 use rustix::fs::{OFlags, SeekFrom};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
@@ -21,7 +21,8 @@ use volume_fs::changes::{BlockSet, WHOLE};
 pub(super) const LARGE: u64 = 256 << 10;
 /// Two changes within this time may leave the same change time. Some file systems store only seconds.
 const GRANULARITY: Duration = Duration::from_secs(2);
-/// A last pass waits for the writes to a file that last changed this long ago. A backup trusts such a change time.
+/// A last pass waits for the writes in flight to each file that last changed at least this long ago, because a backup trusts
+/// such an old change time.
 const LONG_AGO: Duration = Duration::from_secs(60);
 /// The blocks between two signs of progress: 16 MiB.
 const BLOCKS_PER_SIGN: usize = 256;
@@ -30,13 +31,13 @@ const BLOCKS_PER_SIGN: usize = 256;
 #[derive(Default)]
 struct Sent {
     blocks: Blocks,
-    /// The file's [`stamp`] if any later write changes it, or else 0.
+    /// The file's [`stamp`] when it was read, or 0 if a later write might leave that stamp unchanged.
     stamp: u64,
-    /// A stamp with which it has no attributes, or else 0.
+    /// A stamp with which the file is known to have no extended attributes, or else 0.
     plain_stamp: u64,
-    /// Present for a regular file. A small one's key has only its path.
+    /// The regular file that the last pass found. The inode is needed because a small file's key identifies only its path.
     file: Option<Seen>,
-    /// The hash of its directory's path.
+    /// The hash of the path of the file's directory.
     directory: Hash,
     /// The last pass that found the file.
     pass: u32,
@@ -55,13 +56,13 @@ pub(crate) struct Sender {
     files: BTreeMap<Hash, Sent>,
     directories: Directories,
     pass: u32,
-    /// Whether a pass skips the directories without tracked changes. Only the copy's receiver on this host knows that frame.
+    /// Whether a pass skips the directories without tracked changes. Only a receiver on this host understands [`Frame::Skip`].
     pub(crate) may_skip: bool,
     /// See [`are_writers_paused`].
     pub(crate) resumes_at: Option<Instant>,
     pub(crate) block_hash: BlockHash,
     pub(crate) partial: Option<Partial>,
-    /// For a whole copy. The caller begins its passes.
+    /// The tracked writes, for a copy that is not partial. The caller calls [`Writes::begin_pass`] before each pass.
     pub(crate) writes: Writes,
 }
 
@@ -80,7 +81,8 @@ pub(crate) fn changed() -> io::Error {
     )
 }
 
-/// A last pass that outlasts the pause goes on as an ordinary pass, so that the mirror stays usable.
+/// Whether the writers are still paused. They resume at `resumes_at`, if that is given. A last pass that outlasts the pause
+/// goes on as an ordinary pass, so that the mirror stays usable.
 pub(super) fn are_writers_paused(resumes_at: Option<Instant>) -> bool {
     resumes_at.is_none_or(|it| Instant::now() < it)
 }
@@ -104,7 +106,7 @@ pub(crate) fn settle(root: &File) -> io::Result<Option<SystemTime>> {
         return Ok(None);
     }
     let before = SystemTime::now().checked_sub(GRANULARITY);
-    // A full disk can fail the sync, and is a common reason for a move.
+    // A failed sync only means that no change time is trusted. A full disk can fail it, and is a common reason for a move.
     Ok(before.filter(|_| rustix::fs::syncfs(root).is_ok()))
 }
 
@@ -120,8 +122,8 @@ pub(crate) fn measure(root: &File) -> io::Result<u64> {
     Ok(bytes)
 }
 
-/// A number that changes with any change that a program makes to a tree. It is stored, so it has no device number,
-/// which a reboot may change.
+/// A hash that changes with any change that a program makes to a tree. It is stored on disk, so it leaves out the device
+/// number, which a reboot may change.
 pub(crate) fn fingerprint(root: &File) -> io::Result<Hash> {
     let mut sum = Hash::default();
     walk(root, &|| false, |found| {
@@ -139,8 +141,8 @@ pub(crate) fn fingerprint(root: &File) -> io::Result<Hash> {
     Ok(sum)
 }
 
-/// Visits the root and all below it, and `None` at the end of each directory. Entries that vanish are skipped. If the
-/// tree should be still, they are an error, and so is one that changes during its visit.
+/// Calls `visit` for the root and for all below it, and with `None` at the end of each directory. Entries that vanish are
+/// skipped. But while `is_still` returns true, an entry that vanishes, or changes during its visit, is an error.
 pub(super) fn walk(
     root: &File,
     is_still: &dyn Fn() -> bool,
@@ -243,7 +245,7 @@ impl Sender {
         self.files.contains_key(key)
     }
 
-    /// Returns whether the pass enters it.
+    /// Writes the frame of a directory, and returns whether the pass enters that directory.
     fn directory(&mut self, found: &Found<'_>, out: &mut impl Write) -> io::Result<bool> {
         let partial = self.partial.as_ref().map(|it| &it.touched);
         let touched = partial.or(self.writes.touched()).filter(|_| self.may_skip);
@@ -263,7 +265,8 @@ impl Sender {
         (self.files.iter()).filter_map(|(key, sent)| Some((key, sent.file?.inode)))
     }
 
-    /// `is_trusted` is called before a file is read, and tells whether any later change sets a new change time.
+    /// Writes the frames of an entry that is not a directory. `is_trusted` is called before a file is read, and tells whether
+    /// any later change sets a new change time.
     fn entry(
         &mut self,
         found: &Found<'_>,
@@ -277,14 +280,16 @@ impl Sender {
             true => hash(&[&stat.dev().to_be_bytes(), &stat.ino().to_be_bytes()]),
             false => found.path,
         };
-        // The key includes what the receiver cannot change in an existing file.
+        // The key includes the properties that the receiver cannot change in an existing file, so a change of them makes a new
+        // file.
         let key_of = |metadata: &Metadata| {
             let kind = metadata.kind().as_raw_mode().to_be_bytes();
             let (nocow, device) = ([u8::from(metadata.is_nocow())], stat.rdev().to_be_bytes());
             hash(&[&which, &kind, &nocow, &device, &metadata.link])
         };
         let (mut key, mut plain_stamp) = (key_of(&metadata), stamp(stat));
-        // Reading the attributes would take most of a pass over unchanged files.
+        // Attributes are read only if the file may have some, because reading them would take most of a pass over unchanged
+        // files.
         if (self.files.get(&key)).is_none_or(|it| it.plain_stamp != plain_stamp) {
             let is_old = is_settled(stat, SystemTime::now().checked_sub(GRANULARITY));
             metadata = Metadata::of(found.file, stat)?;
@@ -320,7 +325,8 @@ impl Sender {
         };
         if let Some(written) = written {
             let due = self.writes.due(stat);
-            // The copy is resized now, even if the server has not reported that yet. The hashes of its end must follow.
+            // The receiver resizes its copy now, even if the server has not reported that change yet. So the blocks at the
+            // file's end are read too.
             let resized = before.filter(|it| it.size != now.size);
             let resized = resized.map(|it| it.size.min(now.size) / BLOCK..WHOLE.end);
             let all = written.ranges().iter().chain(due.ranges()).map(parts);
@@ -344,17 +350,18 @@ impl Sender {
     }
 }
 
-/// Converts the server's blocks.
+/// Converts a range of the server's blocks to the smaller blocks of a pass.
 fn parts(blocks: &Range<u64>) -> Range<u64> {
     blocks.start.saturating_mul(PARTS)..blocks.end.saturating_mul(PARTS)
 }
 
-/// Those of the server's blocks `among` these in which two readings of a file differ.
+/// Returns the blocks in `among` in which two readings of a file differ. Both `among` and the result count in the server's
+/// blocks.
 fn differing(readings: [&Blocks; 2], among: &BlockSet, size: u64, hash: BlockHash) -> Vec<u64> {
     let differs = |number: &u64| {
         let [old, new] = readings.map(|all| {
-            let position = all.binary_search_by_key(number, |it| it.0);
-            position.ok().map(|it| all[it].1)
+            let position = all.binary_search_by_key(number, |it| it.number);
+            position.ok().map(|it| all[it].hash)
         });
         // A file system may report a hole as data, and later as a hole again.
         let zeros = || hash.of(&vec![0; (size - number * BLOCK).min(BLOCK) as usize]);
@@ -390,16 +397,18 @@ fn send_blocks(
     file: &File,
     size: u64,
     wanted: &[Range<u64>],
-    old: &[(u64, Hash)],
+    old: &[Hashed],
     block_hash: BlockHash,
     out: &mut impl Write,
 ) -> io::Result<Blocks> {
     let (mut blocks, mut old) = (Vec::new(), old.iter().peekable());
     let (count, mut hashed) = (size.div_ceil(BLOCK), 0_usize);
     for range in wanted.iter().filter(|it| it.start < count) {
-        blocks.extend(std::iter::from_fn(|| old.next_if(|it| it.0 < range.start)));
+        blocks.extend(std::iter::from_fn(|| {
+            old.next_if(|it| it.number < range.start)
+        }));
         let limit = size.min(range.end.saturating_mul(BLOCK));
-        // The next block, and the range of data in which the previous one ended.
+        // `offset` is that of the next block, and `extent` is the range of data that was found last.
         let (mut offset, mut extent) = (range.start * BLOCK, 0..0);
         while offset < limit {
             if offset >= extent.end {
@@ -412,11 +421,14 @@ fn send_blocks(
             }
             let (number, end) = (offset / BLOCK, size.min(offset + BLOCK));
             let data = read(file, offset, end - offset)?;
-            let block = (number, block_hash.of(&data));
-            while let Some((gone, _)) = old.next_if(|it| it.0 < number) {
-                Frame::Hole(*gone).write(out)?;
+            let block = Hashed {
+                number,
+                hash: block_hash.of(&data),
+            };
+            while let Some(gone) = old.next_if(|it| it.number < number) {
+                Frame::Hole(gone.number).write(out)?;
             }
-            if old.next_if(|it| it.0 == number) != Some(&block) {
+            if old.next_if(|it| it.number == number) != Some(&block) {
                 let frame = Frame::Block {
                     number,
                     is_sparse: offset < extent.start || extent.end < end,
@@ -432,11 +444,11 @@ fn send_blocks(
             }
             offset = end;
         }
-        while let Some((gone, _)) = old.next_if(|it| it.0 < range.end) {
-            Frame::Hole(*gone).write(out)?;
+        while let Some(gone) = old.next_if(|it| it.number < range.end) {
+            Frame::Hole(gone.number).write(out)?;
         }
     }
-    blocks.extend(std::iter::from_fn(|| old.next_if(|it| it.0 < count)));
-    old.try_for_each(|(gone, _)| Frame::Hole(*gone).write(out))?;
+    blocks.extend(std::iter::from_fn(|| old.next_if(|it| it.number < count)));
+    old.try_for_each(|gone| Frame::Hole(gone.number).write(out))?;
     Ok(blocks.into())
 }

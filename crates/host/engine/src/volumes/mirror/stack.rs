@@ -14,9 +14,10 @@ const SHOWN_LEVELS: usize = 8;
 pub(super) struct Level<T> {
     name: Vec<u8>,
     identity: (u64, u64),
-    /// `None` for the current level if a rename has made it unreachable.
+    /// `None` for a deep level while its subdirectories are visited. It stays `None` if a rename has made the directory
+    /// unreachable.
     pub(super) directory: Option<File>,
-    /// The names that were not visited yet, the first one last.
+    /// The names that were not visited yet, in reverse order.
     pub(super) left: Vec<Vec<u8>>,
     pub(super) state: T,
 }
@@ -27,11 +28,22 @@ pub(crate) fn identity(stat: &std::fs::Metadata) -> (u64, u64) {
     (stat.dev(), stat.ino())
 }
 
-/// Shows whether a file of a copy was written to or replaced. Unlike the change time, new links leave it as it is.
-pub(super) type LastWrite = (u64, u64, i64, i64);
+/// Shows whether a file of a copy was written to or replaced. It leaves out the change time, which a new link changes too.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LastWrite {
+    pub(super) inode: u64,
+    size: u64,
+    mtime: i64,
+    mtime_nsec: i64,
+}
 
 pub(super) fn last_write(stat: &std::fs::Metadata) -> LastWrite {
-    (stat.ino(), stat.len(), stat.mtime(), stat.mtime_nsec())
+    LastWrite {
+        inode: stat.ino(),
+        size: stat.len(),
+        mtime: stat.mtime(),
+        mtime_nsec: stat.mtime_nsec(),
+    }
 }
 
 /// Opens one name with `O_PATH`, if it exists. A symlink is not followed.

@@ -1,4 +1,4 @@
-//! What a volume's server has seen written between two passes, so that the second reads only that of a file.
+//! Asks a volume's server which blocks were written between two passes, so that the second pass reads only those.
 
 use super::changed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,26 +10,26 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use volume_fs::Server;
 use volume_fs::changes::{BlockSet, Mark, due_blocks};
 
-/// Reading a file with fewer bytes takes no longer than another call to the server.
+/// For a file with fewer bytes than this, reading it takes no longer than another call to the server.
 const WORTH_A_CALL: u64 = 4 << 20;
 
-/// By default, nothing is known.
+/// The writes that a pass must read. By default they are unknown.
 #[derive(Default)]
 pub(crate) struct Writes {
     /// The server, and when the latest pass began.
     began: Option<(Server, Mark)>,
-    /// By inode, since the previous pass began.
+    /// The blocks that were written since the previous pass began, by inode. `None` if they are unknown.
     files: Option<BTreeMap<u64, BlockSet>>,
     touched: BTreeSet<u64>,
-    /// The seconds whose share of the other blocks the latest pass compares.
+    /// The span of time, in seconds since 1970, whose [`due_blocks`] the latest pass compares although they were not written.
     due: Range<u64>,
-    /// Whether that has found a difference.
+    /// Whether that comparison has found a change that the server has not seen.
     pub(crate) has_untracked: bool,
 }
 
 impl Writes {
-    /// Without a server that has seen all writes since the previous pass, this one goes by the files' times. A brief pass
-    /// compares no other blocks.
+    /// Asks the server for the writes since the previous pass. Without a server that has seen all of them, the pass relies on
+    /// the files' times. With `is_brief`, the pass compares no unwritten blocks.
     pub(crate) fn begin_pass(&mut self, server: Option<Server>, is_brief: bool) {
         let since = self.began.take().map(|(_, mark)| mark);
         let since = since.filter(|_| !std::mem::take(&mut self.has_untracked));
@@ -61,8 +61,8 @@ impl Writes {
         server.changes(Some(*mark)).ok()?.files
     }
 
-    /// The blocks in which a file may differ from what the previous pass has found, if that is known. It is not if the
-    /// file's times show a change of which the server has no write.
+    /// The blocks in which a file may differ from what the previous pass has found. Returns `None` if the writes are unknown,
+    /// or if the file's times show a change for which the server has seen no write.
     pub(super) fn of(&self, stat: &Metadata, has_same_times: bool) -> Option<BlockSet> {
         let written = self.files.as_ref()?.get(&stat.ino()).cloned();
         let is_being_written = || {
@@ -77,7 +77,8 @@ impl Writes {
         due_blocks(stat.ino(), stat.len(), &self.due)
     }
 
-    /// Takes blocks that differ although they were not written before this pass.
+    /// Examines blocks that differ although they were not written before this pass. Unless they were written during the pass,
+    /// it sets `has_untracked`.
     pub(super) fn judge(&mut self, file: &File, blocks: &[u64]) -> io::Result<()> {
         if let Some(mut files) = (!blocks.is_empty()).then(|| self.meanwhile()).flatten() {
             let stat = file.metadata()?;

@@ -1,4 +1,4 @@
-//! The directory of a snapshot, which is given up before the disk is full.
+//! The directory of a snapshot. The snapshot is aborted and deleted before the disk is full.
 
 use crate::contents::FilesError;
 use crate::engine::Engine;
@@ -21,13 +21,13 @@ const READER_PATIENCE: Duration = Duration::from_secs(3);
 /// Why a snapshot that was dropped cannot be read.
 const DROPPED: &str = "the snapshot was deleted";
 
-/// The directory is deleted when the last reference is dropped.
+/// The directory of one snapshot. It is deleted when the last reference is dropped.
 pub(super) struct Area {
     pub(super) engine: Engine,
     pub(super) directory: PathBuf,
     pub(super) disk: File,
     work: Arc<AtomicU64>,
-    /// Why it was aborted.
+    /// Why the snapshot was aborted.
     failure: watch::Sender<Option<String>>,
 }
 
@@ -95,7 +95,7 @@ impl Area {
         })
     }
 
-    /// Returns whether this is the first reason, which stays.
+    /// Aborts the snapshot. Only the first reason is kept, and the result says whether this is the first.
     pub(super) fn abort(&self, why: String) -> bool {
         self.failure.send_if_modified(|failure| {
             let is_first = failure.is_none();
@@ -110,7 +110,8 @@ impl Area {
     }
 }
 
-/// A snapshot by reflinks grows with each write to its volumes, and any snapshot may occupy what they come to need.
+/// Measures the free space until the snapshot ends. A snapshot by reflinks grows with each write to its volumes, and any
+/// snapshot may occupy space that the volumes come to need.
 fn watch_disk(area: &Weak<Area>) {
     while area.upgrade().is_some_and(|it| it.check_space().is_ok()) {
         std::thread::sleep(PERIOD);

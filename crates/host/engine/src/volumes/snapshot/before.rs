@@ -15,15 +15,16 @@ use std::time::Duration;
 
 /// The time after which the command is killed. It suffices for the dump of a large database.
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(3600);
-/// The interval at which a running command counts as work.
+/// How often a running command is counted as a step of work, so that the snapshot shows progress.
 pub(super) const SIGN_PERIOD: Duration = Duration::from_secs(1);
-/// The bytes of its output in an error, which is stored in the swarm's state.
+/// The most bytes of the command's output in an error, which is stored in the swarm's state.
 pub(super) const SHOWN_BYTES: usize = 400;
 
 /// A label's key and value.
 pub(super) type Label = (&'static str, String);
 
-/// Whoever has set the command need not have any right to the other writers of the volumes.
+/// Whether a command may run in a container: in a managed one with the `wanted` label, or in a standalone one if no label is
+/// wanted. Whoever has set the command may have no right to the other writers of the volumes.
 pub(super) fn may_run_in(wanted: Option<&Label>, is_managed: bool, labels: &Labels) -> bool {
     match wanted {
         None => !is_managed,
@@ -31,8 +32,8 @@ pub(super) fn may_run_in(wanted: Option<&Label>, is_managed: bool, labels: &Labe
     }
 }
 
-/// Runs the command in a writer that suits `wanted`, preferably the one that has the command as a label. It is skipped
-/// if none runs, and killed if the future is dropped.
+/// Runs the command in a writer that suits `wanted`, preferably the one that has the command as a label. The command is skipped
+/// if no such writer runs, and killed if the future is dropped.
 pub(super) async fn run(
     engine: &Engine,
     writers: &[Arc<Container>],

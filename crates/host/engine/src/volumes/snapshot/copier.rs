@@ -30,12 +30,12 @@ pub(super) type Work = fn(&mut [Copier], &Area) -> Result<(), FilesError>;
 pub(super) struct Copier {
     pub(super) name: String,
     live: PathBuf,
-    /// The mount through which `live` leads, if that is not the host's.
+    /// Keeps the detached mount alive through which `live` leads, if there is one; see [`below_cover`].
     _mount: Option<OwnedFd>,
     method: Method,
     /// The directory that the last pass has read.
     pub(super) copied: Option<File>,
-    /// Why that pass has failed, although the copy can be used again.
+    /// Why the last pass has failed, if the failure leaves the copy usable for another attempt.
     pub(super) disturbance: Option<io::Error>,
 }
 
@@ -45,17 +45,22 @@ enum Method {
 }
 
 /// Calls [`Area::step`] before each read, so that a copy cannot outrun the measurements of the disk.
-struct Watched<'a>(UnixStream, &'a Area);
+struct Watched<'a> {
+    stream: UnixStream,
+    area: &'a Area,
+}
 
 impl Read for Watched<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.1.step()?;
-        self.0.read(buffer)
+        self.area.step()?;
+        self.stream.read(buffer)
     }
 }
 
-/// A served volume has a read-only mount of its own, but the test for reflinks writes, and before Linux 5.18 they stay within
-/// one mount. So this gives these paths through a detached mount of the data root, if they lead to the same directories there.
+/// Finds paths to a served volume and to its copy that bypass the volume's read-only mount. That is needed because the test for
+/// reflinks writes, and because before Linux 5.18 reflinks work only within one mount. The new paths lead through a detached
+/// mount of the data root, which is returned too. The given paths are returned if the volume has no server, or the new ones
+/// lead to other directories.
 fn below_cover(area: &Area, name: &str, paths: [PathBuf; 2]) -> (Option<OwnedFd>, [PathBuf; 2]) {
     let find = || {
         area.engine.0.volumes.server_of(name)?;
@@ -76,7 +81,7 @@ fn below_cover(area: &Area, name: &str, paths: [PathBuf; 2]) -> (Option<OwnedFd>
 }
 
 impl Copier {
-    /// With a baseline, the copy leaves out what that has.
+    /// Prepares an empty copy. With a baseline, the copy leaves out the blocks that the baseline has.
     pub(super) fn new(
         area: &Area,
         name: &str,
@@ -158,7 +163,8 @@ impl Copier {
         }
     }
 
-    /// From this time on, a last pass does not notice changes, so the caller must not take it for a snapshot.
+    /// Sets when the writers resume. From then on a last pass does not notice changes, so the caller must not use its result as
+    /// a snapshot.
     pub(super) fn set_resume(&mut self, at: Option<Instant>) {
         match &mut self.method {
             Method::Reflinks(cloner) => cloner.resumes_at = at,
@@ -166,7 +172,7 @@ impl Copier {
         }
     }
 
-    /// Returns whether it was allowed before.
+    /// Sets whether passes may skip unchanged directories, and returns the previous setting.
     fn allow_skipping(&mut self, is_allowed: bool) -> bool {
         let is_allowed = is_allowed && self.is_tracked();
         match &mut self.method {
@@ -175,7 +181,7 @@ impl Copier {
         }
     }
 
-    /// Returns the bytes that were copied.
+    /// Makes one pass, and returns the bytes that were copied.
     fn pass(&mut self, area: &Area, is_last: bool) -> io::Result<u64> {
         // An import may have replaced the directory since the previous pass.
         let root = &File::open(&self.live)?;
@@ -205,13 +211,14 @@ impl Copier {
                     sender.pass(root, settled, is_last, &mut out)
                 });
                 let sending = std::thread::Builder::new().spawn_scoped(scope, send)?;
-                let mut stream = BufReader::with_capacity(BUFFER, Watched(ours, area));
+                let mut stream = BufReader::with_capacity(BUFFER, Watched { stream: ours, area });
                 let received = receiver.receive(&mut stream, is_last, &transfer);
                 drop(stream);
                 let sent = sending
                     .join()
                     .map_err(|_| io::Error::other("internal error"))?;
-                // The side that fails first closes the socket.
+                // The side that fails first closes the socket. So an unexpected end of the stream means that the sender has the
+                // real error.
                 match received {
                     Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error),
                     received => sent.and(received),
@@ -223,7 +230,7 @@ impl Copier {
         }
         if is_last {
             area.engine.0.volumes.check_filled(&self.name)?;
-            // A volume that is being deleted looks like a smaller one.
+            // The pass may have read a volume that was being deleted, which just looks like a smaller volume.
             if mirror::identity(&self.live.metadata()?) != mirror::identity(&root.metadata()?) {
                 return Err(io::Error::other("it was removed or replaced meanwhile"));
             }
@@ -254,7 +261,8 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
         }) += bytes;
     }
     let space = reserve::Reserve::Snapshots.on(&area.disk)?;
-    // These take space only as the volume is written. Without room for that, they would soon be aborted.
+    // Reflinks and partial copies take space only as the volume is written. They get some room too, or they would soon be
+    // aborted.
     let needed = copied + space.reserve.min(shared);
     if needed + space.reserve <= space.free {
         return Ok(());
@@ -273,8 +281,8 @@ pub(super) fn check_room(copiers: &mut [Copier], area: &Area) -> Result<(), File
     )))
 }
 
-/// Copies what can be copied while the writers run. The first pass visits every file, and so sees by their times what
-/// has bypassed a server. Later ones may skip directories.
+/// Copies what can be copied while the writers run. The first pass visits every file, so the files' times reveal any write that
+/// has bypassed a server. Later passes may skip directories.
 pub(super) fn first_passes(copiers: &mut [Copier], area: &Area) -> Result<(), FilesError> {
     for copier in copiers {
         copier.allow_skipping(false);

@@ -1,14 +1,16 @@
-//! Writers that a volume's server keeps waiting, as it does with `alone=wait` and no standby.
+//! Takes snapshots of writers that a volume's server keeps waiting, as it does with `alone=wait` and no standby.
 //!
-//! The kernel cannot freeze such a writer, nor those that wait for its locks. But none returns from the kernel while the
-//! freeze is requested, and each change passes a server. So the volumes are still for as long as no server counts a change.
+//! The kernel cannot pause such a writer, nor the processes that wait for its locks. But none of them returns from the kernel
+//! while the pause is requested, and each change goes through a server. So the volumes do not change for as long as no server
+//! counts a change.
 
 use crate::contents::FilesError;
 use crate::engine::Engine;
 use std::time::Duration;
 use volume_fs::{Server, Status};
 
-/// The interval between questions to the servers. Other writers are paused before the first.
+/// The interval at which the servers are asked for their status. Writers that no server holds are paused before the first
+/// interval ends.
 const ASK_SERVERS: Duration = Duration::from_millis(100);
 
 /// The servers of all volumes of a snapshot, or none if its writers are paused.
@@ -16,7 +18,7 @@ const ASK_SERVERS: Duration = Duration::from_millis(100);
 pub(super) struct Held(Vec<Server>);
 
 impl Held {
-    /// Returns once a server holds writers, if each volume has a server that counts its changes.
+    /// Returns once a server holds writers. It never returns unless each volume has a server that counts its changes.
     pub(super) async fn wait(engine: &Engine, volumes: &[String]) -> Held {
         tokio::time::sleep(ASK_SERVERS).await;
         let servers = volumes.iter().map(|it| engine.0.volumes.server_of(it));
@@ -32,7 +34,7 @@ impl Held {
         }
     }
 
-    /// The changes that each server has made.
+    /// The number of changes that each server has made.
     pub(super) async fn changes(&self) -> Result<Vec<Option<u64>>, FilesError> {
         Ok(Vec::from_iter(
             self.statuses().await?.iter().map(|it| it.changes),

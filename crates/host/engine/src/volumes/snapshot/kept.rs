@@ -11,26 +11,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-/// Its files are deleted when it is dropped.
+/// A snapshot that can be brought up to date. Its files are deleted when it is dropped.
 pub(crate) struct KeptSnapshot {
     prepared: PreparedSnapshot,
     latest: Option<Arc<Version>>,
 }
 
-/// One point in time of a [`KeptSnapshot`]. The files change when the next is taken, so what is read from them counts
-/// only if it has the hashes in the index.
+/// One point in time of a [`KeptSnapshot`]. The files change when the next version is taken, so data read from them is valid
+/// only if it matches the hashes in the index.
 pub(crate) struct Version {
-    /// Sorted by name, each with the directory that was copied. While that is open, no other gets its inode.
+    /// The volumes, sorted by name, each with the directory that was copied. The directory stays open, so that no other
+    /// directory gets its inode.
     pub(crate) volumes: Vec<(Volume, File)>,
     pub(crate) indexes: Vec<Index>,
-    /// By `CLOCK_BOOTTIME`, and no later than the true time.
+    /// When the version was taken, by `CLOCK_BOOTTIME`. It may be slightly too early, but never too late.
     pub(crate) taken_at: Duration,
     area: Arc<Area>,
     is_overwritten: AtomicBool,
 }
 
 impl Version {
-    /// Fails if its files may have changed.
+    /// Fails if the version's files may have changed.
     pub(crate) fn check_files(&self) -> io::Result<()> {
         self.area.check().map_err(io::Error::other)?;
         match self.is_overwritten.load(SeqCst) {
@@ -41,7 +42,7 @@ impl Version {
         }
     }
 
-    /// Makes its snapshot unusable, so that a new one is taken.
+    /// Aborts the snapshot to which this version belongs, so that a new snapshot is taken.
     pub(crate) fn give_up(&self, why: String) {
         self.area.abort(why);
     }
@@ -73,13 +74,13 @@ impl KeptSnapshot {
         self.latest.as_ref()
     }
 
-    /// False after an abort, or an error in the middle of a pass.
+    /// Whether another version can be taken. It cannot after an abort, or after an error in the middle of a pass.
     pub(crate) fn is_usable(&self) -> bool {
         !self.prepared.copiers.is_empty() && self.prepared.area.check().is_ok()
     }
 
-    /// Takes the next version. The first one gets hashes from `other`, whose files must not change meanwhile.
-    /// With `is_down`, the writers have stopped, and their service waits for this version.
+    /// Takes the next version. The first version reuses hashes from `other`, a version of another snapshot, whose files must
+    /// not change meanwhile. With `is_down`, the writers have stopped, and their service waits for this version.
     pub(crate) async fn take(
         &mut self,
         max_pause: Duration,
@@ -92,12 +93,13 @@ impl KeptSnapshot {
             earlier.is_overwritten.store(true, SeqCst);
         }
         prepared.engine.check_snapshot(&prepared.volumes, false)?;
-        // These only shorten a pause, and without reflinks each reads all of every file that was just written.
+        // First passes only shorten the pause, so they are skipped if the writers have stopped. Without reflinks, each would
+        // read all of every file that was just written.
         if !is_down || earlier.is_none() {
             prepared.on_thread(copier::first_passes).await?;
         }
         let taken = prepared.take_paused().await;
-        // Also after a failure, so that a last round, which has no first pass, skips nothing.
+        // This runs after a failure too, because it turns skipping off. A last round has no first pass, and must skip nothing.
         let checked = prepared.on_thread(copier::check_skipped).await;
         let (_, pause) = taken?;
         checked?;
@@ -122,7 +124,7 @@ impl KeptSnapshot {
                     .ok_or_else(|| io::Error::other("internal error"))?;
                 volumes.push((area.engine.volume(name)?.volume, copied));
             }
-            // A snapshot that is being deleted looks like a smaller one.
+            // The index may have read a snapshot that was being deleted, which just looks like a smaller snapshot.
             area.check()?;
             let is_overwritten = AtomicBool::new(false);
             Ok((

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-/// A pause is near its limit from this part of it on, a half. That leaves time to act while a volume grows.
+/// A pause that takes half of its limit or more gets a warning. That leaves time to act while a volume grows.
 const NEAR_DIVISOR: u32 = 2;
 
 /// The problem of each volume whose last pause had one.

@@ -1,7 +1,7 @@
 //! Runs a command on copies of volumes that were restored from their backups.
 //!
-//! The copies lie where snapshots do, and the container is a [step](crate::step). So neither appears in a list, they
-//! cannot fill the disk, and the next daemon deletes both.
+//! The copies are stored where snapshots are, and the container is a [step](crate::step). So neither the copies nor the
+//! container appear in a list, they cannot fill the disk, and the next daemon deletes both.
 
 use super::area::{Area, Owner, size};
 use super::before::{Label, SHOWN_BYTES, SIGN_PERIOD, TIME_LIMIT, failure, may_run_in};
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-/// Dropping it ends its work, and deletes the copies.
+/// One test of restored volumes. Dropping it ends its work, and deletes the copies.
 pub struct RestoreTest {
     area: Owner,
     step: Step,
@@ -29,17 +29,20 @@ pub struct RestoreTest {
 }
 
 /// Counts each read as work, and fails once the disk is nearly full.
-struct Watched(Box<dyn Read + Send>, Arc<Area>);
+struct Watched {
+    tar: Box<dyn Read + Send>,
+    area: Arc<Area>,
+}
 
 impl Read for Watched {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.1.step()?;
-        self.0.read(buffer)
+        self.area.step()?;
+        self.tar.read(buffer)
     }
 }
 
-/// The writer's user, environment and restrictions, and nothing that reaches beyond the container: no network, other
-/// volume, bind mount, device, secret, shared namespace or privileged mode.
+/// The settings of the test's container. It gets the writer's user, environment and restrictions, and nothing that reaches
+/// beyond the container: no network, other volume, bind mount, device, secret, shared namespace or privileged mode.
 fn confined(writer: &ContainerRecord, command: String) -> ContainerConfig {
     let (own, process) = (writer.config.clone(), writer.process.clone());
     ContainerConfig {
@@ -71,7 +74,8 @@ fn confined(writer: &ContainerRecord, command: String) -> ContainerConfig {
     }
 }
 
-/// The part of a copy that a mount shows. Its symlinks are the service's, and nothing changes them meanwhile.
+/// Resolves a mount's subpath within a copy, and refuses one that leads out of it. The service chose the symlinks, but nothing
+/// can change them meanwhile.
 fn below(copy: &Path, subpath: &str) -> io::Result<PathBuf> {
     let copy = copy.canonicalize()?;
     let found = copy
@@ -83,8 +87,9 @@ fn below(copy: &Path, subpath: &str) -> io::Result<PathBuf> {
 }
 
 impl Engine {
-    /// Checks that `bytes` of copies fit, and finds a running container that writes to all the volumes: a managed one with
-    /// the label `owner`, or without that a standalone one that has the command as a label. `work` rises during the test.
+    /// Checks that `bytes` of copies fit, and finds a running container that writes to all the volumes. That is a managed
+    /// container with the label `owner`. If no label is given, it is a standalone container that has the command as a label.
+    /// The counter `work` rises during the test.
     ///
     /// # Errors
     /// When there is no such container, or too little space.
@@ -125,7 +130,7 @@ impl Engine {
                 .map(|id| engine.0.images.chain(id))
                 .transpose()
                 .map_err(io::Error::other)?;
-            // The size of a backup includes the holes of its files.
+            // The size of a backup includes the holes of its files, so the space that the volumes occupy is used if it is less.
             let mut occupied = 0;
             for name in &volumes {
                 occupied += crate::volumes::mirror::measure(&std::fs::File::open(
@@ -179,7 +184,7 @@ impl RestoreTest {
             );
             let lent = isolation::blocking::<_, FilesError>(move || {
                 let (copy, mut lent) = (area.directory.join(position.to_string()), Vec::new());
-                unpack(&mut Watched(tar, area), &copy, &copy)?;
+                unpack(&mut Watched { tar, area }, &copy, &copy)?;
                 for mount in &writer.config.mounts {
                     if let MountKind::Volume(volume) = &mount.kind
                         && volume.name == name
@@ -206,7 +211,7 @@ impl RestoreTest {
         Box::pin(async move {
             let RestoreTest { area, step, .. } = self;
             let ((sender, mut pieces), shared) = (tokio::sync::mpsc::channel(1), area.share());
-            // In a task of its own, which removes the container when `pieces` is dropped.
+            // The step runs in a task of its own, which removes the container when `pieces` is dropped.
             let mut ran =
                 isolation::plain::spawn(async move { shared.engine.run_step(step, sender).await });
             let mut output = Vec::new();

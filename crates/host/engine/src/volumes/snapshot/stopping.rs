@@ -28,7 +28,8 @@ pub(super) struct Stopped {
 }
 
 impl Stopped {
-    /// Also waits for the starts. One that fails spoils no snapshot, which may then be needed most.
+    /// Starts the containers again, and waits for that. A failed start does not fail the snapshot, which may then be needed
+    /// most.
     pub(super) async fn start_again(self) {
         drop(self.lasts);
         for task in self.tasks {
@@ -106,7 +107,8 @@ impl Engine {
         }
     }
 
-    /// A failure is left to the restart policy, and reported to the doctor. The caller holds `busy`.
+    /// Starts a container that a snapshot has stopped. A failure is left to the restart policy, and reported to the doctor. The
+    /// caller holds `busy`.
     async fn start_after_snapshot(&self, container: &Arc<Container>) {
         let Err(error) = self.start_manually(container).await else {
             return;

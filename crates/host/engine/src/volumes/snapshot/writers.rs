@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard};
 
-/// How long a snapshot waits for starts in progress, which take milliseconds, and for another snapshot's last pass.
-/// Later starts wait behind it.
+/// How long a snapshot waits for starts in progress, which take milliseconds, and for another snapshot's last pass. Later
+/// starts wait behind the snapshot.
 const GATE_PATIENCE: Duration = Duration::from_secs(30);
 
 impl Engine {
@@ -42,7 +42,8 @@ impl Engine {
         all
     }
 
-    /// The options in the labels of a volume's standalone writers. Those of one that must be stopped come first.
+    /// The snapshot options in the labels of a volume's standalone writers. If they differ, those that stop the writers take
+    /// precedence.
     pub(crate) fn labeled_options(&self, name: &str) -> Result<SnapshotOptions, FilesError> {
         let mut all = Vec::new();
         for writer in self.writers_of(&[name.to_owned()]) {
@@ -67,17 +68,18 @@ impl Engine {
         writers: &[Arc<Container>],
     ) -> Result<Vec<String>, FilesError> {
         let running = writers.iter().filter(|it| it.phase() == Phase::Running);
-        let checked = running.map(|it| match self.0.supervisor().can_hold(&it.id) {
-            true => Ok(it.id.clone()),
+        let checked = running.map(|writer| match self.0.supervisor().can_hold(&writer.id) {
+            true => Ok(writer.id.clone()),
             false => Err(refusal(
-                it,
+                writer,
                 "was started by an earlier version of Starling, which cannot pause it for a snapshot: restart it (for a service, use service update --force)",
             )),
         });
         checked.collect()
     }
 
-    /// Waits for the last passes over the volumes that a container writes to. None begins until the result is dropped.
+    /// Waits for any snapshot's last pass over the volumes that a container writes to. No last pass begins until the result is
+    /// dropped.
     pub(crate) async fn pass_gates(&self, container: &Container) -> Vec<OwnedRwLockReadGuard<()>> {
         let mut passed = Vec::new();
         for name in self.written_by(container) {
@@ -88,7 +90,8 @@ impl Engine {
         passed
     }
 
-    /// Keeps starts and `cp` waiting until the result is dropped. The names are sorted.
+    /// Keeps starts and `cp` waiting until the result is dropped. The names must be sorted, so that two snapshots cannot
+    /// deadlock.
     pub(super) async fn close_gates(
         &self,
         names: &[String],

@@ -1,14 +1,14 @@
 //! Compares a copy's files with its listing.
 //!
-//! Reading all files for each round would cost too much. So a file that is known to have the listed content is
-//! *stamped*: its modification time is set to a hash of that content. Any write removes the stamp, and a file without
-//! the right one is read before each use. A disk can also change bytes by itself, which only reading them shows.
+//! Reading all files for each round would cost too much. So a file that is known to have the listed content is *stamped*: its
+//! modification time is set to a hash of that content. Any write removes the stamp, and a file without the right stamp is read
+//! before each use. A disk can also change bytes by itself, which only reading them shows.
 
 use super::journal::read_sums;
 use super::record::{Contents, FILES, Record, SUMS, file_name};
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, Hashes, PAGES};
 use crate::volumes::mirror::listing::{self, Listed};
-use crate::volumes::mirror::{Hash, Step, digest, hash};
+use crate::volumes::mirror::{Hash, Hashed, Step, digest, hash};
 use rustix::fs::{Advice, SeekFrom};
 use rustix::io::Errno;
 use std::fs::{File, Metadata};
@@ -20,9 +20,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// While this file exists, the copy is damaged. Its text says where.
 const DAMAGED: &str = volume_fs::DAMAGED;
-/// The most bytes of that text, which is reported to the leader.
+/// The most bytes that are read of the text in [`DAMAGED`], which is reported to the leader.
 const MAX_TEXT: u64 = 500;
-/// Stamps are seconds below this number, which every file system stores and which are long past.
+/// A stamp is a number of seconds since 1970 below this limit. Every file system can store such a time, and no real write sets
+/// it.
 const STAMPS: u32 = 1 << 29;
 
 /// A regular file of a copy.
@@ -54,7 +55,7 @@ pub(super) fn is_wrong(error: &io::Error) -> bool {
     )
 }
 
-/// The same, or that the disk cannot read it.
+/// Whether an error shows that stored data is not what was written, or that the disk cannot read it.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
     is_wrong(error) || matches!(errno, Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
@@ -67,7 +68,7 @@ pub(super) fn damage(directory: &Path) -> Option<String> {
         file => file,
     };
     let mut text = Vec::new();
-    // The marker counts without its text.
+    // The marker shows damage even if its text cannot be read.
     let _ = file.and_then(|it| it.take(MAX_TEXT).read_to_end(&mut text));
     Some(match text.is_empty() {
         true => "some files differ from what was received".into(),
@@ -75,7 +76,7 @@ pub(super) fn damage(directory: &Path) -> Option<String> {
     })
 }
 
-/// The same for a copy of either format. A synchronous one notes it for each volume.
+/// As [`damage`], for a copy of either format. A synchronous copy has a marker for each volume.
 pub(super) fn damage_of(directory: &Path, record: &Record) -> Option<String> {
     let mut names = record.volumes.keys();
     match record.is_streamed {
@@ -103,7 +104,7 @@ pub(super) fn describe(contents: &Contents, key: &Hash, count: usize) -> io::Res
     })
 }
 
-/// The listing of the committed round, unless it is damaged, which is noted.
+/// Reads the listing of the committed round. If the listing is damaged, it notes that and returns `None`.
 pub(super) fn read_listing(directory: &Path, round: u64) -> io::Result<Option<Contents>> {
     match Contents::read(directory, round) {
         Err(error) if is_damage(&error) => {
@@ -129,11 +130,12 @@ impl<'a> Stored<'a> {
             offset => Some(offset? / CHUNK),
         };
         let chunks = &self.listed.chunks;
-        let listed = chunks.get(chunks.partition_point(|it| it.0 < number));
-        Ok(data.into_iter().chain(listed.map(|it| it.0)).min())
+        let listed = chunks.get(chunks.partition_point(|it| it.number < number));
+        Ok(data.into_iter().chain(listed.map(|it| it.number)).min())
     }
 
-    /// Reads a chunk of a file of `size` bytes. Returns its digest, which is the listed one if it has the listed bytes.
+    /// Reads a chunk of a file of `size` bytes, and returns its digest, or `None` for a hole. If the chunk has the listed
+    /// bytes, the result is the listed digest, even if its holes differ.
     pub(super) fn read_chunk(
         &self,
         file: &File,
@@ -168,8 +170,8 @@ impl<'a> Stored<'a> {
             .filter(|_| listed.is_some())
             .unwrap_or([HOLE; PAGES]);
         let is_equal = |page: usize| {
-            let is_blank =
-                |it: &Hashes| chunk::is_blank(&it[page], chunk::locate(number, page, size).1);
+            let (_, length) = chunk::locate(number, page, size);
+            let is_blank = |it: &Hashes| chunk::is_blank(&it[page], length);
             found[page] == sums[page] || is_blank(&found) && is_blank(&sums)
         };
         let is_listed = digest(&sums) == listed && (0..PAGES).all(is_equal);
@@ -184,7 +186,7 @@ impl<'a> Stored<'a> {
         }
     }
 
-    /// Returns what the file has, unless that is what is listed.
+    /// Returns a description of the file's actual content, or `None` if it has the listed content.
     fn differs(&self, depth: Depth, step: Step<'_>) -> io::Result<Option<Listed>> {
         let (listed, stat) = (self.listed, self.path.symlink_metadata()?);
         let (size, stamp) = (stat.len(), stamp_of(listed));
@@ -202,7 +204,7 @@ impl<'a> Stored<'a> {
             while let Some(number) = self.next_chunk(&file, next)? {
                 step()?;
                 let digest = self.read_chunk(&file, size, number, depth == Depth::All)?;
-                chunks.extend(digest.map(|it| (number, it)));
+                chunks.extend(digest.map(|hash| Hashed { number, hash }));
                 next = number + 1;
             }
             if modified(&file.metadata()?) != modified(&stat) {
@@ -228,11 +230,12 @@ impl<'a> Stored<'a> {
 /// Which files a check reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Depth {
-    /// Those with neither a stamp nor the listed time, which a reservation has given them after its own check.
+    /// Files that have no stamp and whose time differs from the listing. Reserving a copy checks each file and then restores
+    /// its listed time, so that time also proves it intact.
     Unknown,
-    /// Those without a stamp.
+    /// Files that have no stamp.
     Unstamped,
-    /// All, and from the disk.
+    /// All files, and from the disk instead of the page cache.
     All,
 }
 
@@ -255,14 +258,14 @@ pub(super) fn files(
         let actual = match stored.differs(depth, step) {
             Ok(None) => continue,
             Err(error) if is_damage(&error) => {
-                // If this fails too, the file cannot be opened, which the next check finds.
+                // If removing the stamp fails too, the file cannot be opened, which the next check finds.
                 let _ = stored.remove_stamp();
                 None
             }
             actual => actual?,
         };
         if damaged.is_empty() {
-            // The rest may take long, or be interrupted.
+            // The damage is noted at once, because checking the other files may take long, or be interrupted.
             note_damage(directory, &describe(contents, &stored.listed.key, 1)?)?;
         }
         damaged.push((position, actual));

@@ -1,4 +1,4 @@
-//! Compares a synchronous copy with its volumes. That also covers what was written too recently to have a hash.
+//! Compares a synchronous copy with its volumes. Unlike the copy's own hashes, this also covers what was written very recently.
 
 use super::read_back::{INTERVAL, LOOK_AGAIN};
 use super::record::{self, Moment, Record};
@@ -12,9 +12,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 use volume_fs::Urgency;
 
-/// It is safe to lose.
+/// The file that records when the daily comparison last ended. If it is lost, the comparison only runs again sooner.
 pub(super) const COMPARED: &str = "compared";
-/// The pause while a copy that is due has no stream, or another has its turn.
+/// The pause before the next attempt, if a comparison is due but the copy is not ready, or another copy is being compared.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 /// How long a comparison waits for the streams of a daemon that has just started, and the time between its looks.
 const STREAM_PATIENCE: Duration = Duration::from_secs(10);
@@ -54,12 +54,13 @@ impl Engine {
             }
             std::thread::sleep(LOOK_FOR_STREAM);
         };
-        all.iter().try_fold(true, |are_known, it| {
-            Ok(it.run(urgency, &|| step(transfer))? && are_known)
+        all.iter().try_fold(true, |are_known, comparisons| {
+            Ok(comparisons.run(urgency, &|| step(transfer))? && are_known)
         })
     }
 
-    /// The same at a limited rate, if that is due. Returns the time until the next call.
+    /// Runs [`Engine::compare_standby`] at a limited rate, if the daily comparison is due. Returns the time until the next
+    /// call.
     ///
     /// # Errors
     /// As [`Engine::compare_standby`].
@@ -71,10 +72,10 @@ impl Engine {
         if ended.is_some_and(|it| now.since(&it) < INTERVAL) {
             return Ok(LOOK_AGAIN);
         }
-        let is_complete = |it: Record| {
-            it.snapshot.is_some()
-                && it.reserved_for.is_none()
-                && check::damage_of(&directory, &it).is_none()
+        let is_complete = |record: Record| {
+            record.snapshot.is_some()
+                && record.reserved_for.is_none()
+                && check::damage_of(&directory, &record).is_none()
         };
         if !Record::read(&directory)?.is_some_and(is_complete)
             || standbys.is_comparing.swap(true, SeqCst)
@@ -84,7 +85,7 @@ impl Engine {
         let compared = self.compare_standby(id, Urgency::Background, transfer);
         standbys.is_comparing.store(false, SeqCst);
         if compared? {
-            // On a full disk, it is repeated sooner.
+            // If this write fails, as on a full disk, the comparison is only repeated sooner.
             let _ = record::write_checked(&path, &[&serde_json::to_vec(&Moment::now()?)?]);
         }
         Ok(LOOK_AGAIN)

@@ -1,4 +1,4 @@
-//! Changes a copy between the format of rounds and that of streams. It stays complete throughout: replacing its record
+//! Changes a copy between the format of rounds and that of streams. The copy stays complete throughout: replacing its record
 //! commits the new format, and what is left of the old one is removed afterwards. All of this needs the copy's lock.
 
 use super::compare::COMPARED;
@@ -9,7 +9,7 @@ use super::{Standbys, check, remove, retain};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// In a synchronous copy, the copy that gets its first round.
+/// A subdirectory of a synchronous copy that is changing to rounds. It holds the new copy until its first round is committed.
 const ROUNDS: &str = "rounds";
 
 pub(super) fn is_streamed(directory: &Path) -> bool {
@@ -18,12 +18,13 @@ pub(super) fn is_streamed(directory: &Path) -> bool {
 
 fn remove_rounds(directory: &Path) -> io::Result<()> {
     retain(directory, |name| {
-        // Another thread may be replacing that file.
+        // Temporary files of `COMPARED` stay too, because another thread may be replacing that file.
         [RECORD, TREES, NEXT].contains(&name) || name.contains(COMPARED)
     })
 }
 
-/// Makes a copy synchronous or creates it, unless it is reserved. Its files become the trees, so that needs no room.
+/// Converts a copy to a synchronous one or creates it, unless it is reserved. The trees are made of hard links to its files, so
+/// the conversion needs no room.
 pub(super) fn prepare_for_streams(directory: &Path, volumes: &[String]) -> io::Result<()> {
     adopt_rounds(directory)?;
     let mut record = Record::read(directory)?.unwrap_or_default();
@@ -54,7 +55,7 @@ impl Standbys {
     /// The directory for a copy's next round. A synchronous copy keeps its trees until [`adopt_rounds`].
     pub(super) fn place_of_rounds(&self, directory: &Path) -> io::Result<PathBuf> {
         adopt_rounds(directory)?;
-        // The round reports a record that is reserved or cannot be read.
+        // If the record is reserved or cannot be read, the round itself reports that.
         if !matches!(Record::read(directory), Ok(Some(it)) if it.is_streamed && it.reserved_for.is_none())
         {
             return Ok(directory.into());

@@ -1,7 +1,7 @@
 //! The receiver of a move: a temporary standby copy of one volume, whose takeover makes the move's sealed copy.
 //!
-//! It lies in `incoming/`, where nothing lists, reserves or retires it. It never has the only copy of a write, since the
-//! claim moves only after the seal. So it may be deleted at any time.
+//! The temporary copy is in `incoming/`, where nothing lists, reserves or retires it. It never has the only copy of a write,
+//! since the claim moves only after the copy is sealed. So it may be deleted at any time.
 
 use super::check::{self, Depth, Stored};
 use super::read_back::read_file;
@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-/// Begins the name of a temporary copy's directory, and no volume's.
+/// The prefix of the name of a temporary copy's directory. No volume's name begins like this.
 const PREFIX: &str = ".rounds-";
 /// This file exists once a first copy is complete, and was read back.
 const READ_BACK: &str = "was-read-back";
@@ -33,7 +33,7 @@ pub struct IncomingCopy {
     transfer: Arc<Transfer>,
 }
 
-/// A volume's name alone can fill a directory entry.
+/// The name of a temporary copy's directory. It is a hash, because a volume's name alone can reach the limit of a file name.
 fn entry_name(id: &str, volume: &str) -> String {
     let sum = hash(&[id.as_bytes(), b"/", volume.as_bytes()]);
     format!("{PREFIX}{}", file_name(&sum))
@@ -61,9 +61,9 @@ fn verify(directory: &Path, contents: &Contents) -> io::Result<()> {
 
 /// All of these block. After an error of the kind `UnexpectedEof` or `ConnectionReset`, call again with a new socket.
 impl IncomingCopy {
-    /// Fetches live rounds from [`Engine::serve_move`] while that makes the remaining difference smaller, and reads all of
-    /// the copy back from the disk. It returns early once `is_overtaken`: the last round is due, because an earlier
-    /// call has done all this.
+    /// Fetches live rounds from [`Engine::serve_move`] while that makes the remaining difference smaller, and reads all of the
+    /// copy back from the disk. It returns early once `is_overtaken` returns true, which means that an earlier call has done
+    /// all this and the last round is due.
     ///
     /// # Errors
     /// When either side fails, this host has such a volume or too little space, or the copy is damaged.
@@ -100,11 +100,11 @@ impl IncomingCopy {
     /// [`Engine::install_copy`] or [`Engine::discard_copy`].
     ///
     /// # Errors
-    /// As [`IncomingCopy::copy`], or when that has not made a copy.
+    /// As [`IncomingCopy::copy`], or when no call of it has completed a first copy.
     pub fn finish(&self, socket: &UnixStream) -> io::Result<()> {
         let store = &self.engine.0.volumes;
         self.change(|directory, progress| {
-            // The tasks must not stay stopped while the whole volume is copied.
+            // The first copy must exist, because the tasks must not stay stopped while the whole volume is copied.
             if !directory.join(READ_BACK).try_exists()? {
                 return Err(io::Error::other(
                     "the first copy was lost: start the move again",
@@ -114,7 +114,8 @@ impl IncomingCopy {
             let record = Record::read(directory)?.unwrap_or_default();
             let (contents, is_small) =
                 takeover::build_in_steps(directory, &record, false, &|| step(&self.transfer))?;
-            // After the seal, which would otherwise vouch for damage from between the two readings.
+            // The copy is compared after the seal is written. In the other order, the seal could vouch for damage that occurred
+            // in between.
             if is_small {
                 verify(directory, &contents)?;
             }
@@ -126,7 +127,8 @@ impl IncomingCopy {
                 &self.id,
                 &self.transfer,
             )?;
-            // The trash is emptied later, and the volume's programs would count these hard links.
+            // These hard links are removed now. In the trash they would stay for a while, and the volume's programs would count
+            // them.
             for entry in std::fs::read_dir(directory.join(FILES))? {
                 self.transfer.steps.fetch_add(1, Relaxed);
                 std::fs::remove_file(entry?.path())?;
@@ -152,7 +154,7 @@ impl IncomingCopy {
         let (store, paths) = (&self.engine.0.volumes, &self.engine.0.paths);
         let directory = paths.incoming().join(entry_name(&self.id, &self.volume));
         let changed = store.standbys.change_at(&directory, |directory, progress| {
-            // The copy of a canceled transfer may have been deleted for good.
+            // A canceled transfer stops here. Its copy may have been deleted already, and must not be created again.
             step(&self.transfer)?;
             store.check_vacant(&self.volume)?;
             disk::create_private_dir(&paths.incoming())?;
@@ -182,7 +184,8 @@ impl IncomingCopy {
 }
 
 impl Engine {
-    /// Begins or continues the copy of `volume` for the move `id`. It is in use until `transfer` is canceled or dropped.
+    /// Begins or continues the copy of `volume` for the move `id`. The copy counts as in use until `transfer` is canceled or
+    /// dropped.
     pub fn incoming_copy(&self, id: &str, volume: &str, transfer: Arc<Transfer>) -> IncomingCopy {
         let mut all = lock(&self.0.volumes.standbys.incoming);
         all.retain(|_, transfer| transfer.strong_count() > 0);
@@ -195,7 +198,8 @@ impl Engine {
         }
     }
 
-    /// Deletes the temporary copies that are not in use. Call it once all ordered moves have theirs. This blocks.
+    /// Deletes the temporary copies that are not in use. Call it only after [`Engine::incoming_copy`] was called for every move
+    /// that the leader has ordered. This blocks.
     ///
     /// # Errors
     /// On an I/O error.
@@ -232,7 +236,7 @@ impl Engine {
             .and_then(Weak::upgrade)
     }
 
-    /// Waits for the copy's round, and then asks `is_due`.
+    /// Waits for a temporary copy's round to end, and then deletes the copy if `is_due` returns true.
     fn discard_temporary(&self, name: &str, is_due: impl Fn() -> bool) -> io::Result<()> {
         let standbys = &self.0.volumes.standbys;
         standbys.change_at(

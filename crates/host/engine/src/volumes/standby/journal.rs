@@ -1,7 +1,7 @@
 //! Moves a committed round into the copy's files. It can be interrupted anywhere, and is then repeated from its start.
 //!
-//! A file keeps a [stamp](super::check) only if it had one, and each new page has its listed hash. So if anything here is
-//! damaged, the next check reads the file.
+//! A file keeps a [stamp](super::check) only if it had one, and each new page matches its listed hash. So if any staged data is
+//! damaged, the file loses its stamp, and the next check reads it.
 
 use super::check::{has_stamp, is_wrong, set_stamp, stamp_of};
 use super::record::{self, Contents, FILES, Record, SUMS, TREES, file_name, parse_name};
@@ -29,17 +29,18 @@ const PAGES_PER_WRITEBACK: u64 = 512;
 pub(super) struct Entry {
     pub(super) name: Hash,
     pub(super) size: u64,
-    /// By chunk. `None` if the staged file is complete, so that its data is written only once.
+    /// The patch of each changed chunk. `None` if the staged file is complete: it is then renamed, so that its data is written
+    /// only once.
     pub(super) patches: Option<Vec<(u64, Patch)>>,
     /// The stamp of the content to which the patches apply.
     #[serde(default)]
     pub(super) old_stamp: Option<u32>,
 }
 
-/// Two sets of a chunk's pages.
+/// The changed pages of one chunk, as sets of bits.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Patch {
-    /// Those that are copied from the staged file, unless they become holes.
+    /// The pages that are copied from the staged file, unless they are in `holes` too.
     pub(super) data: u64,
     pub(super) holes: u64,
 }
@@ -55,7 +56,7 @@ impl Writeback {
     pub(super) fn write(&mut self, file: &File, data: &[u8], offset: u64) -> io::Result<()> {
         (self.pages, self.start) = (self.pages + 1, self.start.min(offset));
         if self.pages.is_multiple_of(PAGES_PER_WRITEBACK) {
-            // The final sync reports the errors.
+            // This advice starts the writeback. The final sync reports its errors.
             let _ = rustix::fs::fadvise(
                 file,
                 self.start,
@@ -90,7 +91,8 @@ pub(super) fn punch(file: &File, range: Range<u64>, size: u64) -> io::Result<()>
     Ok(())
 }
 
-/// Hashing a smaller file again costs less than a second inode.
+/// Whether a file of this size gets a file with the hashes of its pages. Hashing a smaller file again costs less than a second
+/// inode.
 pub(super) fn has_sums(size: u64) -> bool {
     size > CHUNK
 }
@@ -112,7 +114,8 @@ pub(super) fn write(staged: &Path, entries: &[Entry]) -> io::Result<()> {
     record::write_checked(&staged.join(JOURNAL), &[&serde_json::to_vec(entries)?])
 }
 
-/// Makes the files those of the committed `round`, and deletes what is left over. The copy is not reserved.
+/// Applies the journal of the committed `round` to the copy's files, and deletes what is left over. The copy must not be
+/// reserved.
 pub(super) fn finish(directory: &Path, round: u64, step: Step<'_>) -> io::Result<()> {
     step()?;
     Record::sync(directory)?;
@@ -124,11 +127,11 @@ pub(super) fn finish(directory: &Path, round: u64, step: Step<'_>) -> io::Result
         let applied = Contents::read(directory, round).and_then(|contents| {
             let entries: Vec<Entry> = serde_json::from_slice(&record::read_checked(&journal)?)?;
             let listed = BTreeMap::from_iter(contents.names.iter().zip(&contents.files));
-            retain(&files, |it| {
-                parse_name(it).is_some_and(|it| listed.contains_key(&it))
+            retain(&files, |name| {
+                parse_name(name).is_some_and(|it| listed.contains_key(&it))
             })?;
-            retain(directory, |it| {
-                record::listing_round(it).is_none_or(|it| it >= round)
+            retain(directory, |name| {
+                record::listing_round(name).is_none_or(|it| it >= round)
             })?;
             for entry in entries {
                 step()?;
@@ -148,7 +151,8 @@ pub(super) fn finish(directory: &Path, round: u64, step: Step<'_>) -> io::Result
     remove(&staged)
 }
 
-/// Repeating would not help. The next check finds what is missing, and a round fetches it.
+/// Ignores an error that shows missing or damaged data, since repeating the journal would not help. The next check finds the
+/// damage, and a round repairs it.
 fn unless_wrong(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if is_wrong(&error) { Ok(()) } else { Err(error) })
 }
@@ -187,10 +191,13 @@ impl Entry {
                 punch(&to, number * CHUNK..(number + 1) * CHUNK, self.size)?;
                 continue;
             }
-            // A chunk has none if it arrived while the file was smaller.
-            let hashes = sums.as_ref().and_then(|it| read_sums(&it.0, number).ok());
-            is_known &= hashes
-                .is_some_and(|it| Some(chunk::digest(&it)) == new.and_then(|it| it.digest(number)));
+            // A chunk has no stored hashes if it arrived while the file was too small for them.
+            let hashes = sums
+                .as_ref()
+                .and_then(|(staged, _)| read_sums(staged, number).ok());
+            is_known &= hashes.is_some_and(|hashes| {
+                Some(chunk::digest(&hashes)) == new.and_then(|it| it.digest(number))
+            });
             for page in 0..PAGES {
                 let (offset, length) = chunk::locate(number, page, self.size);
                 if patch.holes >> page & 1 == 1 {

@@ -13,8 +13,8 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 use volume_fs::Server;
 
-/// How long a last round may read the whole volume, because a restart has lost its hashes. The service is down meanwhile,
-/// and the leader sees progress.
+/// How long a last round may spend reading the whole volume again, after a restart has lost its hashes. It needs a limit of its
+/// own, because the service is down meanwhile, and the leader sees progress and keeps waiting.
 const REREAD_LIMIT: Duration = Duration::from_secs(60);
 
 /// What the source of a move knows of the volume's files. Keep it from one connection to the next.
@@ -55,7 +55,7 @@ impl MoveSource {
 }
 
 impl Engine {
-    /// Serves rounds of a moving volume to an [`IncomingCopy`](super::IncomingCopy), until that closes the socket.
+    /// Serves rounds of a moving volume to an [`IncomingCopy`](super::IncomingCopy), until the receiver closes the socket.
     /// `await_last` returns when the last round may begin. This blocks.
     ///
     /// # Errors

@@ -19,15 +19,16 @@ const RATE: u64 = 16 << 20;
 pub(super) const INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The most bytes of one step, for which a round or a takeover may have to wait.
 const STEP_BYTES: u64 = 16 << 20;
-/// The bytes that opening a file counts as, which limits small files to 256 a second.
+/// The bytes that opening a file counts as against the rate. That limits small files to 256 a second.
 const FILE_BYTES: u64 = 64 << 10;
 /// The steps between two writes of the position. A restart repeats at most that many.
 const STEPS_PER_WRITE: u32 = 64;
-/// The pause while a copy has nothing to read. Timers stand still while a host is suspended, so it is not a day.
+/// The pause while a copy has nothing to read. It is much shorter than a day, because timers stand still while a host is
+/// suspended.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(600);
 const POSITION: &str = "read-back";
 
-/// It is safe to lose.
+/// How far the reading of a copy has come. If the stored position is lost, the reading only starts over.
 #[derive(Default, Serialize, Deserialize)]
 struct Position {
     /// The name of the file and the chunk that are read next. Files are read in the order of their names.
@@ -40,9 +41,24 @@ struct Position {
 #[derive(Default)]
 pub struct ReadBack {
     position: Option<Position>,
-    /// During a reading: a round, its listing, and the positions of its files by name.
-    listing: Option<(u64, Contents, Vec<usize>)>,
+    /// The listing that is being read, while a reading is in progress.
+    listing: Option<RoundListing>,
     steps: u32,
+}
+
+struct RoundListing {
+    round: u64,
+    contents: Contents,
+    /// The positions of the files in `contents`, sorted by their names.
+    order: Vec<usize>,
+}
+
+/// What one step has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Reading {
+    /// The bytes that count against the rate.
+    pub(super) bytes: u64,
+    pub(super) is_damaged: bool,
 }
 
 /// The result of a step of [`Engine::read_back_standby`].
@@ -50,17 +66,18 @@ pub struct ReadBack {
 pub struct ReadBackStep {
     /// The time until the next step.
     pub pause: Duration,
-    /// Whether it has found damage, which the next round repairs.
+    /// Whether the step has found damage, which the next round repairs.
     pub is_damaged: bool,
 }
 
-/// Reads from the chunk `next` on, until `bytes` reaches the limit of a step. Returns the chunk at which it has stopped.
+/// Reads and checks a file from the chunk `next` on, and adds what it reads to `bytes`. If `bytes` reaches the limit of a step
+/// before the file ends, returns the chunk to continue with.
 pub(super) fn read_file(
     stored: &Stored<'_>,
     mut next: u64,
     bytes: &mut u64,
 ) -> io::Result<Option<u64>> {
-    // A file of a tree has the volume's access time.
+    // Reading must not change the access time, because the file may be linked into a tree that becomes the volume.
     let flags = OFlags::RDONLY | OFlags::NOATIME | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(&stored.path, flags, Mode::empty())?);
     let size = stored.listed.size;
@@ -83,8 +100,8 @@ pub(super) fn read_file(
 }
 
 impl ReadBack {
-    /// Returns the bytes that it has read and whether it has found damage, unless nothing is due.
-    pub(super) fn step(&mut self, directory: &Path) -> io::Result<Option<(u64, bool)>> {
+    /// Reads the next part of the copy. Returns `None` if no reading is due.
+    pub(super) fn step(&mut self, directory: &Path) -> io::Result<Option<Reading>> {
         let path = directory.join(POSITION);
         let position = self.position.get_or_insert_with(|| {
             let stored = record::read_checked(&path).ok();
@@ -97,33 +114,46 @@ impl ReadBack {
             .ended_at
             .as_ref()
             .is_none_or(|it| now.since(it) >= INTERVAL);
-        let is_readable = |it: &Record| {
-            is_due && !it.is_streamed && it.snapshot.is_some() && it.reserved_for.is_none()
+        let is_readable = |record: &Record| {
+            is_due
+                && !record.is_streamed
+                && record.snapshot.is_some()
+                && record.reserved_for.is_none()
         };
         let Some(Record { round, .. }) = Record::read(directory)?.filter(is_readable) else {
             self.listing = None;
             return Ok(None);
         };
-        let (_, contents, order) = match &mut self.listing {
-            Some(known) if known.0 == round => known,
+        let RoundListing {
+            contents, order, ..
+        } = match &mut self.listing {
+            Some(known) if known.round == round => known,
             other => {
                 super::journal::finish(directory, round, &|| Ok(()))?;
                 let Some(contents) = check::read_listing(directory, round)? else {
-                    return Ok(Some((STEP_BYTES, true)));
+                    return Ok(Some(Reading {
+                        bytes: STEP_BYTES,
+                        is_damaged: true,
+                    }));
                 };
                 let mut order = Vec::from_iter(0..contents.names.len());
                 order.sort_unstable_by_key(|it| contents.names[*it]);
-                other.insert((round, contents, order))
+                other.insert(RoundListing {
+                    round,
+                    contents,
+                    order,
+                })
             }
         };
-        let (start, mut bytes, mut is_damaged) = (position.next, 0, false);
+        let (start_name, start_chunk) = position.next;
+        let (mut bytes, mut is_damaged) = (0, false);
         let (first, mut stopped) = (
-            order.partition_point(|it| contents.names[*it] < start.0),
+            order.partition_point(|it| contents.names[*it] < start_name),
             None,
         );
         for &file in &order[first..] {
             let (name, stored) = (contents.names[file], Stored::new(directory, contents, file));
-            let next = if name == start.0 { start.1 } else { 0 };
+            let next = if name == start_name { start_chunk } else { 0 };
             let read = match bytes < STEP_BYTES {
                 true => read_file(&stored, next, &mut bytes),
                 false => Ok(Some(next)),
@@ -151,11 +181,11 @@ impl ReadBack {
         };
         self.steps += 1;
         if stopped.is_none() || self.steps.is_multiple_of(STEPS_PER_WRITE) {
-            // On a full disk, a restart repeats more.
+            // If this write fails, as on a full disk, more is read again after a restart.
             let _ = record::write_checked(&path, &[&serde_json::to_vec(position)?]);
         }
         self.listing.take_if(|_| stopped.is_none());
-        Ok(Some((bytes, is_damaged)))
+        Ok(Some(Reading { bytes, is_damaged }))
     }
 }
 
@@ -168,18 +198,18 @@ impl Engine {
         let standbys = &self.0.volumes.standbys;
         let time = |bytes: u64| Duration::from_micros(bytes * 1_000_000 / RATE);
         let pause = || lock(&standbys.reads_from).saturating_duration_since(Instant::now());
-        let mut read = Some((0, false));
+        let mut read = Some(Reading::default());
         standbys.change(id, |directory, _| {
             if pause().is_zero() {
                 read = state.step(directory)?;
                 let mut from = lock(&standbys.reads_from);
-                *from = Instant::now().max(*from) + time(read.map_or(0, |it| it.0));
+                *from = Instant::now().max(*from) + time(read.map_or(0, |it| it.bytes));
             }
             Ok(())
         })?;
         Ok(ReadBackStep {
             pause: read.map_or(LOOK_AGAIN, |_| pause()),
-            is_damaged: read.is_some_and(|it| it.1),
+            is_damaged: read.is_some_and(|it| it.is_damaged),
         })
     }
 }

@@ -19,28 +19,32 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(super) struct Round<'a> {
     pub(super) kind: Kind,
     pub(super) directory: &'a Path,
-    /// Sorted.
+    /// The names of the volumes, sorted.
     pub(super) volumes: &'a [String],
     pub(super) socket: &'a UnixStream,
     pub(super) transfer: &'a Transfer,
     pub(super) step: Step<'a>,
 }
 
-/// For each new file, the position of the old one that it is made from. Inodes differ between primaries, so a renamed
-/// file is recognized by its content.
+/// For each new file, the position of the old file that it is made from. Inodes differ between primaries, so a renamed file is
+/// recognized by its content.
 fn pair(old: &[Listed], new: &[Listed]) -> Vec<Option<usize>> {
     let signs: [fn(&Listed) -> Option<Hash>; 5] = [
         |it| Some(hash(&[&it.key, &digest(&it.chunks)])),
         |it| it.chunks.first().map(|_| digest(&it.chunks)),
         |it| Some(it.key),
-        |it| it.chunks.first().map(|chunk| chunk.1),
-        |it| it.chunks.last().map(|chunk| chunk.1),
+        |it| it.chunks.first().map(|chunk| chunk.hash),
+        |it| it.chunks.last().map(|chunk| chunk.hash),
     ];
     let (mut pairs, mut is_taken) = (vec![None; new.len()], vec![false; old.len()]);
     for sign in signs {
         let left = (0..old.len()).filter(|it| !is_taken[*it]);
         let mut left = BTreeMap::from_iter(left.filter_map(|it| Some((sign(&old[it])?, it))));
-        for (file, pair) in new.iter().zip(&mut pairs).filter(|it| it.1.is_none()) {
+        for (file, pair) in new
+            .iter()
+            .zip(&mut pairs)
+            .filter(|(_, pair)| pair.is_none())
+        {
             *pair = sign(file)
                 .and_then(|sign| left.remove(&sign))
                 .inspect(|it| is_taken[*it] = true);
@@ -50,7 +54,7 @@ fn pair(old: &[Listed], new: &[Listed]) -> Vec<Option<usize>> {
 }
 
 impl Round<'_> {
-    /// `progress` is what earlier attempts at this round have left.
+    /// Fetches and commits the round. `progress` is what earlier attempts at this round have left.
     pub(super) fn run(&self, progress: &mut Option<Progress>) -> io::Result<()> {
         let (directory, step) = (self.directory, self.step);
         let record = match Record::read_or_recover(directory)? {
@@ -67,7 +71,7 @@ impl Round<'_> {
         }
         let (old, damage) = check::copy(directory, &record, Depth::Unknown, step)?;
         if damage.is_some() {
-            // It says what the files lacked before they were damaged.
+            // The progress of earlier attempts is dropped, because it refers to the files as they were before the damage.
             *progress = None;
         }
         let mut input = BufReader::with_capacity(BUFFER, self.socket);
@@ -78,7 +82,7 @@ impl Round<'_> {
                         error.kind(),
                         ErrorKind::StorageFull | ErrorKind::QuotaExceeded
                     ) {
-                        // This host's own containers need the space.
+                        // The disk is full, so the staged files are deleted: this host's own containers need the space.
                         *progress = None;
                         remove(&record::staged(directory, record.round + 1))?;
                     }
@@ -120,7 +124,7 @@ impl Round<'_> {
     }
 
     fn send(&self, bytes: &[u8]) {
-        // If the primary has given up, its reason can still be read.
+        // A failed write is ignored: if the primary has given up, the next read returns its reason.
         let _ = { self.socket }.write_all(bytes);
     }
 
@@ -134,11 +138,11 @@ impl Round<'_> {
         }
     }
 
-    /// Refuses a round whose trees have too many bytes, before they travel. `record` describes the present files.
+    /// Refuses a round whose trees do not fit on the disk, before their data is sent. `record` describes the present files.
     fn expect_bytes(&self, record: &Record, bytes: u64) -> io::Result<()> {
         let staged = record::staged(self.directory, record.round + 1);
         disk::create_private_dir(&staged)?;
-        // It has only the changes, and measuring would prolong the pause.
+        // A last round is not checked. It has only the changes, and measuring would keep the service down for longer.
         if self.kind == Kind::Last {
             return Ok(());
         }
@@ -150,7 +154,7 @@ impl Round<'_> {
         staging::check_growth(self.kind, &File::open(staged)?, bytes.saturating_sub(held))
     }
 
-    /// Asks for the round after `record`, and returns the record and the listing that describe it.
+    /// Asks for the round that follows `record`, and returns the new round's record and listing.
     fn begin(&self, record: &Record, input: &mut impl Read) -> io::Result<(Record, Vec<u8>)> {
         let asked_at = Moment::now()?;
         self.send(&(self.kind as u64).to_be_bytes());
@@ -176,7 +180,8 @@ impl Round<'_> {
         } else if term.len() > wire::MAX_TERM {
             return Err(invalid());
         }
-        // The time that the request was under way counts as age.
+        // The time that the request took to reach the primary is counted as part of the snapshot's age, so the age may be
+        // slightly too high.
         let now = Moment::now()?;
         let age = (now.since_boot - asked_at.since_boot).saturating_sub(header.taken_after);
         let snapshot = (self.kind != Kind::Live).then(|| Committed {
@@ -222,7 +227,7 @@ impl Round<'_> {
         let mut files = listing::files(&listing)?;
         let (mut names, mut changed) = (Vec::new(), Vec::new());
         for (new, pair) in files.iter().zip(pair(&old.files, &files)) {
-            // A new file has the same name in each attempt, and not that of any old one.
+            // A new file's name is the same in each attempt at this round, and differs from the name of any old file.
             let name = pair.map_or_else(
                 || hash(&[&new.key, &round.to_be_bytes()]),
                 |it| old.names[it],
@@ -240,7 +245,7 @@ impl Round<'_> {
             put(&mut bytes, &[batch.len() as u64], &[])?;
             for wanted in batch {
                 let offer = staging.offer(wanted)?;
-                offer.0.write(&mut bytes)?;
+                offer.request.write(&mut bytes)?;
                 offers.push(offer);
             }
             self.send(&bytes);
@@ -263,7 +268,7 @@ impl Round<'_> {
         contents.write(directory, round)?;
         (self.step)()?;
         if let Err(error) = rustix::fs::syncfs(&progress.disk) {
-            // The page cache may now have data that the disk has not.
+            // After a failed sync, the page cache may have data that the disk lacks, so all that was staged is dropped.
             *kept = None;
             return remove(&staged).and(Err(error.into()));
         }

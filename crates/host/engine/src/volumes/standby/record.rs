@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The format version of a copy's directory. A copy with another version is left untouched.
 const FORMAT: u32 = 1;
-/// That of a synchronous copy.
+/// The format version of a synchronous copy's directory.
 const STREAMED_FORMAT: u32 = 2;
 pub(super) const RECORD: &str = "standby.json";
 pub(super) const FILES: &str = "files";
@@ -33,21 +33,21 @@ pub(super) struct Record {
     pub(super) volumes: BTreeMap<String, Description>,
     /// The number of committed rounds.
     pub(super) round: u64,
-    /// Absent after a live round, whose files have no point in time.
+    /// The snapshot that the copy holds. It is absent after a live round, whose files are not from one point in time.
     pub(super) snapshot: Option<Committed>,
-    /// While this is set, each volume is either complete in [`TREES`] or installed.
+    /// The mark for which the copy is reserved. While this is set, each volume is either complete in [`TREES`] or installed.
     pub(super) reserved_for: Option<String>,
-    /// Whether it is [`super::streamed`], and always has its [`TREES`].
+    /// Whether the copy is [`super::streamed`]. Such a copy always has its [`TREES`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_streamed: bool,
 }
 
-/// What is copied of a volume's record. Options would let the sender mount any path of this host.
+/// What is copied of a volume's record. Options are left out, because they would let the sender mount any path of this host.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Description {
     pub(super) labels: BTreeMap<String, String>,
     pub(super) created_at: u64,
-    /// Its mark, and those that it succeeds. Empty if it has none, or either host ran 0.4.0.
+    /// The volume's mark, and the marks of the copies that it succeeds. Empty if it has no mark, or either host ran 0.4.0.
     #[serde(default)]
     pub(super) marks: Vec<String>,
 }
@@ -80,7 +80,7 @@ pub(super) fn file_name(name: &Hash) -> String {
     format!("{:x}", u128::from_be_bytes(*name))
 }
 
-/// The name of the file that an entry of a directory is, or has the hashes of.
+/// Reverses [`file_name`]. For a file with the extension [`SUMS`], it returns the name of the file whose hashes that has.
 pub(super) fn parse_name(entry: &str) -> Option<Hash> {
     u128::from_str_radix(entry.split('.').next()?, 16)
         .ok()
@@ -162,13 +162,14 @@ impl Record {
         let error = match Record::read(directory) {
             Ok(None) if directory.join(FILES).try_exists()? => None,
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Some(error),
-            // A round would delete its trees.
+            // A synchronous copy is refused, because a round would delete its trees.
             Ok(Some(record)) if record.is_streamed => {
                 return Err(io::Error::other("the standby copy is synchronous"));
             }
             read => return read,
         };
-        // A reserved copy may be the volume already.
+        // A record of a newer version is not replaced. Neither is that of a copy with trees, which is reserved and may have
+        // become a volume already.
         if let Some(error) = error
             && (is_newer(directory, FORMAT)? || directory.join(TREES).try_exists()?)
         {
@@ -230,7 +231,8 @@ impl Moment {
     pub(super) fn since(&self, earlier: &Moment) -> Duration {
         let nanoseconds = match self.boot_id == earlier.boot_id {
             true => self.since_boot.saturating_sub(earlier.since_boot),
-            // The wall clock may have been set back.
+            // After a reboot, the wall clock is used. It may have been set back, so the result is at least the time since the
+            // boot.
             false => self
                 .since_1970
                 .saturating_sub(earlier.since_1970)

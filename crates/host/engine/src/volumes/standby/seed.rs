@@ -1,7 +1,7 @@
 //! Begins a standby copy from the old copies of its volumes on this host, so that its first round fetches only differences.
 //!
-//! This is a live round from this host to itself. It only reads the old copies, and makes no snapshot, so nothing of them
-//! can take over before the primary's hashes have confirmed it.
+//! This is a live round from this host to itself. It only reads the old copies. A live round commits no snapshot, so their data
+//! cannot take over before a round from the primary has confirmed it.
 
 use super::record::{Description, Record};
 use super::wire::{self, Header, Kind};
@@ -43,7 +43,8 @@ fn serve(socket: &UnixStream, volumes: &[String], indexes: &[Index]) -> io::Resu
 }
 
 impl Engine {
-    /// The files of the copy that last was the volume here. The order to retire it may be on its way.
+    /// Opens the old copy that was most recently the volume on this host. It may still have the volume's name, if the order to
+    /// retire it has not arrived yet.
     pub(super) fn former_volume(&self, name: &str) -> Option<File> {
         if matches!(self.volume_mark(name), Ok(VolumeMark::Marked(_)))
             && let Ok(root) = File::open(self.0.volumes.directory(name).ok()?.join("_data"))
@@ -52,7 +53,7 @@ impl Engine {
         }
         let volumes = self.volumes().into_iter().map(|view| view.volume);
         let retired = volumes.filter(|volume| {
-            // Anyone may set the label, but only the swarm writes a chain.
+            // The copy must have a mark too, because anyone may set the label, but only the swarm writes a chain.
             volume
                 .labels
                 .get(RETIRED_LABEL)
@@ -64,7 +65,8 @@ impl Engine {
         File::open(newest.mountpoint).ok()
     }
 
-    /// Does nothing if the copy has had a round, or this host lacks one of the volumes. This blocks.
+    /// Fills a new standby copy from this host's old copies. Does nothing if the copy has had a round, or this host lacks one
+    /// of the volumes. This blocks.
     ///
     /// # Errors
     /// When `transfer` is canceled, or on an I/O error. The first round then fetches whatever is missing.
@@ -98,11 +100,11 @@ impl Engine {
             let bytes = indexes.iter().map(|index| index.bytes).sum();
             disk::create_private_dir(&self.0.paths.standbys())?;
             disk::create_private_dir(directory)?;
-            // A live round would take the reserves too.
+            // The room is checked as for a snapshot, because a live round would use the disk's reserve too.
             staging::check_growth(Kind::Snapshot, &File::open(directory)?, bytes)?;
             let (ours, theirs) = UnixStream::pair()?;
             std::thread::scope(move |scope| {
-                // Its error arrives in the stream, and it ends when the socket is dropped.
+                // The thread's result is not needed: its error arrives in the stream, and it ends when the socket is dropped.
                 std::thread::Builder::new()
                     .spawn_scoped(scope, move || serve(&theirs, volumes, &indexes))?;
                 let round = receive::Round {

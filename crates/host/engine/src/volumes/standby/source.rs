@@ -1,7 +1,7 @@
 //! The primary's snapshots, and which of them a round gets.
 //!
-//! Usually there is one, which each round brings up to date. While a slow standby reads it, the others get a second one.
-//! If there is no room for that, the slow standby's round fails, and its next round continues the transfer.
+//! Usually there is one snapshot, which each round brings up to date. While a slow standby reads it, the other standbys get a
+//! second snapshot. If there is no room for that, the slow standby's round fails, and its next round continues the transfer.
 
 use super::record::Description;
 use super::wire::{self, Header, Kind};
@@ -24,7 +24,7 @@ use tokio::sync::{Mutex, watch};
 
 /// The most snapshots of one source. Without reflinks, each is a full copy.
 const MAX_SNAPSHOTS: usize = 3;
-/// How long a round waits for another to end, which costs less than a further snapshot.
+/// How long a round waits for another round to finish reading a snapshot. Waiting costs less than a further snapshot.
 const READER_PATIENCE: Duration = Duration::from_secs(2);
 /// The age at which a further snapshot that nobody reads is deleted. Until then, a standby that is often slow reuses it.
 const SPARE_LIFETIME: Duration = Duration::from_secs(600);
@@ -38,11 +38,12 @@ pub struct RoundOptions {
     pub max_pause: Duration,
     /// The last snapshot is reused if it is of the same term, and was younger than this at the time of the call.
     pub max_age: Duration,
-    /// At most 64 bytes, which are stored with the copy.
+    /// The term that is stored with the copy. It has at most 64 bytes.
     pub term: String,
-    /// The round fails unless all volumes are leaving, from before a new snapshot until the standby commits it.
+    /// Whether this is the last round of a move. It then fails unless all volumes are marked as leaving, from before its new
+    /// snapshot until the standby commits it.
     pub is_last: bool,
-    /// Whether the writers have stopped for a shutdown. As with `is_last`, the volumes then record this round.
+    /// Whether the writers have stopped for a shutdown. As with `is_last`, each volume then records this round as its last.
     pub has_stopped: bool,
 }
 
@@ -62,9 +63,15 @@ struct Shared {
     engine: Engine,
     volumes: Vec<String>,
     work: Arc<AtomicU64>,
-    /// Each with its term, the newest last. Locked while one is taken.
-    snapshots: Mutex<Vec<(KeptSnapshot, String)>>,
+    /// The snapshots, with the newest last. The lock is held while one is taken.
+    snapshots: Mutex<Vec<TermSnapshot>>,
     alive: watch::Receiver<()>,
+}
+
+/// A snapshot, with the term for which it was last taken.
+struct TermSnapshot {
+    kept: KeptSnapshot,
+    term: String,
 }
 
 /// Ends the thread that uses the socket, when dropped.
@@ -72,7 +79,7 @@ struct Closing(Arc<UnixStream>);
 
 impl Drop for Closing {
     fn drop(&mut self) {
-        // The peer may have closed it.
+        // This fails if the peer has closed the socket already.
         let _ = self.0.shutdown(Shutdown::Both);
     }
 }
@@ -91,7 +98,7 @@ impl Engine {
         })
     }
 
-    /// A source of rounds of these volumes. It does nothing until the first one.
+    /// Creates a source of rounds of these volumes. It does nothing until the first round.
     pub fn standby_source(&self, mut volumes: Vec<String>) -> StandbySource {
         volumes.sort_unstable();
         volumes.dedup();
@@ -138,7 +145,7 @@ impl StandbySource {
 }
 
 impl Shared {
-    /// This blocks.
+    /// Serves one round. This blocks.
     fn round(
         self: &Arc<Self>,
         socket: &Arc<UnixStream>,
@@ -171,7 +178,7 @@ impl Shared {
         let volumes = version
             .volumes
             .iter()
-            .map(|(it, _)| Ok((it.name.clone(), self.engine.describe(it)?)));
+            .map(|(volume, _)| Ok((volume.name.clone(), self.engine.describe(volume)?)));
         let indexes = &version.indexes;
         let header = Header {
             volumes: volumes.collect::<io::Result<_>>()?,
@@ -205,8 +212,8 @@ impl Shared {
         })
     }
 
-    /// Blocks until there is a snapshot, and tells the standby of the progress. Another task takes it, because the first
-    /// one may need longer than a connection lasts.
+    /// Blocks until there is a snapshot, and tells the standby of the progress. Another task takes the snapshot, because the
+    /// first one may need longer than a connection lasts.
     fn await_version(
         self: &Arc<Self>,
         options: RoundOptions,
@@ -248,39 +255,42 @@ impl Shared {
         if round.strong_count() == 0 {
             return Err(ended().into());
         }
-        all.retain(|it| it.0.is_usable());
-        if let Some((newest, term)) = all.last()
-            && let Some(version) = newest.latest()
+        all.retain(|it| it.kept.is_usable());
+        if let Some(newest) = all.last()
+            && let Some(version) = newest.kept.latest()
             && version.taken_at > oldest
-            && *term == options.term
+            && newest.term == options.term
             && version.check_files().and(version.check_volumes()).is_ok()
         {
             return Ok(Arc::clone(version));
         }
         let mut kept = self.choose(&mut all, options.is_last).await?;
-        let other = all.last().and_then(|it| it.0.latest().cloned());
+        let other = all.last().and_then(|it| it.kept.latest().cloned());
         let taken = kept.take(options.max_pause, options.is_down(), other).await;
         let is_recent = |it: &Arc<Version>| boot_time() < it.taken_at + SPARE_LIFETIME;
-        all.retain(|(it, _)| !is_idle(it) || it.latest().is_some_and(is_recent));
-        all.extend(kept.is_usable().then_some((kept, options.term)));
+        all.retain(|it| !is_idle(&it.kept) || it.kept.latest().is_some_and(is_recent));
+        all.extend(kept.is_usable().then_some(TermSnapshot {
+            kept,
+            term: options.term,
+        }));
         taken
     }
 
-    /// Takes out the snapshot that is brought up to date next, or makes one.
+    /// Removes from `all` the snapshot to bring up to date next, or makes a new one.
     async fn choose(
         &self,
-        all: &mut Vec<(KeptSnapshot, String)>,
+        all: &mut Vec<TermSnapshot>,
         is_last: bool,
     ) -> Result<KeptSnapshot, FilesError> {
         let begun = Instant::now();
         while !all.is_empty() {
-            if let Some(idle) = all.iter().rposition(|it| is_idle(&it.0)) {
-                return Ok(all.remove(idle).0);
+            if let Some(idle) = all.iter().rposition(|it| is_idle(&it.kept)) {
+                return Ok(all.remove(idle).kept);
             }
             let has_waited = begun.elapsed() >= READER_PATIENCE;
-            // During the last round of a move, the service is down.
+            // The last round of a move does not wait for a reader, because the service is down.
             if is_last || has_waited && all.len() >= MAX_SNAPSHOTS {
-                return Ok(all.remove(all.len() - 1).0);
+                return Ok(all.remove(all.len() - 1).kept);
             } else if has_waited {
                 break;
             }
@@ -297,7 +307,7 @@ impl Shared {
             .await
         {
             Ok(prepared) => Ok(KeptSnapshot::new(prepared)),
-            Err(error) => all.pop().map(|it| it.0).ok_or(error),
+            Err(error) => all.pop().map(|it| it.kept).ok_or(error),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Collects a round's new files and changed pages beside the committed snapshot.
 //!
-//! Nothing on disk says what has arrived. After a restart, the staged pages are hashed and offered to the primary like
-//! committed ones, so it does not matter which of them a crash has damaged, or of which snapshot they are.
+//! No file records which pages have arrived. After a restart, the staged pages are hashed and offered to the primary like
+//! committed ones. So it does not matter which of them a crash has damaged, or which snapshot they came from.
 
 use super::check::stamp_of;
 use super::journal::{self, Entry, Patch, Writeback};
@@ -10,7 +10,9 @@ use super::record::{FILES, SUMS, file_name, parse_name};
 use super::wire::{Kind, Request};
 use crate::volumes::mirror::chunk::{self, CHUNK, HOLE, PAGE, PAGES};
 use crate::volumes::mirror::listing::Listed;
-use crate::volumes::mirror::{Frame, Hash, check_fits, fast_hash, invalid, measure, set_nocow};
+use crate::volumes::mirror::{
+    Frame, Hash, Hashed, check_fits, fast_hash, invalid, measure, set_nocow,
+};
 use reserve::Reserve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -18,12 +20,27 @@ use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// What has arrived of a round. It saves the next attempt from reading that again.
+/// What has arrived of a round, so that the next attempt need not read it again.
 pub(super) struct Progress {
-    /// Opened before the writes, since `syncfs` reports only errors after that.
+    /// A descriptor for `syncfs`. It is opened before the writes, since `syncfs` reports only errors from after the opening.
     pub(super) disk: File,
-    /// By file and chunk: a verified digest, and what gives the committed chunk that digest.
-    verified: BTreeMap<(Hash, u64), (Hash, Patch)>,
+    /// The chunks that have arrived and are verified, by the file's name and the chunk's number.
+    verified: BTreeMap<(Hash, u64), Verified>,
+}
+
+#[derive(Clone, Copy)]
+struct Verified {
+    digest: Hash,
+    /// The changes that give the committed chunk this digest.
+    patch: Patch,
+}
+
+/// What this host has of a chunk.
+pub(super) struct Offer {
+    /// Has the hashes of the pages, and so asks the primary for those that differ.
+    pub(super) request: Request,
+    /// The pages that are staged already.
+    patch: Patch,
 }
 
 /// A file whose content is not in the committed snapshot.
@@ -58,7 +75,8 @@ impl Progress {
     }
 }
 
-/// The bytes that must be freed before this many can be written. A move may take all that is free.
+/// The bytes that must be freed before `bytes` can be written. Only a standby must leave the disk's reserve free; a move may
+/// use it.
 fn shortage(kind: Kind, disk: &File, bytes: u64) -> io::Result<u64> {
     let space = Reserve::Copies.on(disk)?;
     let reserve = match kind {
@@ -107,15 +125,16 @@ impl<'a> Staging<'a> {
         }
     }
 
-    /// Gives each changed file a staged one of its size, and drops what earlier attempts have staged in vain.
+    /// Gives each changed file a staged file of the same size, and drops what earlier attempts have staged in vain. Returns the
+    /// chunks that must be fetched.
     pub(super) fn prepare<'b>(
         &mut self,
         changed: &'b [Changed<'b>],
     ) -> io::Result<Vec<Wanted<'b>>> {
         let earlier = std::mem::take(&mut self.progress.verified);
         let names = BTreeSet::from_iter(changed.iter().map(|it| it.name));
-        super::retain(self.directory, |it| {
-            parse_name(it).is_some_and(|it| names.contains(&it))
+        super::retain(self.directory, |name| {
+            parse_name(name).is_some_and(|it| names.contains(&it))
         })?;
         let mut wanted = Vec::new();
         for file in changed {
@@ -135,14 +154,18 @@ impl<'a> Staging<'a> {
                 }
             };
             let mut reached = 0;
-            for &(number, digest) in &file.new.chunks {
+            for &Hashed {
+                number,
+                hash: digest,
+            } in &file.new.chunks
+            {
                 if file.old.and_then(|old| old.digest(number)) == Some(digest) {
                     continue;
                 }
                 clear(reached..number * CHUNK)?;
                 reached = (number + 1) * CHUNK;
                 match earlier.get(&(file.name, number)) {
-                    Some(known) if is_resumed && known.0 == digest => {
+                    Some(known) if is_resumed && known.digest == digest => {
                         self.progress.verified.insert((file.name, number), *known);
                     }
                     _ => wanted.push(Wanted {
@@ -157,8 +180,8 @@ impl<'a> Staging<'a> {
         Ok(wanted)
     }
 
-    /// What this host has of a chunk, and which of that is staged.
-    pub(super) fn offer(&self, wanted: &Wanted<'_>) -> io::Result<(Request, Patch)> {
+    /// Hashes what this host has of a chunk, committed or staged.
+    pub(super) fn offer(&self, wanted: &Wanted<'_>) -> io::Result<Offer> {
         (self.round.step)()?;
         let (Changed { name, old, new }, number) = (wanted.file, wanted.number);
         let (mut hashes, mut staged, name) = ([HOLE; PAGES], [HOLE; PAGES], file_name(name));
@@ -179,24 +202,24 @@ impl<'a> Staging<'a> {
             hashes[page] = staged[page];
             patch.data |= 1 << page;
         }
-        Ok((
-            Request {
+        Ok(Offer {
+            request: Request {
                 key: new.key,
                 chunk: number,
                 hashes,
             },
             patch,
-        ))
+        })
     }
 
     /// Stages the answer to an offer, and verifies the chunk.
     pub(super) fn receive(
         &mut self,
         wanted: &Wanted<'_>,
-        offer: (Request, Patch),
+        offer: Offer,
         input: &mut impl Read,
     ) -> io::Result<()> {
-        let (Request { mut hashes, .. }, mut patch) = offer;
+        let (mut hashes, mut patch) = (offer.request.hashes, offer.patch);
         let (name, size) = (wanted.file.name, wanted.file.new.size);
         check_room(self.round.kind, &self.progress.disk, size.min(CHUNK))?;
         let path = self.directory.join(file_name(&name));
@@ -235,7 +258,7 @@ impl<'a> Staging<'a> {
             self.amended
                 .insert((wanted.file.new.key, wanted.number), digest);
         }
-        // Without the hashes, a check cannot tell a hole from zeros.
+        // The hashes are also stored for a chunk with blank pages, because a check needs them to tell a hole from zeros.
         let is_blank = |page: usize| {
             let (_, length) = chunk::locate(wanted.number, page, size);
             length > 0 && chunk::is_blank(&hashes[page], length)
@@ -249,33 +272,40 @@ impl<'a> Staging<'a> {
         }
         self.progress
             .verified
-            .insert((name, wanted.number), (digest, patch));
+            .insert((name, wanted.number), Verified { digest, patch });
         Ok(())
     }
 
-    /// Fails unless the disk has room to apply the journal, and for `bytes` more.
+    /// Writes the journal. Fails unless the disk has room to apply it, and for `bytes` more.
     pub(super) fn write_journal(self, changed: &[Changed<'_>], mut bytes: u64) -> io::Result<()> {
         let mut entries = Vec::new();
         for &Changed { name, old, new } in changed {
             let patches = old.map(|old| {
                 let staged = self.progress.verified.range((name, 0)..=(name, u64::MAX));
-                let gone = old.chunks.iter().filter(|it| new.digest(it.0).is_none());
-                let gone = gone.map(|it| {
+                let gone = old
+                    .chunks
+                    .iter()
+                    .filter(|it| new.digest(it.number).is_none());
+                let gone = gone.map(|chunk| {
                     (
-                        it.0,
+                        chunk.number,
                         Patch {
                             data: 0,
                             holes: u64::MAX,
                         },
                     )
                 });
-                Vec::from_iter(staged.map(|(key, known)| (key.1, known.1)).chain(gone))
+                Vec::from_iter(
+                    staged
+                        .map(|((_, number), known)| (*number, known.patch))
+                        .chain(gone),
+                )
             });
-            // Each page may fill a hole, and Btrfs never writes in place.
+            // Each patched page may need new space: it may fill a hole, and Btrfs never writes in place.
             let pages = patches
                 .iter()
                 .flatten()
-                .map(|it| u64::from(it.1.data.count_ones()));
+                .map(|(_, patch)| u64::from(patch.data.count_ones()));
             bytes += pages.sum::<u64>() * PAGE;
             entries.push(Entry {
                 name,

@@ -7,7 +7,8 @@
 //!                           next/<volume>/         what [`Replica`] needs to catch up, or to resume
 //!                           compared               when the daily comparison has last ended
 //! ```
-//! A round carries no files. The primary waits until this host's disk has all changes, and then sends the record.
+//! A round of a synchronous copy carries no files. The primary waits until this host's disk has all changes, and then sends
+//! what the record needs.
 
 use super::record::{Committed, Moment, Record};
 use super::takeover::{self, tree};
@@ -30,9 +31,10 @@ use std::time::{Duration, Instant};
 use volume_fs::{Comparisons, Replica};
 
 pub(super) const NEXT: &str = "next";
-/// The first number of such a round, in place of a [`wire::Kind`].
+/// The number with which the standby begins a round of a synchronous copy, in place of a [`wire::Kind`].
 const ROUND: u64 = 4;
-/// The same if the copy has just been compared with its volumes. Only then may those be deleted once they are retired.
+/// Replaces [`ROUND`] if the copy has just been compared with its volumes. Only after such a round may the primary delete those
+/// volumes once they are retired.
 const COMPARED_ROUND: u64 = 5;
 /// How long a takeover looks for damage. The service is down meanwhile.
 const CHECK_LIMIT: Duration = Duration::from_secs(2);
@@ -44,7 +46,7 @@ pub(super) struct Stream {
     pub(super) comparisons: Arc<Comparisons>,
 }
 
-/// By the copy's directory and the volume's name.
+/// The streams by the copy's directory and the volume's name.
 pub(super) type Streams = BTreeMap<(PathBuf, String), Stream>;
 
 fn new_replica(directory: &Path, name: &str) -> Replica {
@@ -53,12 +55,14 @@ fn new_replica(directory: &Path, name: &str) -> Replica {
 }
 
 impl Standbys {
-    /// Once this returns, the copy changes and confirms nothing. The caller has its lock.
+    /// Closes the streams of a copy, and returns their replicas by volume. Once this returns, the copy neither changes nor
+    /// confirms anything. The caller holds the copy's lock.
     pub(super) fn disconnect(
         &self,
         directory: &Path,
     ) -> io::Result<BTreeMap<String, Arc<Mutex<Replica>>>> {
-        let ended = Vec::from_iter(lock(&self.streams).extract_if(.., |key, _| key.0 == directory));
+        let ended =
+            Vec::from_iter(lock(&self.streams).extract_if(.., |(copy, _), _| copy == directory));
         let mut replicas = BTreeMap::new();
         for ((_, name), stream) in ended {
             stream.socket.shutdown(Shutdown::Both)?;
@@ -68,7 +72,7 @@ impl Standbys {
         Ok(replicas)
     }
 
-    /// The same, and leaves only the last complete trees, with a note of their damage.
+    /// Closes the streams of a copy, and leaves only its last complete trees. Any damage that is found in them is noted.
     pub(super) fn end_streams(&self, directory: &Path) -> io::Result<()> {
         let (mut replicas, next) = (self.disconnect(directory)?, directory.join(NEXT));
         if next.try_exists()? {
@@ -124,7 +128,8 @@ impl Engine {
         self.0.volumes.marked_server(name)?.stream(id)
     }
 
-    /// Applies that stream to the copy of the group `volumes`, until the connection ends. Calls `heard` at each sign of life.
+    /// Applies the stream from [`Engine::open_stream`] to the copy of the group `volumes`, until the connection ends. Calls
+    /// `heard` at each sign of life.
     ///
     /// # Errors
     /// When the copy is reserved or cannot be written, or this host has no FUSE.
@@ -136,7 +141,7 @@ impl Engine {
         socket: &UnixStream,
         heard: &(dyn Fn() + Sync),
     ) -> io::Result<()> {
-        // This host could not serve the volume after a failover.
+        // A host without FUSE is refused, because it could not serve the volume after a failover.
         volume_fs::open_device()?;
         let (standbys, mut found) = (&self.0.volumes.standbys, None);
         volumes
@@ -151,7 +156,7 @@ impl Engine {
             convert::prepare_for_streams(directory, volumes)?;
             Record::read(directory)?.map(check_open).transpose()?;
             disk::create_private_dir(&tree(directory, name))?;
-            // A reservation that has ended may have left it.
+            // An earlier reservation may have left a seal, which the stream's changes would break.
             let sealed = tree(directory, name).join(seal::SEAL);
             if sealed.try_exists()? {
                 remove(&sealed).and_then(|()| disk::sync_parent(&sealed))?;
@@ -188,10 +193,14 @@ impl Engine {
         received.map_err(mirror::explain)
     }
 
-    /// Ends the streams of all copies, and stores their places, so that the next daemon need not catch up.
+    /// Ends the streams of all copies, and stores their positions, so that the next daemon need not catch up.
     pub fn suspend_streams(&self) {
         let standbys = &self.0.volumes.standbys;
-        let copies = BTreeSet::from_iter(lock(&standbys.streams).keys().map(|it| it.0.clone()));
+        let copies = BTreeSet::from_iter(
+            lock(&standbys.streams)
+                .keys()
+                .map(|(directory, _)| directory.clone()),
+        );
         for directory in copies {
             let suspended = standbys.change_at(&directory, |directory, _| {
                 let replicas = standbys.disconnect(directory)?;
@@ -211,7 +220,8 @@ impl Engine {
     pub fn replace_damaged_record(&self, id: &str, volumes: &[String]) -> io::Result<()> {
         let standbys = &self.0.volumes.standbys;
         standbys.change(id, |directory, _| {
-            // A missing tree may have become a volume, whose group needs the others as they are.
+            // The record is not replaced if a tree is missing. That tree may have become a volume, and the rest of its group
+            // must then stay as it is.
             if !Record::is_damaged(directory)?
                 || !are_directories(volumes.iter().map(|it| tree(directory, it)))?
             {
@@ -320,7 +330,7 @@ impl Engine {
                 .as_ref()
                 .map_or(Ok(false), |it| has_trees(directory, it))?;
             let Some(old) = old.filter(|_| is_whole) else {
-                // Somebody has deleted it, so it must catch up again.
+                // Somebody has deleted the record or a tree, so the copy must catch up again.
                 return standbys
                     .end_streams(directory)
                     .and(Err(takeover::incomplete()));

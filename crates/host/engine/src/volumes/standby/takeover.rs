@@ -1,4 +1,4 @@
-//! Turns a standby copy into volumes. A reservation makes their trees, and one rename installs each.
+//! Turns a standby copy into volumes. Reserving the copy builds a tree for each volume, and one rename installs each tree.
 
 use super::check::{self, Depth};
 use super::record::{Contents, FILES, Record, TREES};
@@ -16,10 +16,18 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// What a copy is reserved for while it is being retired. No mark has a space.
+/// The mark for which a copy is reserved while it is being retired. It cannot be a real mark, because those have no spaces.
 const RETIRING: &str = "its retirement";
 /// The directory in [`TREES`] for [`listing::build`]. No volume's name begins like this.
 const SCRATCH: &str = ".scratch";
+
+/// A standby copy that is reserved for a takeover.
+pub(crate) struct Reservation {
+    /// The copy's ID.
+    pub(crate) id: String,
+    /// The mark that its volumes will get.
+    pub(crate) mark: String,
+}
 
 pub(super) fn incomplete() -> io::Error {
     io::Error::other(
@@ -37,8 +45,8 @@ pub(super) fn tree(directory: &Path, name: &str) -> PathBuf {
     directory.join(TREES).join(name)
 }
 
-/// Checks a copy that is not reserved, and makes its trees, durably. With `salvages`, they get what is left of a damaged
-/// one, and no seals. Returns its contents, and whether the seals cover their bytes.
+/// Checks a copy that is not reserved, and builds its trees durably. With `salvages`, a damaged copy is accepted: the trees get
+/// what is left of it, and no seals. Returns the copy's contents, and whether the seals cover the files' bytes.
 pub(super) fn build(
     directory: &Path,
     record: &Record,
@@ -113,7 +121,7 @@ pub(super) fn read_for(directory: &Path, record: &Record, limit: Duration) -> io
 
 /// The volumes of a reserved copy that are not installed.
 fn remaining<'a>(directory: &Path, record: &'a Record) -> io::Result<Vec<&'a String>> {
-    // Without this directory, the copy is damaged rather than installed.
+    // A missing `TREES` is an error. It means that the copy is damaged, not that all volumes are installed.
     directory.join(TREES).metadata()?;
     let mut names = Vec::new();
     for name in record.volumes.keys() {
@@ -135,7 +143,8 @@ fn as_copy(id: &str, record: &Record, name: &str) -> Option<VolumeCopy> {
     VolumeCopy::of_standby(name, id, &record.volumes.get(name)?.marks)
 }
 
-/// The volumes of a copy, with their places in the chain. Without a readable record, it is of no use to anyone.
+/// The volumes of a standby copy, with their chains of marks. A copy whose record cannot be read has none, because nobody can
+/// use it.
 pub(super) fn as_copies(id: &str, directory: &Path) -> Vec<VolumeCopy> {
     let record = Record::read(directory).ok().flatten().unwrap_or_default();
     let names = record.volumes.keys();
@@ -143,25 +152,25 @@ pub(super) fn as_copies(id: &str, directory: &Path) -> Vec<VolumeCopy> {
 }
 
 impl Standbys {
-    /// The volumes of all copies. It waits for nothing.
+    /// The volumes of all standby copies. This takes no lock of a copy.
     pub(crate) fn volume_copies(&self) -> io::Result<Vec<VolumeCopy>> {
         let all = self.all()?;
         Ok(all.iter().flat_map(|(id, it)| as_copies(id, it)).collect())
     }
 
-    /// The IDs and marks of the reserved copies that have this volume. It waits for nothing.
-    pub(crate) fn reservations(&self, name: &str) -> io::Result<Vec<(String, String)>> {
+    /// The reservations of the copies that have this volume. This takes no lock of a copy.
+    pub(crate) fn reservations(&self, name: &str) -> io::Result<Vec<Reservation>> {
         let mut found = Vec::new();
         for (id, directory) in self.all()? {
             if tree(&directory, name).try_exists()? {
                 let mark = Record::read(&directory)?.and_then(|it| it.reserved_for);
-                found.extend(mark.map(|mark| (id, mark)));
+                found.extend(mark.map(|mark| Reservation { id, mark }));
             }
         }
         Ok(found)
     }
 
-    /// Removes the additional hard links to installed files, and the copy after its last volume.
+    /// Removes the additional hard links to installed files. Once all volumes are installed, it removes the copy.
     pub(super) fn tidy_installed(&self, directory: &Path) -> io::Result<()> {
         let Some(record) = Record::read(directory)?.filter(|it| it.reserved_for.is_some()) else {
             return Ok(());
@@ -180,11 +189,11 @@ impl Standbys {
 
 /// The record of a volume that is still in the copy.
 pub(super) fn volume(directory: &Path, record: &Record, name: &str) -> Option<Volume> {
-    record.volumes.get(name).map(|it| Volume {
+    record.volumes.get(name).map(|description| Volume {
         name: name.into(),
-        labels: it.labels.clone(),
+        labels: description.labels.clone(),
         options: BTreeMap::new(),
-        created_at: it.created_at,
+        created_at: description.created_at,
         owner: None,
         mountpoint: tree(directory, name).join("_data"),
     })
@@ -200,12 +209,14 @@ impl Engine {
         File::open(tree(&self.0.paths.standbys().join(id), name).join("_data"))
     }
 
-    /// Durably makes a standby copy the sealed copy of `mark`, in place of an earlier reservation. It then takes no rounds.
+    /// Durably reserves a standby copy for the takeover with this `mark`, in place of any earlier reservation. The copy is then
+    /// sealed, and takes no rounds.
     ///
     /// # Errors
     /// When it has no complete snapshot, is damaged, is partly installed with another mark, or [`Engine::make_vacant`] fails.
     pub fn reserve_standby(&self, id: &str, mark: &str, transfer: &Transfer) -> io::Result<()> {
-        // The leader ends a move that shows no progress. A reservation is never canceled.
+        // The steps are counted, because the leader ends a move that shows no progress. They never fail, because a reservation
+        // cannot be canceled.
         let step = || {
             transfer.steps.fetch_add(1, Relaxed);
             Ok(())
@@ -213,7 +224,8 @@ impl Engine {
         self.reserve(id, mark, None, &step)
     }
 
-    /// The same after reading the copy from the disk for a limited time. A move has read all of it shortly before.
+    /// As [`Engine::reserve_standby`], but it first reads the copy from the disk for a limited time. A move needs no such
+    /// reading, because it has read all of the copy shortly before.
     ///
     /// # Errors
     /// As [`Engine::reserve_standby`].
@@ -237,7 +249,7 @@ impl Engine {
             };
             let is_repeated = record.reserved_for.as_deref() == Some(mark);
             if !is_repeated {
-                // The check for an earlier reservation may be long ago.
+                // An earlier reservation is ended and the copy is checked again, because its last check may be long ago.
                 if record.reserved_for.take().is_some() {
                     check_whole(directory, &record)?;
                     record.write(directory)?;
@@ -247,7 +259,8 @@ impl Engine {
                     .filter(|_| !record.is_streamed)
                     .map_or(Ok(()), |limit| read_for(directory, &record, limit))?;
                 build_in_steps(directory, &record, false, step)?;
-                // A failover installs it at once, and must not wait for a further reading.
+                // A synchronous copy is sealed only for a move. A failover installs it at once, and must not wait for a further
+                // reading.
                 if record.is_streamed && reading.is_none() {
                     for tree in record.volumes.keys().map(|it| tree(directory, it)) {
                         Outline::of(&tree, step)?.write_seal(&tree)?;
@@ -291,12 +304,12 @@ impl Engine {
     pub(crate) fn install_standby(&self, mark: &str, name: &str) -> io::Result<()> {
         let store = &self.0.volumes;
         let reservations = store.standbys.reservations(name)?;
-        let Some((id, _)) = reservations.iter().find(|it| it.1 == mark) else {
+        let Some(Reservation { id, .. }) = reservations.iter().find(|it| it.mark == mark) else {
             return Ok(());
         };
         let mut installed = Ok(());
         store.standbys.change(id, |directory, progress| {
-            // Another call may have come first.
+            // The state is checked again under the lock, because another call may have installed the volume meanwhile.
             if let Some(record) = Record::read(directory)?
                 && record.reserved_for.as_deref() == Some(mark)
                 && tree(directory, name).try_exists()?
@@ -309,7 +322,8 @@ impl Engine {
                     store.install_tree(&tree, &retired, None)?;
                     installed = Err(seal::refusal(&retired.name));
                 } else {
-                    // Its first user may be a service without the label.
+                    // The marker makes every user go through a server, even if the first one is a service without the label for
+                    // standbys.
                     if record.is_streamed && self.defaults().remap.is_none() {
                         File::create(tree.join(crate::volumes::store::SERVED))?;
                     }

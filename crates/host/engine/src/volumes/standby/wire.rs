@@ -25,14 +25,14 @@ pub(super) const MAX_REQUESTS: usize = 1024;
 /// The most bytes of a term, which is reported with each copy.
 pub(super) const MAX_TERM: usize = 64;
 
-/// What a round copies. The number is also the version of its stream; 0.4.0 knows only the first.
+/// What a round copies. The number is also the version of the round's stream; 0.4.0 knows only `Snapshot`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A snapshot, for a standby.
     Snapshot = 1,
-    /// A moving volume while it is written. The result has no point in time, and only shortens the last round.
+    /// A moving volume while it is written. The result is not from one point in time, and only shortens the last round.
     Live = 2,
-    /// A moving volume while it is leaving.
+    /// A moving volume while it is marked as leaving, so that no container writes to it.
     Last = 3,
 }
 
@@ -49,7 +49,8 @@ impl Kind {
 pub(super) struct Header {
     pub(super) volumes: BTreeMap<String, Description>,
     pub(super) term: String,
-    /// The nanoseconds from the arrival of the [`Kind`] until the snapshot. Negative for one that existed.
+    /// The nanoseconds from the arrival of the [`Kind`] until the snapshot was taken. It is negative if an existing snapshot is
+    /// reused.
     pub(super) taken_after: i64,
     pub(super) bytes: u64,
     pub(super) listing_bytes: u64,
@@ -83,7 +84,7 @@ fn damaged(error: io::Error) -> io::Error {
 
 /// Tells the standby why a round has failed, and returns the error for this host's log.
 pub(super) fn give_up(error: io::Error, out: &mut impl Write) -> io::Error {
-    // This fails if the socket was the cause.
+    // Telling the standby fails if the socket caused the error.
     let told = Frame::Failed(error.to_string()).write(out);
     let _ = told.and_then(|()| out.flush());
     match error.kind() {
@@ -179,7 +180,8 @@ fn is_gone(error: &io::Error) -> bool {
     super::check::is_wrong(error) || error.kind() == ErrorKind::NotADirectory
 }
 
-/// Returns the frame that ends the chunk. A file that is gone is read as zeros, like the end of one that has shrunk.
+/// Sends the pages of a chunk that differ from the request, and returns the frame that ends the chunk. A file that is gone is
+/// read as zeros, like the end of a file that has shrunk.
 fn send_pages(
     kind: Kind,
     index: &Index,

@@ -1,7 +1,7 @@
 //! The two proofs that a retired copy has no write that the volume lacks: a last round, or a comparison with a standby.
 //!
 //! `<data root>/volumes/<name>/last-round` has the volume's fingerprint from before a last round. The file stays with the
-//! retired copy, and is removed when a container mounts that. Without it, a copy is deleted only after a comparison.
+//! retired copy, and is removed when a container mounts the copy. Without the file, a copy is deleted only after a comparison.
 
 use super::lock;
 use crate::engine::Engine;
@@ -13,24 +13,25 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 const LAST_ROUND: &str = "last-round";
-/// An empty file during a comparison, which a container's mount removes too.
+/// An empty file that exists during a comparison. A container's mount removes it too, which voids the comparison.
 const COMPARING: &str = "comparing";
 
-/// If this fails, the fingerprint still shows any write.
+/// Removes both proofs. A failure is ignored, because the fingerprint still shows any write.
 pub(super) fn forget(directory: &Path) {
     for proof in [LAST_ROUND, COMPARING] {
         let _ = fs::remove_file(directory.join(proof));
     }
 }
 
-/// A volume as it was before a last round. An error only leaves its retired copy to an operator, so none fails the round.
+/// A volume's fingerprint from before a last round. No error here fails the round: it only leaves the retired copy for an
+/// operator to remove.
 pub(crate) struct LastRound {
     directory: PathBuf,
     fingerprint: Hash,
 }
 
 impl LastRound {
-    /// Call it before the snapshot, once the writers have stopped.
+    /// Takes the fingerprint. Call it before the snapshot, once the writers have stopped.
     pub(crate) fn begin(engine: &Engine, name: &str) -> Option<LastRound> {
         let directory = engine.0.volumes.directory(name).ok()?;
         let root = File::open(directory.join("_data")).ok()?;
@@ -42,7 +43,8 @@ impl LastRound {
         })
     }
 
-    /// Call it just before the standby commits, because the volume may be retired at once afterwards.
+    /// Stores the fingerprint. Call it just before the standby commits, because the volume may be retired immediately
+    /// afterwards.
     pub(crate) fn record(&self) {
         if let Err(error) =
             disk::replace(&self.directory.join(LAST_ROUND), disk::PRIVATE).write(self.fingerprint)
@@ -51,14 +53,15 @@ impl LastRound {
         }
     }
 
-    /// The round has failed.
+    /// Removes the stored fingerprint, after the round has failed.
     pub(crate) fn withdraw(&self) {
         forget(&self.directory);
     }
 }
 
 impl Engine {
-    /// Deletes a retired volume if it is unused, and as its last round left it. Returns whether it has. This blocks.
+    /// Deletes a retired volume if it is unused, and has not changed since its last round. Returns whether it was deleted. This
+    /// blocks.
     ///
     /// # Errors
     /// On an I/O error.
@@ -83,8 +86,8 @@ impl Engine {
         self.remove_superseded(name, &proof)
     }
 
-    /// Deletes a retired volume if it is unused, and the synchronous copy that `standby_of` names for its volume has all its
-    /// data. Returns whether it has. This blocks.
+    /// Deletes a retired volume if it is unused, and a synchronous standby copy has all its data. `standby_of` gets the name
+    /// that the volume had, and returns the ID of that standby copy. Returns whether the volume was deleted. This blocks.
     ///
     /// # Errors
     /// On an I/O error.
@@ -111,7 +114,7 @@ impl Engine {
         fs::remove_file(proof).map(|()| false)
     }
 
-    /// The volume of which `name` is a retired copy, if it is one that nothing uses or claims.
+    /// The name that the retired volume `name` had before. Returns `None` if it is not retired, is in use, or has a mark.
     fn retired_from(&self, name: &str) -> io::Result<Option<String>> {
         let entry = lock(&self.0.volumes.index).unused(name).ok();
         match entry.and_then(|it| it.volume.labels.get(RETIRED_LABEL).cloned()) {
@@ -123,7 +126,8 @@ impl Engine {
     fn remove_superseded(&self, name: &str, proof: &Path) -> io::Result<bool> {
         let store = &self.0.volumes;
         let mut index = lock(&store.index);
-        // A container may have come, or come and gone, while the files were compared.
+        // While the files were compared, a container may have begun to use the volume. If it has gone again, its mount has
+        // removed the proof.
         let (Ok(entry), true) = (index.unused(name), proof.try_exists()?) else {
             return Ok(false);
         };

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 const LEAVING: &str = "leaving";
-/// No volume's name begins like this.
+/// The prefix of the name of a partial copy's directory. No volume's name begins like this.
 const PARTIAL: &str = ".partial-";
 
 /// Renames durably, and never over something that exists.
@@ -42,7 +42,8 @@ fn remove_if_exists(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Writes one of a volume's two records. A full disk is a common reason for a move, so the old file may have to make room.
+/// Writes one of a volume's two records. If the disk is full, which is a common reason for a move, the old file is deleted
+/// first to make room.
 pub(super) fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> io::Result<()> {
     let write = || write_record(directory, volume, name, disk::Durability::Full);
     write().or_else(|error| match error.kind() {
@@ -58,7 +59,7 @@ pub(super) fn rewrite_record(directory: &Path, volume: &Volume, name: &str) -> i
 pub(crate) struct Leaving {
     name: String,
     directory: PathBuf,
-    /// An open marker shows whether it was removed, even if there is a new one.
+    /// The marker file, kept open. Its inode shows whether it was removed, even if a new marker has replaced it.
     marker: File,
 }
 
@@ -82,8 +83,8 @@ impl Leaving {
         }
     }
 
-    /// Fails unless it has been leaving since, and `root` is its content. A volume that is being deleted looks like a
-    /// smaller one, and so does a new volume of its name.
+    /// Fails unless the volume has been leaving ever since [`Leaving::watch`], and `root` is still its content. Without this
+    /// check, a volume that is being deleted, or a new volume of its name, would just look like a smaller volume.
     pub(crate) fn check(&self, root: &File) -> io::Result<()> {
         for (name, open) in [(LEAVING, &self.marker), ("_data", root)] {
             let path = self.directory.join(name);
@@ -120,7 +121,8 @@ impl Store {
         if self.paths.discard_copy(directory).is_ok() {
             return;
         }
-        // A full disk may have no room for another name in the trash. The caller may be on a thread of the runtime.
+        // A full disk may have no room for another name in the trash. The copy is then deleted on a new thread, because the
+        // caller may be on a thread of the async runtime.
         let directory = directory.to_owned();
         let delete = move || {
             if let Err(error) = rooted::remove_tree(&directory)
@@ -129,7 +131,7 @@ impl Store {
                 tracing::warn!(path = %directory.display(), %error, "cannot delete a partial copy of a volume");
             }
         };
-        // Without a thread, the next daemon deletes it.
+        // If no thread can be started, the next daemon deletes the copy.
         let _ = std::thread::Builder::new().spawn(delete);
     }
 
@@ -165,7 +167,7 @@ impl Store {
             .standbys
             .reservations(name)
             .map_err(io_error(&standbys))?;
-        let reserved = reserved.first().map(|(id, _)| standbys.join(id));
+        let reserved = reserved.first().map(|it| standbys.join(&it.id));
         copy.map(|it| it.path())
             .or(reserved)
             .map_or(Ok(()), |copy| {
@@ -237,7 +239,8 @@ impl Store {
         self.install(&mut lock(&self.index), tree, &volume.name)
     }
 
-    /// Gives a volume the name and the label of a retired one. Its first record is left to the caller.
+    /// Gives a volume the name and the label of a retired one. It rewrites only the record [`COPY`]; the caller rewrites
+    /// [`META`].
     pub(super) fn rename_retired(
         &self,
         index: &mut Index,
@@ -249,7 +252,8 @@ impl Store {
         (volume.name, volume.mountpoint) = (retired.into(), new.join("_data"));
         volume.labels.remove(ANONYMOUS_LABEL);
         volume.labels.insert(RETIRED_LABEL.into(), name.into());
-        // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
+        // A record is valid only in a directory of its name. With one record for the old name and one for the new, a crash
+        // leaves a valid volume.
         rewrite_record(&old, &volume, COPY)?;
         let _uncovered = self.uncover(name)?;
         rename(&old, &new)?;
@@ -287,7 +291,7 @@ impl Store {
     ) -> io::Result<String> {
         let volume = read_file(&sealed.join(META), &self.directory(name)?)?;
         let volume = as_retired(volume, &crate::create::new_id()?, damage);
-        // With one record for each name, a crash leaves a valid copy.
+        // With one record for the old name and one for the new, a crash leaves a valid copy.
         rewrite_record(sealed, &volume, COPY)?;
         self.install(index, sealed, &volume.name)?;
         let retired = self.directory(&volume.name)?;
@@ -300,7 +304,7 @@ impl Store {
         let directory = self.directory(name)?;
         self.check_vacant(name)?;
         rename(sealed, &directory)?;
-        // In a volume's directory, it means nothing.
+        // The seal has no meaning once the copy is a volume, so a failure to remove it does no harm.
         let _ = fs::remove_file(directory.join(seal::SEAL));
         let entry = Arc::new(Entry::new(read(&directory)?));
         index.entries.insert(name.into(), entry);
@@ -333,7 +337,7 @@ impl Engine {
             };
             let (record, is_up) = (container.record(), container.state.borrow().is_up());
             let is_using = is_up || mounted.contains(id);
-            // A managed container runs once, and its mounts may be released after its exit is reported.
+            // A managed container that has exited never runs again, even if its mounts are still registered.
             let is_harmless =
                 record.config.managed && (!is_last || container.phase() == Phase::Exited);
             if is_using && !is_harmless {
@@ -349,7 +353,8 @@ impl Engine {
             )));
         }
         if is_last {
-            // After the containers: an upload through one that has stopped since is counted by now.
+            // Uploads are checked after the containers, so that an upload through a container that has just stopped is not
+            // missed.
             if entry.has_uploads() {
                 return Err(io::Error::other(format!(
                     "'cp' is writing to the volume {name}: wait until it has ended"
@@ -393,7 +398,7 @@ impl Engine {
                 .standbys
                 .reservations(name)?
                 .iter()
-                .any(|it| it.1 == id)
+                .any(|it| it.mark == id)
             || self.volume_mark(name)? == VolumeMark::Marked(id.into()))
     }
 
@@ -404,7 +409,8 @@ impl Engine {
     pub fn install_copy(&self, id: &str, name: &str) -> io::Result<()> {
         let store = &self.0.volumes;
         let sealed = store.sealed_copy(id, name)?;
-        // Without the lock, since it takes long. If another call installs the copy meanwhile, the result is not used.
+        // The seal is checked before the index is locked, since that takes long. If another call installs the copy meanwhile,
+        // the result is not used.
         let is_broken = seal::is_broken(&sealed);
         let mut index = lock(&store.index);
         if !sealed.try_exists()? {
@@ -448,7 +454,7 @@ impl Engine {
         let (old, new) = (store.directory(name)?, store.directory(retired)?);
         let (mark_text, mark) = (mark, VolumeMark::Marked(mark.into()));
         let mut index = lock(&store.index);
-        // Only the ID of a move can name a sealed copy.
+        // A mark that is not valid as the ID of a move cannot have a sealed copy.
         if let Ok(sealed) = store.sealed_copy(mark_text, name)
             && sealed.try_exists()?
         {

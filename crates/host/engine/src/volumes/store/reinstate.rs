@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the volume may still be mounted for a container. That of a task is released just after its exit is reported.
+/// How long to wait for the volume to be unmounted. A task's mount ends just after its exit is reported.
 const RELEASE_WAIT: Duration = Duration::from_secs(3);
 
 impl Engine {
@@ -34,7 +34,7 @@ impl Engine {
             let released = async {
                 while engine.check_volume_idle(&name).is_err() && changes.changed().await.is_ok() {}
             };
-            // If it is still in use then, the next step says by whom.
+            // If the volume is still in use after the wait, the next step says by whom.
             let _ = tokio::time::timeout(RELEASE_WAIT, released).await;
             isolation::blocking::<_, FilesError>(move || engine.reinstate(&name, &copy, &how)).await
         })
@@ -67,7 +67,7 @@ impl Engine {
         let is_same_volume = !how.retires_existing;
         if let Some(replaced) = self.volume(name).ok().filter(|_| is_same_volume) {
             refuse_device(&replaced.volume)?;
-            // A host without a swarm tells its own backups by this time.
+            // The creation time is kept, because a host without a swarm recognizes a volume's backups by it.
             volume.created_at = replaced.volume.created_at;
         }
         let retired = self.vacate(name, is_same_volume);
@@ -95,12 +95,13 @@ impl Engine {
         // A container may have got the copy since the first check.
         index.unused(copy)?;
         super::stamp::remove(&old)?;
-        // Before the rename, so that a crash leaves no volume that the swarm does not list.
+        // The mark is written before the rename, so that a crash leaves no volume that the swarm does not list.
         if let Some(mark) = &how.mark {
             disk::replace(&old.join(MARK), disk::PUBLIC).write(format!("{mark}\n"))?;
             write_chain(&old, mark, &how.follows);
         }
-        // A record counts only in a directory of its name. With one for each name, a crash leaves a valid volume.
+        // A record is valid only in a directory of its name. With one record for the old name and one for the new, a crash
+        // leaves a valid volume.
         rewrite_record(&old, &volume, COPY)?;
         let _uncovered = store.uncover(copy)?;
         rename(&old, &new)?;
@@ -116,7 +117,7 @@ impl Engine {
     /// The record of `copy`, if it can become the volume `name`.
     fn unused_copy(&self, name: &str, copy: &str) -> Result<Volume, FilesError> {
         let volume = lock(&self.0.volumes.index).unused(copy)?.volume.clone();
-        // Whoever may create a volume of any name may have set the label.
+        // The name is checked too, because whoever may create a volume of any name may have set the label.
         let has_name = copy.starts_with(&model::volume::moves::retired_name(name, ""));
         if !has_name || volume.labels.get(RETIRED_LABEL).is_none_or(|of| of != name) {
             return Err(FilesError::Invalid(format!(

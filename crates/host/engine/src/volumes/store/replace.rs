@@ -12,7 +12,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, TryLockError};
 
-/// The volume that an import was admitted for, or that there was none.
+/// The volume that had the name when an import was admitted, or `None` if there was none.
 pub(crate) struct Admitted(Option<Arc<Entry>>);
 
 impl Store {
@@ -95,7 +95,8 @@ impl Store {
     ) -> Result<(), FilesError> {
         let mut index = lock(&self.index);
         let entry = index.entries.get(name).cloned();
-        // The claim may be elsewhere or have another mark by now, and no task would find the files.
+        // If the volume is another one by now, its claim may be elsewhere or have another mark, and no task would find the
+        // imported files.
         if entry.as_ref().map(Arc::as_ptr) != admitted.0.as_ref().map(Arc::as_ptr) {
             return Err(FilesError::Conflict(format!(
                 "volume {name} was created, removed or moved during the import: repeat the import"
@@ -132,7 +133,8 @@ impl Store {
             if is_private {
                 files::set_mode(&directory, files::PRIVATE)?;
             }
-            // The next container would take the files for a partial copy of its image, and delete them.
+            // The mark of a partial copy is removed. Otherwise the next container would mistake the imported files for a
+            // partial copy of its image, and delete them.
             end_filling(&directory)?;
             super::stamp::remove(&directory)?;
             let flags = if exists {
@@ -144,7 +146,7 @@ impl Store {
             renameat_with(CWD, staged.join("_data"), CWD, &volume.mountpoint, flags)?;
             drop(uncovered);
             disk::sync_parent(&volume.mountpoint)?;
-            // After the content, so that a crash never leaves the mark on other files.
+            // The mark is written after the content, so that a crash never leaves the new mark on the old files.
             mark(&directory)?;
             lease::remove_marker(&directory)?;
             if read(&directory).is_err() {
@@ -168,8 +170,8 @@ impl Store {
     }
 }
 
-/// Whether the standbys' copies of the former files would still count, and take over without an operator. Only a new mark
-/// ends them, and only copies that were sent under a lease or are in step take over so.
+/// Whether a standby could bring back the replaced files without an operator. Its copy stays valid unless the import sets a new
+/// mark. And it takes over by itself only if the volume has a lease, or standbys that may be in step.
 fn could_be_undone(directory: &Path, how: &VolumeImport) -> io::Result<bool> {
     let old = disk::read_if_exists(&directory.join(MARK));
     let is_old = |mark: &String| matches!(&old, Ok(Some(old)) if old.trim() == mark);

@@ -6,9 +6,9 @@
 //! <exec root>/volumes/<name>/<inode>/   the server of the content with that inode
 //!     tracked                           an empty file: it stays without users, because backups rely on its record
 //! ```
-//! Either all users of a volume have its server or none has, because the two would share neither caches nor locks. A server
-//! belongs to one name and one content, so it gets no order once the volume is retired or replaced. While it has one,
-//! `_data` is read-only ([`Server::cover`]).
+//! Either all users of a volume go through its server or none does, because the two ways share neither caches nor locks. A
+//! server belongs to one name and one content, so it gets no order once the volume is retired or replaced. While a volume has a
+//! server, `_data` is read-only ([`Server::cover`]).
 
 mod health;
 mod tracking;
@@ -39,16 +39,16 @@ const REMAPPED: &str = "sync does not work with userns-remap: remove one of the 
 /// The servers of this host.
 pub(crate) struct Servers {
     directory: PathBuf,
-    /// Held while a server starts, ends, or gets its marker or cover, after its volume's `busy` and the index. It has why a
-    /// volume has no server.
+    /// For each volume that lacks a server, the reason. The lock is also held while a server starts, ends, or gets its marker
+    /// or cover. It is taken after the volume's `busy` and the index.
     obstacles: Mutex<Obstacles>,
-    /// What each has last said.
+    /// The last status of each volume's server.
     statuses: Mutex<BTreeMap<String, Status>>,
     /// The volumes in which a backup has found changes that their servers had not seen.
     untracked: Mutex<BTreeSet<String>>,
 }
 
-/// How the next user of a volume wants to reach it. It gets what the present users have, if there are any.
+/// How the next user of a volume wants to reach it. If the volume has users already, the next one reaches it as they do.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
     /// The daemon itself works with or without a server.
@@ -65,7 +65,8 @@ type Obstacles = BTreeMap<String, String>;
 impl Servers {
     pub(crate) fn new(exec_root: &Path) -> Servers {
         let directory = exec_root.join("volumes");
-        // An exec root on a disk keeps their directories through a reboot, and what is written there would reach no volume.
+        // This removes the directories of servers that are not mounted. An exec root on a disk keeps them through a reboot, and
+        // what is written there would reach no volume.
         for server in entries(&directory)
             .flat_map(|it| entries(&it.path()))
             .map(|it| Server(it.path()))
@@ -132,7 +133,8 @@ impl Store {
             .map_or(Ok(()), |it| it.cover(&self.data_of(name)))
     }
 
-    /// Lets the caller rename a volume's directory or `_data`, until the result is dropped.
+    /// Removes a volume's cover, so that the caller can rename the volume's directory or `_data`. No cover is added until the
+    /// result is dropped.
     pub(super) fn uncover(&self, name: &str) -> io::Result<Option<MutexGuard<'_, Obstacles>>> {
         let Some(server) = self.server_of(name) else {
             return Ok(None);
@@ -160,14 +162,16 @@ impl Store {
         ))
     }
 
-    /// Its server, if it has one. This does not touch the content of other volumes, which may be a share that hangs.
+    /// A volume's server, if it has one. This does not touch the content of a volume without a server, which may be a share
+    /// that hangs.
     pub(crate) fn server_of(&self, name: &str) -> Option<Server> {
         entries(&self.servers.directory.join(name)).next()?;
         let is_absent = |server: &Server| matches!(disk::exists(&server.0), Ok(false));
         self.server_for(name).ok().filter(|it| !is_absent(it))
     }
 
-    /// Its server, if that sees all writes from now on.
+    /// A volume's server, if the marker ensures that it sees all writes from now on. Otherwise the error says why there is
+    /// none.
     pub(crate) fn marked_server(&self, name: &str) -> io::Result<Server> {
         let obstacles = lock(&self.servers.obstacles);
         let is_marked = disk::exists(&self.marker(name))?;
@@ -227,14 +231,14 @@ impl Store {
         disk::create_private_dir(&self.servers.directory.join(name))?;
         server.start(Path::new("/proc/self/exe"), &direct)?;
         self.note_change();
-        // No standby counts as in step without the marker.
+        // The server need not wait for the leader's order, because without the marker no standby counts as in step.
         if need == Need::Tracking && !is_marked {
             server.exchange(Some(Order::Alone))?;
         }
         server.cover(&direct).and_then(|()| given())
     }
 
-    /// The same for a container's mount.
+    /// As [`Store::content`], for a container's mount.
     pub(super) fn content_for(
         &self,
         entry: &Entry,
@@ -273,7 +277,7 @@ impl Store {
         }
     }
 
-    /// Ends the servers of former contents.
+    /// Ends the servers of content that the volume no longer has, as after an import or a removal.
     fn end_former(&self, name: &str) -> io::Result<()> {
         let (_turn, directory) = (
             lock(&self.servers.obstacles),
@@ -286,7 +290,7 @@ impl Store {
         let all = entries(&directory).map(|it| Server(it.path()));
         all.filter(|it| Some(it) != present.as_ref())
             .try_for_each(|it| it.stop())?;
-        // It stays while it has a server.
+        // The directory is removed only if it is empty, so it stays while the volume has a server.
         let _ = fs::remove_dir(directory);
         Ok(())
     }
@@ -298,7 +302,7 @@ impl Store {
         Vec::from_iter(writable.filter_map(|mount| config.bound_volume(mount, &volumes)))
     }
 
-    /// Refuses a container that would write past a server.
+    /// Refuses a container whose bind mounts would let it write to a volume without going through the server.
     pub(crate) fn check_binds(&self, record: &ContainerRecord) -> Result<(), VolumeError> {
         for name in self.bound_by(record) {
             let marker = self.marker(&name);
@@ -313,7 +317,7 @@ impl Store {
 }
 
 impl Engine {
-    /// Gives the volumes the servers that they need, and those their orders. Kills the containers of a server that has ended.
+    /// Starts the servers that the volumes need, and passes each its order. Kills the containers of a server that has ended.
     pub fn tend_servers(&self, orders: Vec<Serve>) -> BoxFuture<'static, Vec<Served>> {
         let engine = self.clone();
         let work = move || {
@@ -346,7 +350,7 @@ impl Engine {
     fn provide_server(&self, name: &str, is_sync: Option<bool>) -> io::Result<()> {
         let store = &self.0.volumes;
         store.end_former(name)?;
-        // An earlier version may have started its server.
+        // A server that an earlier version has started may lack a cover.
         store.cover(name)?;
         let entry = lock(&store.index).entries.get(name).cloned();
         let Some((entry, is_sync)) = entry.zip(is_sync) else {
@@ -363,7 +367,7 @@ impl Engine {
                 ));
             }
         }
-        // Its holder may be waiting for the server's order.
+        // This must not wait for `busy`, because the holder may be waiting for the server, which is waiting for its order.
         if let Ok(_busy) = entry.busy.try_lock()
             && !entry.is_in_use()
         {
@@ -384,7 +388,8 @@ impl Engine {
     fn order_server(&self, volume: String, order: Option<&Serve>) -> Option<Served> {
         let store = &self.0.volumes;
         let entry = lock(&store.index).entries.get(&volume).cloned()?;
-        // First, because a server that is only starting has no users.
+        // The users are read first. A server that is only starting does not answer either, but has no users yet, so none is
+        // killed by mistake.
         let users = lock(&entry.mounted_for).clone();
         let status = store.server_of(&volume)?.exchange(order.map(order_of));
         if matches!(status, Ok(None)) {
@@ -422,7 +427,8 @@ impl Engine {
         }
     }
 
-    /// Ends the servers for which a container that does not die may be waiting. A reader ends none that works. This blocks.
+    /// Ends the servers for which a container that does not die may be waiting. If the container only reads a volume, its
+    /// server is ended only if it is stalled. This blocks.
     pub(crate) fn abort_servers(&self, container: &crate::container::Container) {
         let written = self.written_by(container);
         for name in container.volume_names() {
@@ -436,8 +442,8 @@ impl Engine {
         }
     }
 
-    /// Ends the servers and their containers, for a host that has left its swarm. Those that only track writes stay.
-    /// This blocks.
+    /// Ends the servers and their containers, for a host that has left its swarm. Servers that only track writes stay. This
+    /// blocks.
     ///
     /// # Errors
     /// On an I/O error.
@@ -449,13 +455,13 @@ impl Engine {
             marked.extend(disk::exists(&store.marker(name))?.then(|| name.clone()));
             store.set_marker(name, false)?;
         }
-        // At a daemon's start, restart policies are starting servers.
+        // The lock keeps servers from starting meanwhile, as restart policies make them do at a daemon's start.
         let turn = lock(&store.servers.obstacles);
         let stays = |name: &String| {
             let server = store.server_of(name).filter(|_| !marked.contains(name));
-            server.is_some_and(|it| {
-                matches!(disk::exists(&it.0.join(TRACKED)), Ok(true))
-                    && matches!(it.exchange(Some(Order::Alone)), Ok(Some(_)))
+            server.is_some_and(|server| {
+                matches!(disk::exists(&server.0.join(TRACKED)), Ok(true))
+                    && matches!(server.exchange(Some(Order::Alone)), Ok(Some(_)))
             })
         };
         let running = entries(&store.servers.directory).flat_map(|it| it.file_name().into_string());

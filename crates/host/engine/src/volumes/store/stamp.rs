@@ -1,8 +1,9 @@
 //! `<data root>/volumes/<name>/stamp` says that the volume was created empty for a disposable stack, and has had no other
 //! use since; see [`model::stack::disposable`].
 //!
-//! It is a file, because labels are chosen by clients and travel with copies. It has the volume's name too, so it does not
-//! count for a retired copy. It is written and removed with the index locked, which a deletion holds as well.
+//! The stamp is a file instead of a label, because labels are chosen by clients and travel with copies. The file has the
+//! volume's name too, so it is not valid for a retired copy. It is written and removed with the index locked, as the index is
+//! during a deletion.
 
 use super::{Store, io_error, lock};
 use crate::engine::Engine;
@@ -17,7 +18,7 @@ const STAMP: &str = "stamp";
 /// Durably removes the stamp in a volume's directory. Returns whether there was one.
 pub(super) fn remove(directory: &Path) -> io::Result<bool> {
     let path = directory.join(STAMP);
-    // A read-only file system refuses even the removal of what is absent.
+    // The file is looked for first, because a read-only file system refuses even the removal of a file that does not exist.
     if !disk::exists(&path)? {
         return Ok(false);
     }
@@ -33,7 +34,8 @@ impl Store {
         Ok(own.map(|(stamp, _)| stamp.to_owned()).unwrap_or_default())
     }
 
-    /// Removes a volume's stamp, unless that is the one of its `user`, which is empty for all but disposable stacks.
+    /// Removes a volume's stamp, unless it equals `user`, the stamp of whoever uses the volume. Only the tasks of disposable
+    /// stacks have a stamp; for others, `user` is empty.
     pub(crate) fn note_use(&self, name: &str, user: &str) -> Result<(), VolumeError> {
         let index = lock(&self.index);
         let directory = self.paths.volumes().join(name);
@@ -71,7 +73,8 @@ impl Engine {
         written.map_err(io_error(&directory))
     }
 
-    /// Notes that a task uses a volume, which loses any stamp but the task's. That is empty if the task has none.
+    /// Notes that a task uses a volume. The volume loses its stamp unless that equals the task's `stamp`, which is empty if the
+    /// task has none.
     ///
     /// # Errors
     /// When the stamp cannot be removed.
@@ -79,7 +82,7 @@ impl Engine {
         self.0.volumes.note_use(name, stamp)
     }
 
-    /// Obeys the leader's order, if the volume still has that stamp.
+    /// Deletes a disposable volume or removes its stamp, as the leader has ordered, if the volume still has the order's stamp.
     ///
     /// # Errors
     /// While a container has the volume, or on an I/O error.

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 impl Engine {
-    /// Waits for a snapshot's last pass. Until the result is dropped, no other begins, and the volume neither moves nor is
-    /// replaced.
+    /// Registers the daemon as a writer of a volume, after waiting for any snapshot's last pass. Until the result is dropped,
+    /// no last pass begins, and the volume neither moves nor is replaced.
     pub(crate) async fn count_as_writer(&self, name: &str) -> Result<Arc<()>, VolumeError> {
         let store = &self.0.volumes;
         let _gate = store.gate(name)?.read_owned().await;

@@ -31,14 +31,14 @@ impl Engine {
         self.vacate(name, false).map(drop)
     }
 
-    /// Also returns the name of the retired volume. `is_same_volume` says that other data of this volume takes its place,
-    /// which its stopped containers are to get.
+    /// As [`Engine::make_vacant`], and returns the name of the retired volume. `is_same_volume` says that other data of the
+    /// same volume takes its place, so its stopped containers should get that data, and do not prevent the retirement.
     pub(super) fn vacate(&self, name: &str, is_same_volume: bool) -> io::Result<Option<String>> {
         let store = &self.0.volumes;
         let entry = lock(&store.index).entries.get(name).cloned();
         let mut retired = None;
         if let Some(entry) = entry {
-            // First without the lock, which the mount of a share may hold forever.
+            // The first check runs without the lock, because the mount of a share may hold the lock forever.
             self.mark_to_retire(&entry, is_same_volume)?;
             let _busy = lock(&entry.busy);
             retired = match self.mark_to_retire(&entry, is_same_volume)? {

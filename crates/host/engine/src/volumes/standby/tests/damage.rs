@@ -3,6 +3,7 @@
 use super::*;
 use crate::volumes::standby::check::{self, Depth};
 use crate::volumes::standby::read_back::ReadBack;
+use crate::volumes::standby::read_back::Reading;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Harm {
@@ -231,13 +232,13 @@ fn what_the_disk_has_changed_is_found_by_reading_back_in_steps_or_at_once() {
     assert_eq!(standby.round(&primary), 0);
 
     let mut state = ReadBack::default();
-    let (bytes, is_damaged) = state.step(&standby.directory).unwrap().unwrap();
+    let Reading { bytes, is_damaged } = state.step(&standby.directory).unwrap().unwrap();
     assert!(
         (16 * CHUNK..18 * CHUNK).contains(&bytes) && !is_damaged,
         "{bytes}"
     );
     standby.round(&primary);
-    let (bytes, is_damaged) = state.step(&standby.directory).unwrap().unwrap();
+    let Reading { bytes, is_damaged } = state.step(&standby.directory).unwrap().unwrap();
     assert!(bytes < 8 * CHUNK && is_damaged, "{bytes}");
     standby.assert_refused("/large");
     assert_eq!(standby.assert_repaired(&primary), PAGE);

@@ -175,7 +175,7 @@ pub(super) fn requests(index: &Index) -> Vec<u8> {
     let (files, mut bytes) = (listing::files(&index.listing).unwrap(), Vec::new());
     let chunks = files
         .iter()
-        .flat_map(|file| file.chunks.iter().map(|it| (file.key, it.0)));
+        .flat_map(|file| file.chunks.iter().map(|it| (file.key, it.number)));
     put(&mut bytes, &[chunks.clone().count() as u64], &[]).unwrap();
     for (key, chunk) in chunks {
         let hashes = [HOLE; PAGES];

@@ -24,7 +24,7 @@ impl ContainerConfig {
 }
 
 impl Engine {
-    /// A volume's server, if it tracks blocks and no container is known to write past it. Blocks.
+    /// A volume's server, if it tracks blocks and no container is known to bypass it. Blocks.
     pub fn tracking_server(&self, name: &str) -> Option<Server> {
         let store = &self.0.volumes;
         let content = store.data_of(name);
@@ -34,13 +34,14 @@ impl Engine {
                 && !self.is_bound_by_path(name)
         });
         if server.is_none() {
-            // It may be wrong by the time that a server is relied on again.
+            // Writes may now go untracked, so the catalog could be wrong by the time that a server is relied on again.
             self.discard_catalog(name);
         }
         server
     }
 
-    /// The same, if it also stays while the volume has no containers, as it must for a move's last round.
+    /// As [`Engine::tracking_server`], but only a server that keeps running while the volume has no containers. A move's last
+    /// round needs that.
     pub(crate) fn lasting_tracking_server(&self, name: &str) -> Option<Server> {
         let server = self.tracking_server(name)?;
         let reasons = [self.0.volumes.marker(name), server.0.join(TRACKED)];
@@ -55,7 +56,7 @@ impl Engine {
         let _ = std::fs::remove_file(catalog_of(&self.0.volumes.data_of(name)));
     }
 
-    /// Records that a volume had other bytes than its server knew of.
+    /// Records that a volume's content has changed without a write through its server.
     pub fn note_untracked_write(&self, name: &str) {
         tracing::error!(
             volume = name,
@@ -70,7 +71,11 @@ impl Engine {
         let mounts = running
             .iter()
             .flat_map(|it| crate::volumes::of(&it.record.config));
-        let asked = BTreeSet::from_iter(mounts.filter(|it| it.1.tracked).map(|it| &it.1.name));
+        let asked = BTreeSet::from_iter(
+            mounts
+                .filter(|(_, volume)| volume.tracked)
+                .map(|(_, volume)| &volume.name),
+        );
         let lacks_server = |name: &&String| {
             self.0.volumes.server_of(name).is_none()
                 && self
