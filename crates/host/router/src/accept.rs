@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::WeakUnboundedSender;
 
-/// The pause after a failed accept. Without descriptors, the next one would fail at once.
+/// The pause after a failed accept. If the process is out of file descriptors, the next accept would fail at once.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
-/// Quiet streams have no time limit, so the kernel finds the clients that are gone, after about two minutes.
+/// Lets the kernel detect clients that are gone, after about two minutes. The router has no time limit for quiet streams.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
     .with_interval(Duration::from_secs(15))
     .with_retries(4);
 
-/// Another router may have the same socket, so it is only ever closed.
+/// A listening socket. Another router may share it, so it is only ever closed, and never shut down.
 pub(crate) struct Listener {
     socket: tokio::net::TcpListener,
     is_tls: bool,
@@ -55,7 +55,7 @@ impl Listener {
     /// Must run on the thread that is to accept.
     pub(crate) fn new(socket: TcpListener, is_tls: bool) -> io::Result<Listener> {
         socket.set_nonblocking(true)?;
-        // Accepted sockets inherit it.
+        // Accepted sockets inherit the keepalive settings.
         SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
         Ok(Listener {
             socket: tokio::net::TcpListener::from_std(socket)?,

@@ -3,7 +3,7 @@
 use md5::{Digest, Md5};
 use model::route::htpasswd::APR1;
 
-/// The bytes of a password, as in `htpasswd`. Each is hashed some 2,000 times.
+/// The longest password in bytes, as in `htpasswd`. Each byte is hashed some 2,000 times.
 const MAX_PASSWORD_BYTES: usize = 256;
 const DIGITS: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 /// The order in which the digest's bytes are encoded.
@@ -20,7 +20,7 @@ pub(crate) fn verify(password: &[u8], hash: &str) -> Option<bool> {
     let text = (0..u128::BITS)
         .step_by(6)
         .map(|at| DIGITS[(bits >> at) as usize & 63]);
-    // The time does not tell where they differ.
+    // The comparison takes constant time, so that its duration does not reveal where the hashes differ.
     Some(
         text.len() == expected.len()
             && text

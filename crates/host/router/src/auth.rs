@@ -9,9 +9,9 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Semaphore;
 
-/// The checks of one client that may wait or run. One browser can begin a hundred at once.
+/// How many password checks of one client may wait or run. One browser can begin a hundred at once.
 const MAX_WAITING: usize = 128;
-/// The clients that may wait. A new one waits for one check of each.
+/// How many clients may have checks waiting. A new client waits for one check of each of the others.
 const MAX_CLIENTS: usize = 128;
 
 struct User {
@@ -49,7 +49,7 @@ impl Credentials {
 }
 
 impl Users {
-    /// The error is for users, and quotes nothing of the secret.
+    /// Parses a secret in the format of `htpasswd`. The error is for users, and quotes nothing of the secret.
     pub(crate) fn parse(data: &[u8]) -> Result<Users, String> {
         let entries = htpasswd::read(data)?;
         let costliest = entries.iter().max_by_key(|it| it.cost);
@@ -74,7 +74,7 @@ impl Users {
     pub(crate) fn remembers(&self, given: &Credentials) -> bool {
         let user = self.by_name.get(&given.user);
         let accepted = user.and_then(|it| *isolation::lock(&it.accepted));
-        // The hash is computed for unknown users too.
+        // The keyed hash is computed for unknown users too, so that the time does not tell who exists.
         let tag = accepted.as_ref().map_or(&[][..], AsRef::as_ref);
         hmac::verify(&self.key, &given.password, tag).is_ok()
     }
@@ -83,7 +83,8 @@ impl Users {
         let user = self.by_name.get(&given.user);
         let hash = user.map_or(&self.decoy, |it| &it.hash);
         let bcrypt = |hash| bcrypt::verify(&given.password, hash).unwrap_or(false);
-        // In a file with both kinds, the quick one would tell that its user exists.
+        // A check of the quick apr1 hash is followed by one of the decoy. In a file that also has bcrypt hashes, a quick
+        // answer would reveal that the user exists.
         let apr1 = crate::apr1::verify(&given.password, hash).inspect(|_| _ = bcrypt(&self.decoy));
         let is_right = apr1.unwrap_or_else(|| bcrypt(hash));
         let Some(user) = user.filter(|_| is_right) else {
@@ -94,7 +95,8 @@ impl Users {
     }
 }
 
-/// Runs bcrypt away from the threads that serve connections, and on at most half as many. Clients take turns.
+/// Checks passwords on blocking threads, so that bcrypt delays no connection. It uses at most half as many threads as serve
+/// connections, and clients take turns.
 pub(crate) struct Verifier {
     queues: Mutex<BTreeMap<IpAddr, Weak<Semaphore>>>,
     running: Arc<Semaphore>,
@@ -108,7 +110,8 @@ impl Verifier {
         }
     }
 
-    /// A place in the queue of `client`, which lets one check pass at a time.
+    /// Joins the queue of `client`, which lets one check pass at a time. Returns `None` if too many checks or clients are
+    /// waiting.
     fn enqueue(&self, client: IpAddr) -> Option<Arc<Semaphore>> {
         let client = routes::admission::client(client);
         let mut queues = isolation::lock(&self.queues);

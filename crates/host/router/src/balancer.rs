@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep};
 
 /// The pause while a header is incomplete. Balancers send it in one piece, and peeking has no event for more bytes.
 const PEEK_PAUSE: Duration = Duration::from_millis(50);
-/// How long a router without its daemon counts as healthy. It hears of no change of tasks, but a restart takes less.
+/// How long a router still counts as healthy after its daemon has left. Without a daemon it hears of no change of tasks,
+/// but a restart of the daemon takes less than this.
 const ABSENCE_GRACE: Duration = Duration::from_secs(10);
 
 /// What decides the answer to health checks.
@@ -22,7 +23,7 @@ const ABSENCE_GRACE: Duration = Duration::from_secs(10);
 pub(crate) struct Health {
     pub(crate) is_out_of_service: bool,
     pub(crate) daemon_left: Option<Instant>,
-    /// Whether a trusted proxy has asked.
+    /// Whether a trusted proxy has ever requested the health path.
     pub(crate) is_checked: bool,
 }
 
@@ -39,8 +40,9 @@ pub(crate) fn health(client: &Client) -> Result<Response<Content>, Failure> {
     }
 }
 
-/// Takes the header off a trusted proxy's connection, if it has one. The client that it names then is the peer in
-/// every respect, because all further bytes are that client's. `None` ends the connection.
+/// Reads the header of the PROXY protocol from a trusted proxy's connection, if it has one. The client that the header
+/// names then counts as the peer in every respect, because all further bytes are that client's. Returns `None` if the
+/// connection must end.
 pub(crate) async fn take_header(
     worker: &Worker,
     stream: &mut TcpStream,

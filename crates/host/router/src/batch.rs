@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The bytes that are joined: one TLS record. Larger writes are not copied.
+/// The most bytes that are joined into one write: one TLS record. Larger writes are passed on without a copy.
 const BATCH_BYTES: usize = 16 << 10;
 
 /// A client's connection that ignores flushes. Its owner must call [`Batched::poll_send`] after each poll of the protocol.

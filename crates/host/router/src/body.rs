@@ -13,7 +13,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-/// hyper looks into it for the code with which a task has reset an HTTP/2 stream.
+/// The error of a response's body. hyper searches it for the code with which a task has reset an HTTP/2 stream.
 pub(crate) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 pub(crate) type Polled<E = BodyError> = Poll<Option<Result<Frame<Bytes>, E>>>;
 
@@ -21,7 +21,7 @@ pub(crate) type Polled<E = BodyError> = Poll<Option<Result<Frame<Bytes>, E>>>;
 #[derive(Default)]
 pub(crate) struct Upload {
     body: Option<Incoming>,
-    /// How long it may be quiet.
+    /// How long the client may send nothing of the body; `None` for no limit.
     limit: Option<Duration>,
     is_http2: bool,
     /// The bytes that may still come.
@@ -78,7 +78,7 @@ impl Body for Upload {
                 .checked_sub(data.len() as u64)
                 .ok_or(Failure::LargeBody)?;
         }
-        // Some servers merge trailers into the headers.
+        // Trailers are filtered like headers, because some servers merge them into the headers.
         if let Some(Ok(frame)) = &mut next
             && let Some(trailers) = frame.trailers_mut()
         {

@@ -1,5 +1,5 @@
-//! What the daemon has said so far. It turns each update into the changes that the threads need, and parses each secret
-//! and certificate once.
+//! The routing items that the daemon has sent so far. The catalog turns each update into the changes that the threads need,
+//! and parses each secret and certificate only once.
 
 use crate::auth::Users;
 use crate::tls::{self, Certificates};
@@ -13,7 +13,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What one update changes for each thread. `None` and empty lists remove.
+/// What one update changes for each thread. In the lists, `None` removes a service or the users of a secret, and an empty
+/// list of tasks removes all of a service's tasks.
 #[derive(Default)]
 pub(crate) struct Changes {
     pub(crate) settings: Option<Arc<RouterSettings>>,
@@ -23,7 +24,8 @@ pub(crate) struct Changes {
     pub(crate) users: Vec<(SecretOrConfigId, Option<Arc<Users>>)>,
 }
 
-/// Why a secret cannot serve each purpose. It is read for both, so that it does not matter when a route names it.
+/// Why a secret cannot be used for `auth` and for `cert`. Each secret is parsed for both, so that it does not matter
+/// whether it arrives before or after the route that names it.
 struct Unusable {
     for_auth: Option<String>,
     for_cert: Option<String>,
@@ -39,7 +41,8 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    /// Updates `certificates` at once, and returns the rest. Counts each item in `steps`.
+    /// Applies an update to `certificates` at once, and returns the changes that each thread must apply. Adds one to
+    /// `steps` for each changed item, which shows the daemon that a long update advances.
     pub(crate) fn apply(
         &mut self,
         update: RouterUpdate,
@@ -67,7 +70,8 @@ impl Catalog {
         wanted.extend(routing.put.into_iter().map(|item| (item.key(), Some(item))));
         wanted.retain(|key, item| self.items.get(key) != item.as_ref());
 
-        // Handshakes go on while keys are parsed, and then see all changes at once.
+        // The edits are collected first and applied under one lock. So handshakes go on while keys are parsed, and then see
+        // all changes at once.
         let mut edits: Vec<Edit> = Vec::new();
         for (key, item) in wanted {
             let old = match &item {
@@ -173,7 +177,7 @@ impl Catalog {
         None
     }
 
-    /// What is unusable now, for users.
+    /// Describes each certificate and secret that is unusable now, in words for users.
     pub(crate) fn problems(&self) -> Vec<String> {
         let bad = self.bad_certificates.iter();
         let mut problems: Vec<_> = bad

@@ -27,7 +27,7 @@ pub(crate) struct Client {
     pub(crate) is_http2: bool,
     /// The requests in progress.
     pub(crate) active: Cell<usize>,
-    /// Those of all connections from its address to this thread.
+    /// The requests in progress on all of this thread's connections from the client's address.
     pub(crate) active_of_address: Rc<Cell<usize>>,
     /// When the last request ended; `None` before the first.
     pub(crate) idle_since: Cell<Option<Instant>>,
@@ -35,11 +35,12 @@ pub(crate) struct Client {
     pub(crate) input: RefCell<Input>,
     /// The responses with status 1xx that wait to be written. hyper's server cannot send them.
     pub(crate) interim: RefCell<Vec<u8>>,
-    /// The unused connections to tasks that have carried its logins.
+    /// The idle connections to tasks that have carried this client's NTLM or Negotiate logins, and so serve no other client.
     pub(crate) logins: RefCell<Vec<Rc<Kept>>>,
-    /// Set when a response's body is polled: whether it gave hyper a frame. The HTTP/2 stream that polled takes it.
+    /// Whether the last poll of a response's body gave hyper a frame. The HTTP/2 stream that has polled the body takes this
+    /// value, to learn whether it now waits for the client or for the task.
     pub(crate) gave_frame: Cell<Option<bool>>,
-    /// The task's side, once it has answered 101.
+    /// The connection to the task, once the task has answered 101 to switch protocols.
     pub(crate) tunnel: Cell<Option<Box<Tunnel>>>,
 }
 
@@ -73,7 +74,8 @@ impl Client {
         }
     }
 
-    /// What hyper does not tell of the request that it has just parsed. `None` if the connection cannot be trusted.
+    /// Returns what the scan has seen in the head that hyper has just parsed. Returns `None` if the scan and hyper disagree
+    /// about where that head ends, so that the connection cannot be trusted.
     pub(crate) fn end_head(&self, request: &Request<impl Body>) -> Option<Seen> {
         if self.is_http2 {
             return Some(Seen::default());
@@ -89,7 +91,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // The other reference is the thread's.
+        // With two references, this is the address's last connection, because the other reference is in the thread's map.
         if Rc::strong_count(&self.active_of_address) == 2 {
             let mut requests = self.worker.requests.borrow_mut();
             requests.remove(&admission::client(self.peer));
@@ -97,18 +99,18 @@ impl Drop for Client {
     }
 }
 
-/// TCP or TLS. As a trait object, hyper is compiled once for both.
+/// A TCP or TLS stream. It is used as a trait object, so that hyper is compiled only once for both.
 pub(crate) trait Transport: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Transport for T {}
 
-/// The bytes of a client. Writing fails if the client stops reading.
+/// The stream of a client's connection. Writing fails if the client stops reading.
 pub(crate) struct ClientIo {
     transport: Box<dyn Transport>,
     client: Rc<Client>,
     writing: Stall,
     flushing: Stall,
-    /// The rest of the interim responses that are being written. Nothing else may come before it.
+    /// The unwritten rest of the interim responses (status 1xx). Nothing else may be written before it.
     interim: Vec<u8>,
 }
 
@@ -205,7 +207,8 @@ impl AsyncWrite for ClientIo {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // hyper flushes once it has written all that it has, so these come between two responses.
+        // Interim responses are written here. hyper flushes once it has written all that it has, so they never land inside
+        // another response.
         ready!(self.poll_interim(cx))?;
         self.interim = self.client.interim.take();
         ready!(self.poll_interim(cx))?;

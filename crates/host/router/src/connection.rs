@@ -24,7 +24,7 @@ const LINGER: Duration = Duration::from_secs(2);
 const CONNECTION_WINDOW_BYTES: u32 = 4 * STREAM_WINDOW_BYTES;
 /// The streams that a client may have reset before the router has seen them. A browser that leaves a page resets all.
 const MAX_EARLY_RESETS: usize = MAX_STREAMS as usize;
-/// The streams of one connection that may fail by the client's fault.
+/// How many streams of one connection may fail by the client's fault.
 const MAX_STREAM_ERRORS: usize = 1024;
 
 pub(crate) async fn serve(
@@ -33,8 +33,12 @@ pub(crate) async fn serve(
     admitted: Admitted,
     is_tls: bool,
 ) {
-    // The phases are boxed, so that an idle connection holds the memory of only one.
-    let Some((_admitted, client, io)) = Box::pin(open(worker, stream, admitted, is_tls)).await
+    // The future of each phase is boxed, so that an idle connection holds only the memory of its current phase.
+    let Some(Opened {
+        admitted: _admitted,
+        client,
+        io,
+    }) = Box::pin(open(worker, stream, admitted, is_tls)).await
     else {
         return;
     };
@@ -48,12 +52,20 @@ pub(crate) async fn serve(
     }
 }
 
+/// A client's connection after its PROXY header and its TLS handshake.
+struct Opened {
+    /// Counts the connection until it is dropped.
+    admitted: Admitted,
+    client: Rc<Client>,
+    io: ClientIo,
+}
+
 async fn open(
     worker: Rc<Worker>,
     stream: std::net::TcpStream,
     mut admitted: Admitted,
     is_tls: bool,
-) -> Option<(Admitted, Rc<Client>, ClientIo)> {
+) -> Option<Opened> {
     stream.set_nodelay(true).ok()?;
     let mut stream = TcpStream::from_std(stream).ok()?;
     if worker.trusts(admitted.peer) {
@@ -76,10 +88,14 @@ async fn open(
         (Box::new(stream), None, false)
     };
     let client = Rc::new(Client::new(worker, admitted.peer, server_name, is_http2));
-    Some((admitted, client.clone(), ClientIo::new(transport, client)))
+    Some(Opened {
+        admitted,
+        client: client.clone(),
+        io: ClientIo::new(transport, client),
+    })
 }
 
-/// Returns the connection and its unread bytes, unless the client was too slow.
+/// Serves HTTP/1 requests. Returns the connection and its unread bytes, unless the client was too slow or a response was cut off.
 async fn serve_http1(client: &Rc<Client>, io: ClientIo) -> Option<(ClientIo, bytes::Bytes)> {
     let service = service_fn(|request| exchange::handle(client, request));
     let mut connection = http1::Builder::new()
@@ -98,7 +114,8 @@ async fn serve_http1(client: &Rc<Client>, io: ClientIo) -> Option<(ClientIo, byt
             }
         }
     });
-    // After other errors the response is incomplete, which an orderly end of TLS would hide.
+    // Only a parse error lets the connection close in order. After any other error the response is incomplete, which an
+    // orderly end of TLS would hide from the client.
     ended
         .await?
         .or_else(|error| if error.is_parse() { Ok(()) } else { Err(()) })
@@ -128,7 +145,7 @@ async fn serve_http2(client: &Rc<Client>, io: ClientIo) {
     );
     let (mut deadline, mut is_closing) = (Deadline::new(client), false);
     let mut drain = pin!(client.worker.drain.notified());
-    // This registers the task's waker, which does not change.
+    // One poll is enough to be woken by a drain, because the waker of this Tokio task does not change.
     let _ = poll_fn(|cx| Poll::Ready(drain.as_mut().poll(cx))).await;
     poll_fn(|cx| {
         if client.worker.is_draining.get() && !std::mem::replace(&mut is_closing, true) {
@@ -148,7 +165,7 @@ async fn serve_http2(client: &Rc<Client>, io: ClientIo) {
     .await;
 }
 
-/// Runs HTTP/2 streams, and resets one whose client grants no window for a frame that waits.
+/// Runs HTTP/2 streams. It resets a stream if a frame waits too long for the client to grant room in its flow-control window.
 #[derive(Clone)]
 struct Streams(Rc<Client>);
 
@@ -188,7 +205,8 @@ struct Deadline<'a> {
     timer: Pin<Box<Sleep>>,
     has_waker: bool,
     opened: Instant,
-    /// When a part of a head was first seen, with the end of the request before it.
+    /// When the first bytes of the next request's head were seen, and when the request before it ended. The second time
+    /// tells whether the first still belongs to the current head.
     head: Option<(Instant, Instant)>,
     /// When [`Overdue::Idle`] was reported.
     closing: Option<Instant>,
@@ -238,7 +256,7 @@ impl<'a> Deadline<'a> {
                     return Poll::Ready(overdue);
                 }
                 Some((at, _)) if has_fired || at < self.timer.deadline() => Some(at),
-                // An HTTP/2 stream can end without waking the connection.
+                // The timer keeps running during requests, because an HTTP/2 stream can end without waking the connection.
                 None if has_fired => Some(Instant::now() + self.client.limits().idle),
                 _ => None,
             };
@@ -248,7 +266,8 @@ impl<'a> Deadline<'a> {
                 None => {}
             }
             self.has_waker = true;
-            // Without the task's budget, the timer would not take the waker.
+            // The poll is unconstrained, because the timer would not register the waker once Tokio's cooperative budget is
+            // used up.
             std::task::ready!(pin!(tokio::task::unconstrained(self.timer.as_mut())).poll(cx));
         }
     }

@@ -70,7 +70,7 @@ pub(crate) fn decide(exchange: &mut Exchange, request: Request<Incoming>) -> Res
     }
     let Authority { host, .. } = authority(&request)?;
     let path = request.uri().path();
-    // Also over TLS, because an ACME server follows the redirect of a CDN.
+    // Challenges are also answered over TLS, because an ACME server follows a CDN's redirect to HTTPS.
     if let Some(answer) = challenge(&state, &host, path) {
         return Ok(Step::Answer(Box::new(page::text(answer.into()))));
     }
@@ -181,7 +181,7 @@ fn check_head(request: &Request<Incoming>, seen: Seen) -> Result<(), Failure> {
     {
         return Err(Failure::LongUri);
     }
-    // Names are counted, because HTTP/2 sends each cookie by itself.
+    // Distinct names are counted instead of fields, because HTTP/2 sends each cookie as a separate field.
     if request.headers().keys_len() > MAX_HEADERS {
         return Err(Failure::LargeHead);
     }
@@ -212,8 +212,8 @@ fn authority(request: &Request<Incoming>) -> Result<Authority<'_>, Failure> {
     Ok(named)
 }
 
-/// The answer to an ACME challenge, if the swarm may have ordered a certificate for `host`. A host with a route for
-/// challenges keeps those that are not the swarm's.
+/// The answer to an ACME challenge, if the swarm may have ordered a certificate for `host`. If the host has its own route
+/// for challenges, tokens that are not the swarm's go to that route instead.
 fn challenge(state: &State, host: &str, path: &str) -> Option<String> {
     let (token, settings) = (path::challenge_token(path)?, &state.settings);
     let routes = || state.table.exact(host).map(|it| it.route());
@@ -248,7 +248,7 @@ fn exceeds_rate(exchange: &Exchange, served: &Served, origin: Origin) -> Option<
     Some(Step::Answer(Box::new(response)))
 }
 
-/// Tasks get the user's name in place of the password.
+/// Admits a request whose password was right. The task gets the user's name in place of the password.
 fn logged_in(
     exchange: &Exchange,
     served: Rc<Served>,
@@ -280,7 +280,7 @@ pub(crate) fn admitted(
         let mut response = page::redirect(
             query.map_or_else(|| location.clone(), |it| format!("{location}?{it}")),
         )?;
-        // Browsers would remember a permanent one, even for a start page.
+        // The redirect is temporary, because browsers would remember a permanent one, even for a start page.
         *response.status_mut() = http::StatusCode::TEMPORARY_REDIRECT;
         return Ok(Step::Answer(Box::new(response)));
     }

@@ -30,13 +30,15 @@ pub(crate) struct Exchange {
     is_secure: bool,
     is_head: bool,
     wants_gzip: bool,
-    /// HTTP/1.0 has no status 1xx, and in HTTP/2 hyper gives no access to the stream.
+    /// Whether responses with status 1xx can be passed on, which needs HTTP/1.1. HTTP/1.0 has no such status, and in HTTP/2
+    /// hyper gives no access to the stream.
     takes_interim: bool,
-    /// What is known of its line in the access log.
+    /// The request's line in the access log, as far as it is known; `None` if its route has no log.
     entry: Option<Box<Value>>,
 }
 
-/// Answers a request. All that needs its headers happens before the first poll, so they are freed early.
+/// Answers a request. Everything that needs the request's headers happens before the future is first polled, so that their
+/// memory is freed early.
 pub(crate) fn handle(
     client: &Rc<Client>,
     request: Request<Incoming>,
@@ -103,7 +105,8 @@ impl Exchange {
         });
     }
 
-    /// Records which task has answered, and tells a sticky client unless its cookie names that task.
+    /// Records which task has answered. On a sticky route, sets the cookie for that task, unless the client's cookie,
+    /// `sticky`, names it already.
     pub(crate) fn answered_by(
         &mut self,
         task: &upstream::Task,
@@ -149,13 +152,13 @@ impl Exchange {
     }
 
     fn finish(mut self, outcome: Result<Response<Content>, Failure>) -> Response<Reply> {
-        // Those that still wait would follow the final response.
+        // Interim responses that are not written yet are dropped, because they would follow the final response.
         self.client.interim.take();
         let closes = self.client.worker.is_draining.get()
             || outcome.as_ref().is_err_and(|it| it.ends_connection());
         let mut response = outcome.unwrap_or_else(Failure::response);
         let status = response.status();
-        // In HTTP/2, hyper would send the page.
+        // The router's own page is removed from a response to HEAD, because in HTTP/2 hyper would send it.
         if self.is_head
             && let Content::Fixed(page) = response.body_mut()
         {

@@ -1,7 +1,8 @@
 //! Asks another service whether to admit a request, in the way of Traefik and Caddy. Only a status of 2xx admits it, and
 //! the client gets any other answer, such as a redirect to a login page.
 //!
-//! The server may admit some paths without a login, so it and the task must not read a request as different paths.
+//! The authentication server may admit some paths without a login. So the server and the task must never read one request
+//! as two different paths.
 
 use crate::body::Content;
 use crate::decide::{Step, admitted};
@@ -20,9 +21,11 @@ use tokio::time::timeout;
 
 /// The time for the server's answer, as in Traefik.
 const ANSWER_LIMIT: Duration = Duration::from_secs(30);
-/// The time for the body of an answer that admits. Only a connection that was read to its end is used again.
+/// How long the body of an answer with status 2xx is read and discarded. The connection to the server is used again only if
+/// the body was read to its end.
 const BODY_LIMIT: Duration = Duration::from_millis(50);
-/// Servers that also work with nginx, and some applications, take the request's URL or method from these.
+/// The headers that are removed from a client's request. Authentication servers that also work with nginx, and some
+/// applications, take the request's URL or method from them.
 const OVERRIDES: [&str; 6] = [
     "x-forwarded-method",
     "x-forwarded-uri",
@@ -32,7 +35,7 @@ const OVERRIDES: [&str; 6] = [
     "x-rewrite-url",
 ];
 
-/// A request that waits for the server.
+/// A request that waits for the answer of the authentication server.
 pub(crate) struct Question {
     pub(crate) served: Rc<Served>,
     pub(crate) host: String,
@@ -119,10 +122,10 @@ fn with_normal_path(uri: &Uri) -> Option<Uri> {
 
 /// Removes the fields that could be taken for one of `names`.
 fn remove(headers: &mut HeaderMap, names: &[impl AsRef<str>]) {
-    let is_named = |it: &&HeaderName| {
+    let is_named = |field: &&HeaderName| {
         names
             .iter()
-            .any(|name| is_alike(it.as_str(), name.as_ref()))
+            .any(|name| is_alike(field.as_str(), name.as_ref()))
     };
     for name in Vec::from_iter(headers.keys().filter(is_named).cloned()) {
         headers.remove(name);

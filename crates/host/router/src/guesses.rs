@@ -1,7 +1,7 @@
 //! Limits how fast one client can try passwords.
 //!
-//! A remembered password is accepted at once, so any delay tells a client that its guess was wrong. A check therefore
-//! counts from its start, and is taken back only if it succeeds.
+//! A remembered password is accepted at once, so any delay tells a client that its guess was wrong, and it need not wait
+//! for the answer. A check therefore counts from its start, and is taken back only if it succeeds.
 
 use routes::admission::client;
 use std::collections::BTreeMap;
@@ -11,18 +11,18 @@ use tokio::time::Instant;
 
 /// The time in which one guess is forgotten.
 const PERIOD: Duration = Duration::from_secs(1);
-/// The clients that are remembered. A new one replaces the one with the fewest guesses, so that none is refused.
+/// How many clients are remembered. A new client replaces the one with the fewest guesses, so that a full table refuses nobody.
 const MAX_CLIENTS: usize = 4096;
 
 /// The checks that have not succeeded.
 #[derive(Default)]
 pub(crate) struct Guesses {
-    /// When all of a client's are forgotten.
+    /// For each client, when all of its guesses will be forgotten. Each guess adds one [`PERIOD`].
     until: BTreeMap<IpAddr, Instant>,
 }
 
 impl Guesses {
-    /// Whether one more would exceed `limit`.
+    /// Whether one more guess by this client would exceed `limit`.
     pub(crate) fn are_spent(&self, address: IpAddr, limit: u32, now: Instant) -> bool {
         let until = self.until.get(&client(address));
         until.is_some_and(|until| *until + PERIOD > now + PERIOD * limit)
@@ -38,7 +38,8 @@ impl Guesses {
         self.until.insert(client(address), until.max(now) + PERIOD);
     }
 
-    /// Takes back only one, so that a client with a password of its own cannot clear its count.
+    /// Takes back one guess after a successful check. It is only one, so that a client with a password of its own cannot
+    /// clear its count.
     pub(crate) fn take_back(&mut self, address: IpAddr) {
         if let Some(until) = self.until.get_mut(&client(address)) {
             *until = until.checked_sub(PERIOD).unwrap_or(*until);

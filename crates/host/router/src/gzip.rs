@@ -94,7 +94,8 @@ impl Gzip {
             let mut has_ended = false;
             match self.source.poll(cx)? {
                 Poll::Pending if self.is_flushed => return Poll::Pending,
-                // The client gets all that the task has sent so far.
+                // While the task sends nothing, the encoder is flushed, so that the client gets all that the task has sent
+                // so far.
                 Poll::Pending => {
                     encoder.flush()?;
                     self.is_flushed = true;

@@ -10,9 +10,9 @@ use tokio::io::{AsyncRead, ReadBuf};
 #[derive(Default)]
 pub(crate) struct Input {
     pub(crate) scan: HeadScan,
-    /// What the scan has not passed yet: at most one read.
+    /// The bytes that the scan has not let through yet. They come from at most one read.
     held: VecDeque<u8>,
-    /// Waits for the end of a request, after which `held` can pass.
+    /// The waker of a read that waits for the current request to end, after which `held` can go to hyper.
     reader: Option<Waker>,
 }
 

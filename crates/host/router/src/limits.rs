@@ -14,7 +14,7 @@ pub(crate) const MAX_STREAMS: u32 = 100;
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 /// The descriptors that are kept for listeners, runtimes and the log.
 const RESERVED_DESCRIPTORS: u64 = 256;
-/// More threads would only repeat the table and the pools.
+/// The most threads that serve connections. More would only add copies of the routing table and of the pools of connections.
 const MAX_THREADS: usize = 32;
 /// The bytes of the host's memory for each connection. An idle one needs a fraction of that.
 const MEMORY_PER_CONNECTION: u64 = 64 << 10;
@@ -24,7 +24,7 @@ const MEMORY_PER_REQUEST: u64 = 1 << 20;
 const MEMORY_PER_ENCODER: u64 = 8 << 20;
 /// The bytes of memory that are assumed if the host has less, or does not tell.
 const LEAST_MEMORY: u64 = 1 << 30;
-/// The requests that one client may always have on a thread: those of a few full HTTP/2 connections.
+/// The lowest value of [`Limits::client_requests`]: enough for a few full HTTP/2 connections.
 const LEAST_REQUESTS: usize = 3 * MAX_STREAMS as usize;
 
 /// The limits that tests and benchmarks change.
@@ -39,8 +39,8 @@ pub struct Limits {
     pub client_requests: usize,
     /// The maximum number of responses that are being compressed. Others are sent as they are.
     pub encoders: usize,
-    /// The password checks of one client address that may be failed, abandoned or in progress. One browser can begin a
-    /// hundred at once.
+    /// How many password checks of one client address may have failed, been abandoned or be in progress. One browser can
+    /// begin a hundred at once.
     pub guesses: u32,
     /// The time for a TLS handshake.
     pub handshake: Duration,
@@ -50,7 +50,7 @@ pub struct Limits {
     pub idle: Duration,
     /// How long a client may send nothing of a request's body, or read nothing of what waits for it.
     pub stall: Duration,
-    /// The time after which a connection to another task is begun as well.
+    /// How long connecting to a task may take before the router also begins to connect to another task.
     pub hedge: Duration,
     /// The time for a connection to a task. It allows for one lost SYN.
     pub connect: Duration,
@@ -58,12 +58,14 @@ pub struct Limits {
     pub silence: Duration,
     /// How long a task is avoided after a connection to it has failed.
     pub avoid: Duration,
-    /// A request that cannot be repeated uses no connection that was idle for longer, because the task may be closing it.
+    /// The longest idle time of a connection that is reused for a request that cannot be repeated. The task may be closing
+    /// a connection that was idle for longer.
     pub fresh: Duration,
 }
 
 impl Default for Limits {
-    /// Follows the host's cores and memory, which a process cannot read once it has dropped its privileges.
+    /// Derives the limits from the host's cores and memory. Call this early, because a process cannot read them once it has
+    /// dropped its privileges.
     fn default() -> Limits {
         use nix::sys::resource::{Resource, getrlimit};
         let descriptors = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft);
@@ -78,7 +80,7 @@ impl Default for Limits {
             |bytes: u64| usize::try_from(memory.max(LEAST_MEMORY) / bytes).unwrap_or(usize::MAX);
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = cores.min(MAX_THREADS);
-        // One client leaves half of the descriptors for tasks to the others.
+        // One client may use at most half of the descriptors for connections to tasks, so that the others keep the rest.
         let requests = one_per(MEMORY_PER_REQUEST).min(connections / 2);
         Limits {
             threads,

@@ -46,19 +46,20 @@ pub(crate) struct Outbound {
     pub(crate) served: Rc<Served>,
     /// The value of the route's cookie.
     pub(crate) sticky: Option<Box<[u8]>>,
-    /// Whether it is idempotent and has no body.
+    /// Whether the request is idempotent and has no body, so that it may be sent again.
     pub(crate) is_repeatable: bool,
     pub(crate) caller: Caller,
     pub(crate) message: Message,
-    /// The task that has decided the protocol, while tasks differ in that.
+    /// The task to try first. It is set only while the service's tasks differ in their protocol, because the message is
+    /// then written for this task's protocol.
     pub(crate) first: Option<Rc<Task>>,
     /// Whether the request is for the tasks whose route has `protocol=h2c`.
     pub(crate) h2c: bool,
-    /// Whether it goes to a server for forward authentication.
+    /// Whether the request goes to a server for forward authentication.
     pub(crate) is_question: bool,
 }
 
-/// The head of a request, from which that for either protocol is written.
+/// The head of a request, from which the message for HTTP/1.1 or for HTTP/2 is written.
 pub(crate) struct Head<'a> {
     pub(crate) method: &'a Method,
     pub(crate) host: &'a str,
@@ -171,7 +172,8 @@ impl Outbound {
             ))
         } else {
             let mut request = Http1Request::new(&head, upload);
-            // The response reuses the map. Without its values, hyper can also reuse the buffer that they point into.
+            // The response reuses this map for its headers. Clearing it also lets hyper reuse the buffer that the values
+            // point into.
             headers.clear();
             request.spare = headers;
             Message::Http1(request)
@@ -188,7 +190,7 @@ impl Outbound {
         })
     }
 
-    /// A request without a body to the server for forward authentication that has the route `served`.
+    /// Builds the request that asks a server for forward authentication. It has no body, and `served` is the server's route.
     pub(crate) fn question(
         client: &Client,
         served: Rc<Served>,
@@ -302,7 +304,7 @@ impl Head<'_> {
             put(FORWARDED_HOST, self.host.as_bytes());
         }
         if !has_port {
-            // Only a name matches a route, so a colon begins the port.
+            // The host is not an IPv6 address, because only names match a route. So a colon begins the port.
             let port = self
                 .host
                 .split_once(':')

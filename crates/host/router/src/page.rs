@@ -130,7 +130,7 @@ pub(crate) fn text(page: Bytes) -> Response<Content> {
     response
 }
 
-/// Status 308 keeps the method and the body.
+/// A permanent redirect. It has status 308, with which the client keeps the method and the body.
 pub(crate) fn redirect(location: String) -> Result<Response<Content>, Failure> {
     let location = HeaderValue::try_from(location).map_err(|_| Failure::Ambiguous)?;
     let mut response = Response::new(Content::Fixed(Bytes::new()));

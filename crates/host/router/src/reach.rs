@@ -17,17 +17,18 @@ use tokio::time::timeout;
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// How long an answer may take. Many applications load their code with the first request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
-/// The bytes that are read up to the final status line, which only interim responses precede.
+/// The most bytes that are read to find the final status line. Only interim responses can precede that line.
 const MAX_HEAD_BYTES: u64 = 32 << 10;
 /// The preface of HTTP/2, with an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 const SETTINGS: u8 = 4;
 const AGENT: &str = "starling-readiness";
 
-/// Without the option `ready`, any answer in the route's protocol suffices.
+/// Checks that the task at `address` answers as `route` expects. If the route lacks the option `ready`, any answer in the
+/// route's protocol suffices.
 ///
 /// # Errors
-/// Says what the task at `address` did instead, and what to do. It quotes nothing that the task has sent.
+/// The error says what the task did instead, and what to do about it. It quotes nothing that the task has sent.
 pub async fn reach(egress: &Egress, address: IpAddr, route: &Route) -> Result<(), String> {
     let (port, to) = (route.port, SocketAddr::new(address, route.port));
     let connect = async { timeout(CONNECT_LIMIT, socket(egress, to)?.connect(to)).await? };
@@ -72,7 +73,7 @@ pub async fn reach(egress: &Egress, address: IpAddr, route: &Route) -> Result<()
     }
 }
 
-/// Whether packets pass between this host's router and a task. A refusal shows that too.
+/// Whether packets pass between this host's router and a task. A refused connection also shows that they do.
 pub async fn answers(egress: &Egress, to: SocketAddr) -> bool {
     let connect = async { timeout(CONNECT_LIMIT, socket(egress, to)?.connect(to)).await? };
     let outcome: io::Result<TcpStream> = connect.await;
@@ -120,7 +121,8 @@ async fn over_http1(
     }
 }
 
-/// Every server of HTTP/2 begins with its settings, so this needs no request, which a gRPC server might reject.
+/// Checks that the task speaks HTTP/2. Every such server begins by sending its settings, so this needs no request, which a
+/// gRPC server might reject.
 async fn greet(mut stream: TcpStream) -> io::Result<u16> {
     stream.write_all(PREFACE).await?;
     let mut start = [0; 4];

@@ -1,4 +1,4 @@
-//! The router as its process sees it.
+//! The interface through which the router's process starts, updates and drains the router.
 
 use crate::accept::Listener;
 use crate::access_log::AccessLog;
@@ -28,7 +28,7 @@ pub(crate) struct Shared {
     pub(crate) verifier: Verifier,
     pub(crate) guesses: Mutex<Guesses>,
     pub(crate) rates: Mutex<routes::rate::Rates>,
-    /// From when `rates` counts time.
+    /// The instant from which the times in `rates` are measured.
     pub(crate) started: Instant,
     pub(crate) health: Mutex<crate::balancer::Health>,
     /// A permit for each gzip encoder.
@@ -50,7 +50,7 @@ pub struct Server {
     shared: Arc<Shared>,
     threads: Vec<UnboundedSender<Job>>,
     control: Mutex<Control>,
-    /// The items of all updates that were read.
+    /// Counts the changed items of all updates. See [`Server::progress`].
     steps: AtomicU64,
 }
 
@@ -97,8 +97,8 @@ impl Server {
         })
     }
 
-    /// Returns when every later request uses `update`, with what is unusable now, in words for users. No connection
-    /// from a client is touched.
+    /// Applies `update`, and returns once every later request will use it. The result describes the certificates and
+    /// secrets that are unusable now, in words for users. No connection from a client is closed.
     pub fn apply(&self, update: RouterUpdate) -> Vec<String> {
         let mut control = isolation::lock(&self.control);
         isolation::lock(&self.shared.health).is_out_of_service = update.is_out_of_service;
@@ -119,7 +119,7 @@ impl Server {
         control.catalog.problems()
     }
 
-    /// Notes that its daemon has left or returned.
+    /// Notes that the router's daemon has left or returned.
     pub fn set_has_daemon(&self, has_daemon: bool) {
         isolation::lock(&self.shared.health).daemon_left = (!has_daemon).then(Instant::now);
     }
@@ -163,7 +163,8 @@ impl Server {
     }
 
     /// Begins the drain: closes this process's listeners, and asks clients to use new connections. An idle HTTP/1
-    /// connection is told with its next response, because closing it could meet a request that cannot be repeated.
+    /// connection stays open until its next response, because the client could be sending a request that cannot be repeated
+    /// just as it is closed.
     pub fn stop_accepting(&self) {
         isolation::lock(&self.control).waiting.clear();
         self.on_each(|worker| worker.begin_drain());

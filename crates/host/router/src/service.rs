@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// One year. Subdomains are not included, because they may belong to others.
+/// The value of `Strict-Transport-Security`: one year. Subdomains are not included, because they may belong to others.
 const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
 
 /// A name for `text` that is the same on every router and does not reveal it.
@@ -32,13 +32,13 @@ fn hash(text: &str) -> u64 {
 /// The ready tasks of a service.
 #[derive(Default)]
 pub(crate) struct Tasks {
-    /// With the canaries first.
+    /// The tasks. The first `canaries` of them are the canaries.
     pub(crate) ready: Vec<Rc<Task>>,
     canaries: usize,
 }
 
 impl Tasks {
-    /// Keeps the connections of the tasks that stay, and returns those that leave.
+    /// Replaces the list of tasks. The tasks that stay keep their connections, and the tasks that leave are returned.
     pub(crate) fn replace(&mut self, tasks: &[(TaskId, IpAddr)]) -> Vec<Rc<Task>> {
         let old = self
             .ready
@@ -63,21 +63,22 @@ pub(crate) struct Served {
     pub(crate) service: Arc<RoutedService>,
     index: usize,
     tasks: Rc<RefCell<Tasks>>,
-    /// The tasks whose own spec has another upstream.
+    /// The port and protocol of each task whose own spec differs from the route in these, as during an update.
     upstreams: BTreeMap<TaskId, Upstream>,
     has_two_protocols: bool,
     rotation: Cell<Rotation>,
     /// The response headers to set, or to remove.
     headers: Vec<(HeaderName, Option<HeaderValue>)>,
-    /// The name of the cookie, with `sticky`.
+    /// The name of the cookie that binds a client to a task, if the route has the option `sticky`.
     pub(crate) cookie: Option<String>,
-    /// What its clients' requests are counted under. A new rate begins a new count.
+    /// The key under which requests count towards the route's rate limit. It changes with the limit, which so begins a new count.
     pub(crate) rate_key: u64,
     pub(crate) counters: Rc<RefCell<RouteCounters>>,
 }
 
 impl Served {
-    /// Continues the counters of the same route in `previous`.
+    /// Prepares the service's route at `index`. If `previous` has a route with the same host and path, its counters are
+    /// continued.
     pub(crate) fn new(
         service: &Arc<RoutedService>,
         index: usize,
@@ -91,14 +92,14 @@ impl Served {
         let counters = previous.map(|it| it.counters.clone()).unwrap_or_default();
         counters.borrow_mut().service.clone_from(&service.name);
         counters.borrow_mut().route = route.key();
-        // The leader has validated them.
+        // The leader has validated the headers, so none should be dropped here.
         let headers = route.headers.iter().filter_map(|(name, value)| {
             let value = HeaderValue::try_from(value).ok()?;
             Some((name.parse().ok()?, Some(value).filter(|it| !it.is_empty())))
         });
-        let upstreams = service.upstreams.iter().flat_map(|it| {
-            let upstream = it.upstreams.get(index).copied().unwrap_or_default();
-            let tasks = it
+        let upstreams = service.upstreams.iter().flat_map(|group| {
+            let upstream = group.upstreams.get(index).copied().unwrap_or_default();
+            let tasks = group
                 .tasks
                 .iter()
                 .filter(move |_| upstream != route.upstream());
@@ -135,13 +136,15 @@ impl Served {
         own.unwrap_or_else(|| self.route().upstream())
     }
 
-    /// The first task for a request, if that decides its protocol.
+    /// If the service's tasks differ in their protocol, chooses a request's first task now, because the request is written
+    /// for that task's protocol. Otherwise returns `None`.
     pub(crate) fn choose_protocol(&self, sticky: Option<&[u8]>) -> Option<Rc<Task>> {
         let choose = || self.choose(sticky, &[], None, Instant::now());
         self.has_two_protocols.then(choose)?
     }
 
-    /// The task for a request, which prefers the one that its cookie names. `h2c` is the request's protocol, if it has one.
+    /// Chooses a task for a request, and prefers the task that the request's cookie names. If `h2c` is given, only tasks
+    /// with that protocol are chosen.
     pub(crate) fn choose(
         &self,
         sticky: Option<&[u8]>,

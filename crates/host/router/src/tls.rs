@@ -31,8 +31,8 @@ pub(crate) fn parse_bundle(pem: &[u8]) -> Result<Arc<CertifiedKey>, String> {
     let key = ring::sign::any_supported_type(&key).map_err(
         |_| "its key is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519",
     )?;
-    let certifies = |it: &CertificateDer<'static>| {
-        CertifiedKey::new(vec![it.clone()], key.clone())
+    let certifies = |certificate: &CertificateDer<'static>| {
+        CertifiedKey::new(vec![certificate.clone()], key.clone())
             .keys_match()
             .is_ok()
     };
@@ -59,7 +59,7 @@ fn in_order(mut rest: Vec<CertificateDer<'static>>, own: usize) -> Vec<Certifica
     chain
 }
 
-/// The issuer and the subject.
+/// Returns the names of a certificate's issuer and subject, in that order.
 fn names(der: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
     Some((
@@ -78,7 +78,7 @@ struct Site {
 #[derive(Default)]
 pub(crate) struct Keys {
     sites: Table<Site>,
-    /// From the leader, by host name.
+    /// The certificates that the leader has sent, by host name.
     pub(crate) served: BTreeMap<String, Arc<CertifiedKey>>,
     pub(crate) secrets: BTreeMap<SecretOrConfigId, Arc<CertifiedKey>>,
 }

@@ -18,7 +18,8 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Work for a thread. The queue is bounded by the limit on connections, because all other senders wait for a result.
+/// Work for a thread. The channel is unbounded, but the limit on connections bounds it in effect, because only new
+/// connections are sent without waiting for a result.
 pub(crate) type Job = Box<dyn FnOnce(&Rc<Worker>) + Send>;
 
 #[derive(Default)]
@@ -55,7 +56,7 @@ pub(crate) struct Worker {
     pub(crate) is_draining: Cell<bool>,
     /// Notified when `is_draining` is set.
     pub(crate) drain: Notify,
-    /// When it last logged a task's failure.
+    /// When this thread last logged a task's failure.
     pub(crate) warned: Cell<Option<Instant>>,
     /// The loops that accept connections. Only the first thread has any.
     pub(crate) acceptors: RefCell<Vec<JoinHandle<()>>>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Once three quarters of all connections are taken, one client may hold one in this many.
+/// Once three quarters of all connections are taken, a client gets no new one if it holds the limit divided by this number.
 const SHARES: usize = 64;
 
 /// The open connections.
@@ -24,7 +24,8 @@ impl Admission {
         }
     }
 
-    /// Counts a new connection, unless it is refused. A trusted proxy speaks for many clients, so it has no share.
+    /// Counts a new connection, unless it is refused. A trusted proxy speaks for many clients, so only the total limit
+    /// applies to it.
     pub fn admit(&mut self, peer: IpAddr, is_trusted: bool) -> bool {
         let held = self.by_client.get(&client(peer)).copied().unwrap_or(0);
         let under_pressure = self.open >= self.limit - self.limit / 4;

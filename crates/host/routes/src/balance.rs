@@ -5,20 +5,20 @@ use std::ops::Range;
 /// What is known about a task when one is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Load {
-    /// It has this number of requests in flight.
+    /// The task has this number of requests in flight.
     InFlight(usize),
-    /// A connection to it has just failed. It is chosen only if there is nothing better.
+    /// A connection to the task has just failed. The task is chosen only if there is nothing better.
     Avoided,
-    /// This request has tried it. It is not chosen.
+    /// This request has tried the task already, or cannot use it. The task is not chosen.
     Tried,
 }
 
 /// The position of one route in the rotation of its tasks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rotation {
-    /// The choices made among the other tasks, and among the canaries.
+    /// How many choices were made among the tasks that are not canaries, and how many among the canaries.
     turns: [usize; 2],
-    /// The percentage of a request that canaries are owed.
+    /// Each request adds the canaries' percentage to this. Whenever it reaches 100, a canary gets the request.
     credit: u32,
 }
 
@@ -54,8 +54,8 @@ impl Rotation {
     }
 }
 
-/// Comparing two tasks balances nearly as well as comparing all. The second varies, so that a slow task's requests do
-/// not all go to one neighbour.
+/// Returns the less loaded of two tasks, which balances nearly as well as comparing all. The second task varies with the
+/// turn, so that a slow task's requests do not all go to one neighbour.
 fn better_of_two(range: &Range<usize>, turn: usize, load: impl Fn(usize) -> Load) -> Option<usize> {
     let count = range.len();
     if count < 2 {

@@ -11,8 +11,10 @@ pub fn accepts_gzip(value: &[u8]) -> bool {
         list(value).find_map(|member| {
             let mut parts = member.split(|it| *it == b';').map(<[u8]>::trim_ascii);
             let is_named = parts.next()?.eq_ignore_ascii_case(coding.as_bytes());
-            let is_zero =
-                |it: &[u8]| begins_with(it, "q=") && it[2..].iter().all(|it| b"0.".contains(it));
+            let is_zero = |parameter: &[u8]| {
+                begins_with(parameter, "q=")
+                    && parameter[2..].iter().all(|byte| b"0.".contains(byte))
+            };
             is_named.then(|| !parts.any(is_zero))
         })
     };

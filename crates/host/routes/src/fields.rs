@@ -67,14 +67,14 @@ pub fn is_hop_by_hop(name: &str) -> bool {
     )
 }
 
-/// Whose request field reaches a task.
+/// From which senders a field of a request is passed on to a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passes {
-    /// Anybody's.
+    /// The field is passed on from any client.
     Always,
-    /// Only that of a trusted proxy.
+    /// The field is passed on only from a trusted proxy.
     FromProxy,
-    /// Nobody's. The router may write its own.
+    /// The field is never passed on. The router may write its own.
     Never,
 }
 
@@ -83,7 +83,7 @@ pub fn passes(name: &str) -> Passes {
     match name {
         "host" | "content-length" | "expect" | "x-real-ip" | "x-forwarded-for"
         | "x-forwarded-proto" | "x-forwarded-user" => Passes::Never,
-        // CGI turns it into `HTTP_PROXY`, which many HTTP clients obey.
+        // CGI turns the field `Proxy` into the variable `HTTP_PROXY`, which many HTTP clients obey.
         "proxy" => Passes::Never,
         "forwarded" => Passes::FromProxy,
         _ if is_hop_by_hop(name) => Passes::Never,

@@ -1,8 +1,8 @@
 //! Follows the requests of an HTTP/1 connection as they arrive, before hyper reads them.
 //!
 //! hyper hides `Content-Length` if `Transfer-Encoding` is present too, does not tell when a head has begun, refuses some
-//! characters of URLs that other servers accept, and reports a very long URL as large headers. So the router watches each
-//! head, and edits its URL. It stops at the end of a head until hyper has said how the body is framed, and so never
+//! characters of URLs that other servers accept, and reports a very long URL as large headers. So the router scans each
+//! head, and edits its URL. The scan stops at the end of a head until hyper has said how the body is framed, and so never
 //! takes a part of a body for a head.
 
 /// The maximum bytes of a path with its query, as in most servers.
@@ -20,7 +20,7 @@ pub struct Seen {
     pub is_cut: bool,
 }
 
-/// What to do with a byte that cannot pass.
+/// What to do with a byte that cannot go to hyper as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Edit {
     /// Feed these bytes in its place.
@@ -41,7 +41,8 @@ enum RequestPart {
         length: usize,
         in_query: bool,
     },
-    /// In a line of the head that so far is this many bytes of [`LENGTH`]; `None` if it is any other.
+    /// In a line of the head. The number says how many bytes of [`LENGTH`] the line has matched so far; `None` once the
+    /// rest of the line does not matter.
     Line(Option<usize>),
     /// After a head, which hyper has not parsed yet.
     HeadEnd,
@@ -83,7 +84,7 @@ impl HeadScan {
         while let rest @ [byte, ..] = &bytes[at..] {
             let skip = match &mut self.part {
                 RequestPart::Tunnel => rest.len(),
-                // The last byte ends the part.
+                // The last byte is not skipped, because `after` must see it to end the part.
                 RequestPart::Body(left) | RequestPart::Chunk(left) => {
                     let skip = (*left - 1).min(rest.len() as u64);
                     *left -= skip;
@@ -110,7 +111,7 @@ impl HeadScan {
             RequestPart::Start if self.is_paused => Some(Edit::Wait),
             RequestPart::Target { .. } if matches!(byte, b' ' | b'\n') => None,
             RequestPart::Target { length, in_query } => {
-                // hyper refuses half a character of UTF-8.
+                // The URL is cut only at the start of a character, because hyper refuses incomplete UTF-8.
                 self.seen.is_cut |= length >= MAX_TARGET_BYTES && !(0x80..0xc0).contains(&byte);
                 match byte {
                     _ if self.seen.is_cut => Some(Edit::Omit),
@@ -125,7 +126,8 @@ impl HeadScan {
         }
     }
 
-    /// Only valid framing has to be read as hyper reads it. After any other, hyper ends the connection.
+    /// Returns the part of the request that follows `byte`. This must agree with hyper only for valid framing, because
+    /// hyper ends the connection after any other.
     fn after(&mut self, byte: u8) -> RequestPart {
         use RequestPart::*;
         const CHUNK: RequestPart = ChunkSize {
@@ -184,8 +186,8 @@ impl HeadScan {
         }
     }
 
-    /// Notes that hyper has parsed a head whose body has this length, or is chunked. `None` if no head has just ended:
-    /// the two have then read the connection differently, and it must be closed.
+    /// Notes that hyper has parsed a head whose body has this length, or is chunked. Returns `None` if the scan has not
+    /// just seen a head end. The scan and hyper have then read the connection differently, and it must be closed.
     pub fn end_head(&mut self, length: Option<u64>) -> Option<Seen> {
         if self.part != RequestPart::HeadEnd {
             return None;

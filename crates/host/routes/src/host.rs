@@ -46,7 +46,7 @@ pub fn parse(text: &str) -> Option<Authority<'_>> {
     Some(Authority { host, port })
 }
 
-/// What follows the first label: the wildcard `*.PARENT` matches `host`.
+/// Returns what follows the first label of `host`, which is the `PARENT` of the wildcard `*.PARENT` that matches it.
 pub fn parent(host: &str) -> Option<&str> {
     let (label, parent) = host.split_once('.')?;
     (!label.is_empty()).then_some(parent)

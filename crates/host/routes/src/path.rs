@@ -100,9 +100,9 @@ fn escaped(text: &[u8]) -> Option<u8> {
 
 /// Text between two bytes that some task takes for separators.
 struct Piece {
-    /// Where its name is in [`Readings::decoded`]. The name ends before any `;`.
+    /// Where the piece's name is in [`Readings::decoded`]. The name ends before any `;`.
     name: std::ops::Range<usize>,
-    /// Whether a task may drop it: it is empty, or may be a part of an earlier piece's parameters.
+    /// Whether a task may drop the piece, because it may be a part of an earlier piece's parameters.
     optional: bool,
 }
 
@@ -110,9 +110,9 @@ struct Piece {
 pub(crate) struct Readings {
     decoded: Vec<u8>,
     pieces: Vec<Piece>,
-    /// The segments before the first `..` that every reading has.
+    /// The number of segments before the first `..` that every reading has.
     levels: usize,
-    /// The pieces that are `..`.
+    /// The number of pieces that are `..`.
     ups: usize,
     /// Whether a piece is `.` or `..`, so that a task may drop any other.
     has_dots: bool,

@@ -2,21 +2,22 @@
 
 use std::net::IpAddr;
 
-/// The bytes of a header. Version 2 may carry fields about TLS or a private link, which take a few hundred.
+/// The largest header in bytes. Version 2 may carry fields about TLS or a private link, which take a few hundred.
 pub const MAX_HEADER_BYTES: usize = 2048;
 const TEXT: &[u8] = b"PROXY ";
 const BINARY: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
-/// The bytes of a line of version 1, by its specification.
+/// The longest line of version 1 in bytes, by its specification.
 const MAX_LINE_BYTES: usize = 107;
 
 /// What the first bytes of a connection are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// Too few to tell.
+    /// More bytes are needed to tell.
     Partial,
     /// A malformed header.
     Invalid,
-    /// A header of this length, or none with 0. The balancer's own connections name no client.
+    /// The length of the header, which is 0 if there is none, and the client that it names. The headers of the balancer's
+    /// own connections name no client.
     Header(usize, Option<IpAddr>),
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The pairs of a route and a client that are remembered: about 4 MiB. Then the half with the least debt is forgotten,
-/// so that many clients lock out nobody.
+/// How many pairs of a route and a client are remembered, which take about 4 MiB. At this limit, the half whose requests
+/// stop counting soonest is forgotten, so that a flood of clients locks nobody out.
 const MAX_CLIENTS: usize = 65_536;
 
 /// When the requests of each client at each route stop counting.

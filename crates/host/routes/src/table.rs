@@ -10,7 +10,7 @@ type Hosts<T> = BTreeMap<String, Vec<(String, T)>>;
 /// Values by host and path.
 pub struct Table<T> {
     exact: Hosts<T>,
-    /// By what follows `*.`.
+    /// The values of wildcard hosts, by what follows `*.`.
     wildcards: Hosts<T>,
 }
 
@@ -90,7 +90,8 @@ impl<T> Table<T> {
         if !path.starts_with('/') || (readings.is_some() && path::has_dot_segment(path)) {
             return Err(Miss::Ambiguous);
         }
-        // Unless a reading leaves the prefix that matches as written, only those before it can take its place.
+        // Prefixes are tried from the longest. Unless a reading of the path climbs out of the prefix that matches it as
+        // written, only a prefix that is tried earlier could match that reading instead.
         let search = |paths| {
             let paths: &Vec<(String, T)> = paths;
             paths.iter().find_map(|(prefix, value)| {

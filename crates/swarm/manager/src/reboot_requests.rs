@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
 
-/// The time between two questions to all hosts. They do not tell by themselves when they begin to ask.
+/// The time between two questions to all hosts. A host does not report by itself that it needs a reboot.
 const PERIOD: Duration = Duration::from_secs(60);
 
 async fn ask_all(here: &LocalControl) {
@@ -26,7 +26,7 @@ async fn ask_all(here: &LocalControl) {
     here.doctor.hear_reboots(revision, answers, wall());
 }
 
-/// Asks again if an answer could be a problem.
+/// Asks all hosts again, unless no answer could lead to a problem.
 pub(crate) async fn refresh(here: &LocalControl) {
     if is_watched(&here.machine.view()) {
         ask_all(here).await;
@@ -39,7 +39,8 @@ pub(crate) async fn watch(here: &LocalControl) {
         let mut events = here.machine.events();
         let revision = here.machine.view().reboots().revision;
         refresh(here).await;
-        // The steps of a run are too many.
+        // A change counts only while no host is being rebooted, because asking all hosts after each step of a run would be
+        // too often.
         let is_news = || {
             let view = here.machine.view();
             view.reboots().revision != revision && view.reboots().current().is_none()

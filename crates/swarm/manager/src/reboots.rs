@@ -17,14 +17,16 @@ use store::Store;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{sleep, timeout};
 
-/// How long a host has for its answer. A dry run must end before a follower repeats its query.
+/// How long a host has for its answer. It is short, because a dry run must end before the follower that has forwarded it
+/// repeats the query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// The least time between two decisions of a run. It waits for hosts and standbys, whose news cause no event.
+/// The least time between two decisions while hosts are rebooted. A run must poll, because it waits for news from hosts and
+/// standbys, which cause no event.
 const STEP_PAUSE: Duration = Duration::from_millis(250);
-/// The longest sleep before a window, so that a clock that is set does not make the swarm miss it.
+/// The longest sleep before a window for reboots, so that a step of the clock does not make the swarm miss the window.
 const LONGEST_SLEEP: Duration = Duration::from_secs(300);
 
-/// One for the run, and one for dry runs.
+/// Limits the computations on a copy of the state to two at a time: one for the real run, and one for dry runs.
 static PLACES: Places = Places::new(2);
 
 /// Runs until the manager stops.
@@ -53,7 +55,7 @@ async fn lead(here: &LocalControl) {
             here.ask_hosts_for_step(Scope::Host(node)).await;
         }
         let facts = gather(here, asked, took_office.elapsed()).await;
-        // The answers are those that this revision needs.
+        // The hosts to ask were chosen for this revision, so nothing is decided from their answers if it has changed since.
         let decide = move |view: &Store| match view.reboots().revision == revision {
             true => reboots::decide(view, &facts, &mut OsIds),
             false => Action::Wait,
@@ -76,14 +78,14 @@ async fn lead(here: &LocalControl) {
     }
 }
 
-/// The next decision repeats whatever fails.
+/// Carries out an action. Failures are ignored, because the next decision repeats whatever has failed.
 async fn act(here: &LocalControl, action: Action, revision: u64) {
     let is_unchanged = || here.machine.view().reboots().revision == revision;
     match action {
         Action::Wait => {}
         Action::Propose(changes) => drop(here.driver.propose(changes).await),
         Action::StepDown => {
-            // In a task of its own, because the end of the leadership cancels this one.
+            // Stepping down runs in its own task, because the end of the leadership cancels the current task.
             let raft = here.raft.clone();
             drop(isolation::plain::spawn(async move { raft.step_down().await }).await);
         }

@@ -8,11 +8,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a check waits for its answer. Three in a row decide within the 5 s in which an address is to move.
+/// How long a check waits for its answer. Three checks in a row fit into the 5 s within which a floating address should move.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// It names no host, so the router answers it itself, and neither counts nor logs it.
+/// The request of a check. It names no host, so the router answers it without a task, and neither counts nor logs it.
 const REQUEST: &[u8] = b"HEAD / HTTP/1.0\r\n\r\n";
-/// The bytes of an answer that are read. A router's has fewer.
+/// The most bytes of an answer that are read. A router's answer is shorter.
 const MAX_ANSWER_BYTES: u64 = 1024;
 
 /// Checks whether the router at this address handles requests.
@@ -20,7 +20,7 @@ pub async fn check_router(router: SocketAddr) -> RouterAnswer {
     check(router, true).await
 }
 
-/// The same, but the outcome is unknown while this host still has the address itself.
+/// Like [`check_router`], for the router of another node. The outcome is unknown while this host still has the address itself.
 pub async fn check_other_router(router: SocketAddr) -> RouterAnswer {
     check(router, false).await
 }
@@ -40,7 +40,8 @@ async fn check(router: SocketAddr, may_be_own: bool) -> RouterAnswer {
         Err(_) => RouterAnswer::Missing,
         Ok(Ok(())) => RouterAnswer::Given,
         Ok(Err(error)) => match error.kind() {
-            // A router at its limit of connections closes new ones, and so would the next holder's.
+            // A closed connection counts as an answer. A router at its limit of connections closes new ones, and moving the
+            // address would only bring the next holder's router to its limit.
             ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => RouterAnswer::Given,
             ErrorKind::ConnectionRefused => RouterAnswer::Refused,
             ErrorKind::HostUnreachable | ErrorKind::TimedOut => RouterAnswer::Missing,

@@ -8,7 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 /// The remedy for a node that has lost its advertised address.
 pub(super) const NEW_ADDRESS: &str = "give the host its address back, or run 'starling swarm change-address --advertise-addr NEW' on it";
 
-/// Clients send 0.0.0.0 for all addresses, which does not include one of IPv6. `[::]` takes both families.
+/// Returns the address to listen on, so that the node can be reached at `advertised`. Clients send 0.0.0.0 to mean all
+/// addresses, but that covers only IPv4. For an IPv6 address it becomes `[::]`, which takes both families.
 pub(super) fn in_family_of(advertised: IpAddr, listen: SocketAddr) -> SocketAddr {
     match advertised.is_ipv6() && listen.ip().is_unspecified() {
         true => (std::net::Ipv6Addr::UNSPECIFIED, listen.port()).into(),
@@ -16,7 +17,8 @@ pub(super) fn in_family_of(advertised: IpAddr, listen: SocketAddr) -> SocketAddr
     }
 }
 
-/// New addresses of a node that has listened on `before`.
+/// Returns the new addresses of a node that has listened on `before`. The listen address also changes without being asked
+/// for, if it would not cover a new advertised address of IPv6.
 fn replacing(
     before: Option<SocketAddr>,
     listen: Option<SocketAddr>,
@@ -75,7 +77,7 @@ pub(super) async fn at_recovery(
         .parse()
         .is_ok_and(|a: SocketAddr| is_local(a.ip()));
     let advertise = if advertise.is_empty() && stays {
-        // A new port is part of the address.
+        // The advertised IP address stays, but its port follows a new listen port.
         let moved = listen.filter(|listen| before.is_some_and(|b| b.port() != listen.port()));
         moved.and_then(|listen| {
             let advertise: SocketAddr = known.advertise.parse().ok()?;
@@ -127,7 +129,7 @@ pub(super) async fn data_path(asked: &str) -> Result<Option<IpAddr>, ControlErro
     let interfaces = network::interfaces().await.map_err(no_interfaces)?;
     let any = SocketAddr::from(([0, 0, 0, 0], 0));
     let address = network::resolve_advertise(asked, any, &interfaces).map_err(wrong)?;
-    // Tunnels originate at this address, so it cannot be a router's.
+    // Tunnels originate at this address, so it must be the host's own, and not one that a router forwards to the host.
     match is_local(address.ip()) {
         true => Ok(Some(address.ip())),
         false => Err(ControlError::InvalidArgument(format!(

@@ -1,7 +1,8 @@
 //! This host's part in backups of volumes: it carries out the leader's orders, or its own schedule without a swarm.
 //!
-//! Both begin a [`job::Job`], which reports to whoever began it, and ends when that one no longer wants it. A job prunes
-//! only right after its report of that was accepted. Keys from the leader are only in memory.
+//! In both cases the work is a [`job::Job`], which reports to its owner, the leader or the schedule, and ends when the
+//! owner no longer wants it. A job prunes a repository only right after the owner has accepted its report that pruning
+//! begins. Keys from the leader are never written to disk.
 
 mod check;
 mod follow;
@@ -69,7 +70,7 @@ fn refused(error: repository::Error) -> Error {
     Error::Status(status, error.text)
 }
 
-/// `result` has the backups that were deleted.
+/// Converts the result of a check or a repair, which has the IDs of the deleted backups. Damage is a finding, not an error.
 fn findings(result: Result<Vec<String>, repository::Error>) -> Result<Findings, Error> {
     let (damage, deleted) = match result {
         Err(error) if error.kind == ErrorKind::Damaged => (Some(error.text), Vec::new()),

@@ -14,7 +14,7 @@ use wire::pb::dispatcher::VolumeNames;
 
 /// The timeout for the leader's response: enough for an election, but short enough for cleaning up an isolated host.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// The time limit for giving up a claim, which is enough for an entry on a slow disk.
+/// The time limit for giving up a claim, which is enough to commit an entry of the Raft log on a slow disk.
 const GIVE_UP_LIMIT: Duration = Duration::from_secs(10);
 
 /// What the swarm says about this host's volumes.
@@ -23,8 +23,12 @@ pub(crate) enum Claims {
     Outside,
     /// No leader responded.
     Unknown,
-    /// The answer of the leader at this address.
-    Known(VolumeNames, Connector, String),
+    /// The leader has answered with the volumes that are `claimed`. `leader` is its address.
+    Known {
+        claimed: VolumeNames,
+        connector: Connector,
+        leader: String,
+    },
 }
 
 impl Claims {
@@ -41,7 +45,11 @@ impl Claims {
         let calls = info.managers.iter().map(|(_, address)| {
             Box::pin(async move {
                 let claimed = connector.claimed_volumes(address).await;
-                claimed.map(|it| Claims::Known(it, connector.clone(), address.clone()))
+                claimed.map(|claimed| Claims::Known {
+                    claimed,
+                    connector: connector.clone(),
+                    leader: address.clone(),
+                })
             })
         });
         match timeout(ANSWER_LIMIT, select_ok(calls)).await {
@@ -62,7 +70,11 @@ impl Claims {
     ) -> Result<(), String> {
         let mark = engine.volume_mark(volume);
         let (claimed, connector, leader) = match self {
-            Claims::Known(claimed, connector, leader) => (claimed, connector, leader),
+            Claims::Known {
+                claimed,
+                connector,
+                leader,
+            } => (claimed, connector, leader),
             Claims::Unknown if matches!(mark, Ok(VolumeMark::Marked(_)) | Err(_)) => {
                 return Err("volume may be claimed by the swarm, and no manager answers: try again, or leave the swarm first".into());
             }
@@ -102,7 +114,7 @@ impl Claims {
         // A service can mount an anonymous volume by its name, and so claim it.
         let is_anonymous = volume.labels.contains_key(ANONYMOUS_LABEL);
         match self {
-            Claims::Known(claimed, ..) if claimed.names.contains(&volume.name) => {
+            Claims::Known { claimed, .. } if claimed.names.contains(&volume.name) => {
                 Some("it is claimed by the swarm")
             }
             _ if matches!(copy, Ok(Some(copy)) if copy.is_retired()) => {
@@ -111,10 +123,10 @@ impl Claims {
             Claims::Unknown if !is_anonymous || !matches!(copy, Ok(None)) => {
                 Some("it may be claimed, and no manager answers")
             }
-            Claims::Known(..) if !matches!(copy, Ok(None)) => {
+            Claims::Known { .. } if !matches!(copy, Ok(None)) => {
                 Some("it once had a claim, and may be the last copy of its data")
             }
-            Claims::Known(..) | Claims::Unknown | Claims::Outside => None,
+            Claims::Known { .. } | Claims::Unknown | Claims::Outside => None,
         }
     }
 }

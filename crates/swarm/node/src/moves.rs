@@ -24,13 +24,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The pause before an order is repeated that failed on the disk.
+/// The pause before an order that has failed with an I/O error is tried again.
 const OBEY_AGAIN: Duration = Duration::from_secs(10);
 
 /// A move's ID and one of its volumes.
-type Key = (MoveId, String);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) id: MoveId,
+    pub(crate) volume: String,
+}
 
-/// Cheap to clone.
+impl Key {
+    pub(crate) fn new(id: MoveId, volume: String) -> Key {
+        Key { id, volume }
+    }
+}
+
+/// What this node needs to carry out moves. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Moves {
     pub(crate) engine: Engine,
@@ -61,9 +71,9 @@ pub(crate) async fn with_engine<T: Send + 'static>(
 /// The key of an order that may have a job.
 fn key(order: &Order) -> Option<Key> {
     match order {
-        Order::Send { id, claim, .. } => Some((id.clone(), claim.volume.clone())),
+        Order::Send { id, claim, .. } => Some(Key::new(id.clone(), claim.volume.clone())),
         Order::Receive { id, volume, .. } | Order::Retire { id, volume, .. } => {
-            Some((id.clone(), volume.clone()))
+            Some(Key::new(id.clone(), volume.clone()))
         }
         Order::Own { .. } | Order::Discard { .. } => None,
     }
@@ -86,12 +96,13 @@ impl Moves {
         }
     }
 
-    /// Never returns.
+    /// Follows the orders about moves and disposable stacks, and reports this node's copies of volumes. Never returns.
     pub(crate) async fn follow(self) {
         tokio::join!(self.obey_all(), self.report_copies(), self.obey_disposals());
     }
 
-    /// A new list must not interrupt an order: its thread would go on, and could undo a later order.
+    /// Carries out each list of orders about moves. A new list waits until the current one is done, because the blocking
+    /// thread of an interrupted order would go on, and could undo a later order.
     async fn obey_all(&self) {
         let mut orders = self.link.orders();
         let (mut jobs, mut events) = (BTreeMap::<Key, Job>::new(), self.engine.volume_events());
@@ -110,14 +121,16 @@ impl Moves {
                     has_failed = true;
                 }
             }
-            // Until a leader has sent orders, the moves of an earlier daemon may still resume.
+            // Unused temporary copies are deleted only once a leader has sent orders, because until then the moves of an
+            // earlier daemon may still resume.
             if is_from_leader
                 && let Err(error) = with_engine(&self.engine, Engine::discard_unused_incoming).await
             {
                 tracing::warn!(%error, "cannot delete the temporary copy of a move that has ended");
                 has_failed = true;
             }
-            // It may have been a retired copy.
+            // The orders are repeated when a volume is removed. If that was a retired copy, the leader must learn that it
+            // is gone.
             let removed =
                 async { while events.recv().await.is_ok_and(|it| it.action != "destroy") {} };
             tokio::select! {
@@ -138,7 +151,7 @@ impl Moves {
                 receiver,
                 pass,
             } => {
-                let key = (id, claim.volume.clone());
+                let key = Key::new(id, claim.volume.clone());
                 if !jobs.contains_key(&key)
                     && let Err(error) = self.grants.grant(&key, claim, receiver, pass).await
                 {
@@ -153,7 +166,7 @@ impl Moves {
                 pass,
                 images,
             } => {
-                let job = jobs.entry((id, volume)).or_insert_with_key(|key| {
+                let job = jobs.entry(Key { id, volume }).or_insert_with_key(|key| {
                     Job::Receiving(self.receiving(key, source.clone(), pass, images, ""))
                 });
                 if let Job::Receiving(receiving) = job {
@@ -182,17 +195,18 @@ impl Moves {
                 mark,
                 name,
             } => {
-                let key = (id, volume.clone());
+                let key = Key::new(id, volume.clone());
                 let retire = move |engine: &Engine| {
                     let has_it = engine.volume_mark(&volume)? == VolumeMark::Marked(mark.clone());
                     let was_leased = has_it && engine.leased_volumes()?.contains(&volume);
                     Ok((engine.retire_volume(&volume, &mark, &name)?, was_leased))
                 };
-                // This replaces a refusal that came too late to stop the move.
+                // The job may still report that this node refused to send the volume. That came too late to stop the move,
+                // so it is dropped.
                 jobs.remove(&key);
                 let (exists, was_leased) = with_engine(&self.engine, retire).await?;
                 if was_leased {
-                    self.engine.set_lease(&key.1, Lease::Revoked).await?;
+                    self.engine.set_lease(&key.volume, Lease::Revoked).await?;
                 }
                 if !exists {
                     let job = self.reporting(&key, News::Gone);
@@ -208,7 +222,7 @@ impl Moves {
         Job::Reporting { _result }
     }
 
-    /// Waits for a leader, and returns whether it has taken the report.
+    /// Reports `news` once. Waits for a leader, and returns whether that leader has recorded the report.
     async fn report(&self, key: &Key, news: News) -> bool {
         self.link.ask(part(key, news)).await == Answer::Recorded
     }
@@ -220,7 +234,7 @@ impl Moves {
     }
 }
 
-fn part((id, volume): &Key, news: News) -> Part {
+fn part(Key { id, volume }: &Key, news: News) -> Part {
     let (id, volume) = (id.clone(), volume.clone());
     Part::Move(Report { id, volume, news })
 }

@@ -25,7 +25,7 @@ struct Attempt {
 #[derive(Default)]
 pub(crate) struct Rebooter(Arc<Mutex<Attempt>>);
 
-/// Its output goes to the daemon's log, and not to the leader, because it may have credentials.
+/// Runs the reboot command. Its output goes to the daemon's log, and not to the leader, because it may contain credentials.
 async fn run(command: &str) -> io::Result<()> {
     let mut shell = Command::new("/bin/sh");
     let status = shell
@@ -45,7 +45,8 @@ async fn run(command: &str) -> io::Result<()> {
     }
 }
 
-/// Each update writes the file again, so the time of that is only the second choice.
+/// When the file that asks for a reboot was created. Each update of a package writes the file again, so its modification
+/// time is used only if the file system has no creation time.
 fn created(path: &Path) -> Option<Timestamp> {
     let file = path.metadata().ok()?;
     let at = file.created().or_else(|_| file.modified()).ok()?;
@@ -53,7 +54,8 @@ fn created(path: &Path) -> Option<Timestamp> {
 }
 
 impl Rebooter {
-    /// `command` comes from this host's configuration, and never from the swarm.
+    /// Returns this host's status, and runs `command` if the order is new and names the current boot. `command` comes from
+    /// this host's configuration, and never from the swarm.
     pub(crate) fn answer(&self, command: Option<String>, order: Option<Order>) -> HostStatus {
         let boot_id = std::fs::read_to_string(BOOT_ID)
             .unwrap_or_default()

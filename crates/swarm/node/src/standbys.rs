@@ -16,12 +16,12 @@ use crate::volume_link::{self, CALL_AGAIN};
 use copy::Keeping;
 use engine::{Engine, Lease, boot_time};
 use futures_util::future::{BoxFuture, join_all};
-use model::StandbyId;
 use model::volume::orders::{Answer, Part, STANDBY_ANSWER_LIMIT};
 use model::volume::standby::lease::RENEWAL;
 use model::volume::standby::{
     CopyReport, Orders, Primary, Report, SYNC_REPORTS, Served, Snapshot, Standby,
 };
+use model::{MoveId, StandbyId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
@@ -33,13 +33,21 @@ use tokio::time::{sleep, timeout};
 /// The time limit of a call to a standby. Two attempts fit into what is left of a lease.
 const CALL_LIMIT: Duration = Duration::from_secs(4);
 
-/// The time between two calls to each volume's server, for its request. Commits may be waiting for the leader's answer.
+/// How often each volume's server is asked whether it has a request for the leader. Commits may be waiting for the answer.
 const ASK_SERVERS: Duration = Duration::from_millis(200);
-/// The same without a swarm, where the call only finds a server that has ended.
+/// How often the servers are called on a host without a swarm, where the call only detects a server that has ended.
 const ASK_LONE_SERVERS: Duration = Duration::from_secs(1);
 
 /// A report and its answer.
 type Exchange = (Report, Orders);
+
+/// What the disk has of one standby copy. The default is for a copy that was not begun.
+#[derive(Default)]
+struct OnDisk {
+    snapshot: Option<Snapshot>,
+    reserved_for: Option<MoveId>,
+    damage: Option<String>,
+}
 
 struct Standbys {
     moves: Moves,
@@ -48,7 +56,7 @@ struct Standbys {
     hangs: hangs::Hangs,
 }
 
-/// Never returns.
+/// Does all of this node's work as a primary and as a standby. Never returns.
 pub(crate) fn follow(moves: Moves, state: Arc<StandbyState>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let standbys = Standbys {
@@ -91,7 +99,7 @@ pub async fn tend_servers_alone(engine: Engine, swarm: crate::Swarm) {
 }
 
 async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
-    // A standby takes over, or has done so.
+    // The leases are revoked, because a standby takes these volumes over or has done so already.
     for volume in with_engine(engine, Engine::leased_volumes).await? {
         engine.set_lease(&volume, Lease::Revoked).await?;
     }
@@ -108,7 +116,8 @@ async fn try_leave(engine: &Engine, data_root: &Path) -> io::Result<()> {
 }
 
 impl Standbys {
-    /// Reports in each period, which renews the leases, unless this node has nothing to do with standbys.
+    /// Sends the leader a report in each period, and follows the orders in its answer, which also renews the leases. A node
+    /// that has nothing to do with standbys sends none.
     async fn keep_asking(&self, fresh: &watch::Sender<Exchange>) {
         let link = &self.moves.link;
         let (mut calls, mut lists) = (link.calls(), link.orders());
@@ -124,7 +133,8 @@ impl Standbys {
                 && *self.state.leases.borrow().orders() == Orders::default();
             let is_due = has_called && !is_idle;
             if is_due {
-                // A lease counts from before the report that its answer names was sent.
+                // A lease in the answer counts from this moment, before the report is sent, so that it never ends later
+                // than the leader assumes.
                 let asked = boot_time();
                 let asking = link.ask(Part::Standbys(report.clone()));
                 let answer = timeout(STANDBY_ANSWER_LIMIT, asking).await;
@@ -158,7 +168,8 @@ impl Standbys {
             || leases.orders().standbys.iter().any(|it| it.is_sync)
     }
 
-    /// Carries orders to the volumes' servers, and their requests to the report. Stored orders have none for them.
+    /// Passes the leader's orders to the volumes' servers, and puts the servers' requests into the next report. The orders
+    /// that are stored on disk have no part for servers.
     async fn keep_serving(&self) {
         let engine = &self.moves.engine;
         let (mut leases, mut volumes) = (self.state.leases.subscribe(), engine.volume_changes());
@@ -192,7 +203,8 @@ impl Standbys {
         self.state.last_rounds.retain(|id| copies.contains_key(id));
     }
 
-    /// Also returns whether all could be read. The leader draws no conclusion from what is left out.
+    /// Builds the report for the leader, and also returns whether everything could be read from disk. The leader draws no
+    /// conclusion from what a report leaves out.
     async fn report(&self, kept: &BTreeMap<StandbyId, Keeping>) -> (Report, bool) {
         let mut groups = self.state.leases.borrow().orders().primaries.clone();
         let hangs = self.hangs.clone();
@@ -217,36 +229,38 @@ impl Standbys {
         let is_whole = error
             .inspect(|error| tracing::warn!(%error, "cannot list leases and standby copies"))
             .is_none();
-        let mut all = BTreeMap::from_iter(kept.keys().map(|id| (id.clone(), (None, None, None))));
+        let mut all = BTreeMap::from_iter(kept.keys().map(|id| (id.clone(), OnDisk::default())));
         for copy in stored.unwrap_or_default() {
-            let snapshot = copy.snapshot.map(|it| Snapshot {
-                term: it.term,
-                age: it.age,
-                bytes: it.bytes,
+            let snapshot = copy.snapshot.map(|snapshot| Snapshot {
+                term: snapshot.term,
+                age: snapshot.age,
+                bytes: snapshot.bytes,
             });
             all.insert(
                 copy.id.into(),
-                (snapshot, copy.reserved_for.map(Into::into), copy.damage),
+                OnDisk {
+                    snapshot,
+                    reserved_for: copy.reserved_for.map(Into::into),
+                    damage: copy.damage,
+                },
             );
         }
         let obstacles = self.obstacles().await;
-        let copies = all
-            .into_iter()
-            .map(|(id, (snapshot, reserved_for, damage))| CopyReport {
-                since_grant: self
-                    .state
-                    .change(|it| it.since_grant(&id, snapshot.as_ref(), boot_time())),
-                error: copy::with_damage(
-                    damage,
-                    (obstacles.get(&id).cloned()).or_else(|| kept.get(&id).map(Keeping::error)),
-                ),
-                is_blocked: obstacles.contains_key(&id),
-                is_failing: kept.get(&id).is_some_and(Keeping::is_failing),
-                silence: kept.get(&id).map(Keeping::silence).unwrap_or_default(),
-                id,
-                snapshot,
-                reserved_for,
-            });
+        let copies = all.into_iter().map(|(id, on_disk)| CopyReport {
+            since_grant: self
+                .state
+                .change(|it| it.since_grant(&id, on_disk.snapshot.as_ref(), boot_time())),
+            error: copy::with_damage(
+                on_disk.damage,
+                (obstacles.get(&id).cloned()).or_else(|| kept.get(&id).and_then(Keeping::error)),
+            ),
+            is_blocked: obstacles.contains_key(&id),
+            is_failing: kept.get(&id).is_some_and(Keeping::is_failing),
+            silence: kept.get(&id).map(Keeping::silence).unwrap_or_default(),
+            id,
+            snapshot: on_disk.snapshot,
+            reserved_for: on_disk.reserved_for,
+        });
         let last_rounds = &self.state.last_rounds;
         let unconfirmed = kept.keys().filter(|id| last_rounds.is_unconfirmed(id));
         let report = Report {
@@ -261,15 +275,20 @@ impl Standbys {
         (report, is_whole)
     }
 
-    /// What would stop the takeover by each copy now, so that the leader can choose another node in time.
+    /// For each copy that could not take over now, the reason. The leader is told, so that it can choose another node in time.
     async fn obstacles(&self) -> BTreeMap<StandbyId, String> {
         let orders = self.state.leases.borrow().orders().standbys.clone();
         let found = with_engine(&self.moves.engine, move |engine| {
-            Ok(BTreeMap::from_iter(orders.into_iter().filter_map(|it| {
-                let mut names = it.volumes.iter();
-                let why = names.find_map(|name| engine.check_can_vacate(name).err())?;
-                Some((it.primary.copy, format!("the copy cannot take over: {why}")))
-            })))
+            Ok(BTreeMap::from_iter(orders.into_iter().filter_map(
+                |order| {
+                    let mut names = order.volumes.iter();
+                    let why = names.find_map(|name| engine.check_can_vacate(name).err())?;
+                    Some((
+                        order.primary.copy,
+                        format!("the copy cannot take over: {why}"),
+                    ))
+                },
+            )))
         });
         found.await.unwrap_or_default()
     }
@@ -278,13 +297,14 @@ impl Standbys {
     async fn keep_renewing(&self) {
         let mut leases = self.state.leases.subscribe();
         while leases
-            .wait_for(|it| it.orders().primaries.iter().any(|it| it.needs_lease))
+            .wait_for(|it| it.orders().primaries.iter().any(|group| group.needs_lease))
             .await
             .is_ok()
         {
             let mut due = Vec::from_iter(leases.borrow().unrenewed(boot_time()).cloned());
             due.retain(|it| !self.state.last_rounds.has_stopped(it));
-            // If the reports wait for that disk too, only the end of the lease begins a failover.
+            // A group whose disk hangs gets no renewal. This node's reports may be waiting for that disk too, and then only
+            // the end of the lease begins a failover.
             due.retain(|it| self.hangs.fault(it).is_none());
             tokio::join!(
                 join_all(due.iter().map(|it| self.renew(it))),
@@ -295,9 +315,9 @@ impl Standbys {
 
     async fn renew(&self, group: &Primary) {
         let asked = boot_time();
-        let answers = join_all(group.standbys.iter().map(|it| async move {
-            let answer = timeout(CALL_LIMIT, self.moves.peers.ask_lease(it)).await;
-            matches!(answer, Ok(Ok(true))).then(|| it.copy.clone())
+        let answers = join_all(group.standbys.iter().map(|standby| async move {
+            let answer = timeout(CALL_LIMIT, self.moves.peers.ask_lease(standby)).await;
+            matches!(answer, Ok(Ok(true))).then(|| standby.copy.clone())
         }));
         let granted = Vec::from_iter(answers.await.into_iter().flatten());
         self.state
@@ -312,17 +332,19 @@ impl Standbys {
                 .find(|it| it.volumes.iter().any(|name| name == volume));
             order.map(|it| it.primary.copy.to_string())
         };
-        let removed = with_engine(&self.moves.engine, move |it| {
-            it.remove_contained(&name, standby_of)
+        let removed = with_engine(&self.moves.engine, move |engine| {
+            engine.remove_contained(&name, standby_of)
         });
         if let Err(error) = removed.await {
             tracing::warn!(%error, "cannot compare a retired copy with its volume, so it stays");
         }
     }
 
-    /// This may wait for a round, which no lease can. The next orders repeat whatever fails.
+    /// Deletes or retires the copies that the leader's answers name. This has its own loop, because it may wait for a
+    /// round, and the renewal of leases must not. Whatever fails is tried again with the next orders.
     async fn keep_disposing(&self, mut orders: watch::Receiver<Exchange>) {
-        // A comparison may read the whole volume, and the next would hardly end differently.
+        // Each retired copy is compared only once, because that may read the whole volume, and a second comparison would
+        // hardly end differently.
         let mut compared = BTreeSet::new();
         while orders.changed().await.is_ok() {
             let (
@@ -369,7 +391,7 @@ fn dispose(engine: &Engine, reported: &CopyReport, is_dropped: bool) -> io::Resu
         reported.id.as_str(),
         reported.reserved_for.as_ref().map(ToString::to_string),
     );
-    // A move may have made it the volume since the report.
+    // A copy is retired only if it is still as it was reported, because a move may have made it the volume since.
     let is_as_reported = engine
         .standby_copies()?
         .iter()

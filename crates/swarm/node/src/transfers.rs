@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use wire::pb::image_directory::Sources;
 
-/// The directory of the leader with which the agent has its session.
+/// Asks the leader with which the agent has its session where images are, and which nodes may fetch them.
 struct LeadersDirectory {
     managers: Connector,
     /// Set once the agent runs.
@@ -76,7 +76,7 @@ pub(crate) struct Transfers {
 }
 
 impl Transfers {
-    /// Starts serving. A node that cannot bind its port reports a problem, and can still fetch.
+    /// Starts serving images and volumes to other nodes. A node that cannot bind its port reports a problem, and can still fetch.
     pub(crate) fn start(parts: &Parts, node: &NodeId, managers: &Connector) -> Transfers {
         let directory = Arc::new(LeadersDirectory {
             managers: managers.clone(),

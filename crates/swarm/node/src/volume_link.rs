@@ -1,5 +1,6 @@
-//! This node's one call to the leader about volumes; see [`model::volume::orders`]. Moves, backups and standbys follow its
-//! orders, and put their parts into its report. None of them knows who leads, or repeats a message.
+//! This node's one call to the leader about volumes; see [`model::volume::orders`]. The code for moves, backups and
+//! standbys follows the orders from this call, and puts its parts into the call's report. So none of that code needs to
+//! know who leads, or to repeat a message.
 
 use crate::image_copies::back_off;
 use agent::AgentStatus;
@@ -13,10 +14,11 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tonic::Status;
 
-/// The first pause before the leader is called again after an error. Tasks may be stopped meanwhile.
+/// The first pause before the leader is called again after an error. It is short, because a move or a backup may be keeping
+/// tasks stopped meanwhile.
 pub(crate) const CALL_AGAIN: Duration = Duration::from_millis(200);
 
-/// Cheap to clone.
+/// The report and the orders of the call. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct VolumeLink(Arc<Shared>);
 
@@ -25,9 +27,9 @@ struct Shared {
     report: watch::Sender<Report>,
     /// Locked after `report`, if both are.
     waiting: Mutex<Waiting>,
-    /// The last list, which stays while there is no leader.
+    /// The last list of orders, which stays in force while there is no leader.
     orders: watch::Sender<Orders>,
-    /// Whether a call has ever been accepted. It is set again for each one.
+    /// Whether a leader has ever accepted a call. It is set again for each accepted call, which wakes its receivers.
     calls: watch::Sender<bool>,
 }
 
@@ -52,7 +54,7 @@ impl Drop for Reported {
         } = &*self.link.0;
         report.send_if_modified(|report| {
             report.parts.remove(&self.number);
-            // A part that the leader has answered is not worth a message.
+            // Removing a part that the leader has answered is not worth a message, so it wakes nobody.
             let waiter = isolation::lock(waiting).by_number.remove(&self.number);
             waiter.is_some()
         });
@@ -64,8 +66,8 @@ impl VolumeLink {
         self.0.orders.subscribe()
     }
 
-    /// Changes with each call that a leader accepts, which needs new parts [for one call](Part::is_for_one_call). It is
-    /// false before the first.
+    /// Returns a channel that changes whenever a leader accepts a call, and is false before the first. The parts [for one
+    /// call](Part::is_for_one_call) must then be reported again.
     pub(crate) fn calls(&self) -> watch::Receiver<bool> {
         self.0.calls.subscribe()
     }
@@ -87,8 +89,9 @@ impl VolumeLink {
         }
     }
 
-    /// Reports a part until a leader answers it. No other part's answer counts, so the answer was given after this call
-    /// began. A part [for one call](Part::is_for_one_call) counts as refused when the next one begins.
+    /// Reports a part until a leader answers it. Only the answer to this very part counts, so the leader has given it after
+    /// this function was called. A part [for one call](Part::is_for_one_call) counts as refused when the next call to a
+    /// leader begins.
     pub(crate) async fn ask(&self, part: Part) -> Answer {
         let mut reported = self.report(part);
         (&mut reported.answer).await.unwrap_or(Answer::Refused)
@@ -108,7 +111,8 @@ impl VolumeLink {
             leader = session.clone().or(leader);
             let calls = async {
                 let mut pause = CALL_AGAIN;
-                // A lease must not end only because the session has. Other nodes leave a busy leader alone.
+                // A node with standbys keeps calling the last leader even without a session, because a lease must not end
+                // only because the session has. Other nodes wait for a session, which spares a busy leader.
                 while let Some(leader) = leader.as_deref()
                     && (session.is_some() || self.has_standbys())
                 {
@@ -161,7 +165,9 @@ impl VolumeLink {
     fn receive(&self, message: FromLeader) {
         match message {
             FromLeader::Orders(next) => self.0.orders.send_modify(|orders| {
-                // Orders never go back. The version only causes a question, whose answer a quorum confirms.
+                // A list that is older than the current one is ignored, except for its `standby_version`. That is safe,
+                // because the version only makes this node ask for its orders about standbys, and a quorum confirms the
+                // answer.
                 orders.standby_version = next.standby_version;
                 if next.index >= orders.index {
                     *orders = next;

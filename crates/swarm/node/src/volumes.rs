@@ -24,7 +24,7 @@ fn refused(error: VolumeError) -> Error {
     Error::Status(status, with_causes(&error))
 }
 
-/// Docker prints maps that are empty as `null`.
+/// Converts a volume for the API. Empty maps become `null`, as in Docker.
 fn shown(engine: &engine::Engine, volume: &engine::Volume) -> Volume {
     let map = |map: &std::collections::BTreeMap<String, String>| {
         (!map.is_empty()).then(|| map.clone().into_iter().collect())
@@ -108,7 +108,7 @@ impl Volumes for EngineVolumes {
                 return true;
             };
             let name = &volume.name;
-            // The receiver is gone if the client is.
+            // Sending fails only if the client has gone.
             let _ = keep.send(format!("volume {name} is kept: {why}"));
             false
         };
@@ -122,8 +122,8 @@ impl Volumes for EngineVolumes {
 }
 
 impl EngineVolumes {
-    /// Whether no container uses the volume. Those of ended tasks do not count for a copy of a claimed volume: they never
-    /// run again, and a manager has no way to remove them.
+    /// Whether no container uses the volume. For a copy of a claimed volume, the containers of ended tasks do not count:
+    /// they never run again, and a manager has no way to remove them.
     fn is_unused(&self, view: &VolumeView) -> bool {
         let has_ended = |id: &String| {
             (self.0.inspect(id))

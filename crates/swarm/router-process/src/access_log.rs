@@ -25,7 +25,7 @@ pub(crate) fn open(dir: &Path) -> io::Result<[File; 2]> {
 
 /// Appends to the files.
 pub(crate) struct Writer {
-    /// The one that is being filled comes first.
+    /// The two files. The one that is being filled comes first.
     files: [File; 2],
     file_bytes: u64,
     /// Whether the last write ended inside a line.
@@ -58,7 +58,7 @@ impl Write for Writer {
             let mut lines = bytes.split_inclusive(|byte| *byte == b'\n');
             bytes = lines.next().unwrap_or_default();
         } else if self.is_full(&self.files[0])? {
-            // Another router may have emptied it already.
+            // The other file is emptied only if it is full, because another router may have emptied it already.
             if self.is_full(&self.files[1])? {
                 self.files[1].set_len(0)?;
             }
@@ -76,11 +76,24 @@ impl Write for Writer {
     }
 }
 
-/// Greater for the file with the newer lines. Sizes come before times, which may be equal or go back.
-fn recency(file: &File, file_bytes: u64) -> Option<(bool, i64, i64)> {
+/// Greater for the file with the newer lines. The size is compared first, because the times may be equal or go back.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Recency {
+    /// Whether the file is not full yet, and so is being filled.
+    has_room: bool,
+    mtime: i64,
+    mtime_nsec: i64,
+}
+
+/// Returns how recent a file's lines are, or `None` if it has none.
+fn recency(file: &File, file_bytes: u64) -> Option<Recency> {
     use std::os::unix::fs::MetadataExt;
-    let it = file.metadata().ok().filter(|it| it.len() > 0)?;
-    Some((it.len() < file_bytes, it.mtime(), it.mtime_nsec()))
+    let metadata = file.metadata().ok().filter(|it| it.len() > 0)?;
+    Some(Recency {
+        has_room: metadata.len() < file_bytes,
+        mtime: metadata.mtime(),
+        mtime_nsec: metadata.mtime_nsec(),
+    })
 }
 
 /// The last `count` lines in `dir` that `wanted` selects, oldest first. This function blocks.

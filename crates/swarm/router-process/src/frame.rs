@@ -10,7 +10,7 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
-/// The kind, and the length in four bytes with the lowest first.
+/// The size of a frame's header: one byte for the kind, and four for the length, in little-endian order.
 const HEADER_BYTES: usize = 5;
 /// The most descriptors in a frame. Four listeners and the two files of the access log need six.
 const MAX_DESCRIPTORS: usize = 8;

@@ -6,8 +6,9 @@
 //! router has given up its privileges before it accepts a connection, and the rules that confine it exist as long as
 //! any router runs. Keys reach it only through its control socket, and are never in a file, an argument or a log.
 //!
-//! A router has every change, or it is killed; a slow update may take longer while it advances and the router serves. Without a daemon it exits after the absence limit, when other tasks may
-//! get the addresses of those that it knows.
+//! A router gets every change, or it is killed. A slow update may take longer than the usual limit, as long as it advances
+//! and the router keeps serving. A router without a daemon exits after the absence limit, because from then on other tasks
+//! may get the addresses of the tasks that it knows.
 
 #![forbid(unsafe_code)]
 
@@ -25,7 +26,7 @@ pub use router::{answers, reach};
 
 /// The routers' own log, beside their control sockets.
 const LOG_NAME: &str = "router.log";
-/// The empty directory beside them that becomes a router's root.
+/// The empty directory beside the control sockets that becomes a router's root.
 const EMPTY_NAME: &str = "empty";
 /// The most unusable items that are reported. Each is a line of `info`.
 const MAX_UNUSABLE: usize = 20;

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 /// The router's ports.
 pub(crate) const PORTS: [u16; 2] = [HTTP_PORT, HTTPS_PORT];
-/// The connections that may wait, also while a router is restarted. `net.core.somaxconn` may allow fewer.
+/// How many connections may wait to be accepted, as while a router is restarted. `net.core.somaxconn` may allow fewer.
 const BACKLOG: i32 = 65_535;
 
 /// A socket for each port and address family.
@@ -36,7 +36,8 @@ impl Listeners {
                 }
             }
         }
-        // Listen last, so that no client gets a connection that a port in use would then break.
+        // The sockets listen only after all are bound. Otherwise a client could get a connection that is broken when a
+        // later port turns out to be in use.
         let listen = |(port, socket): (u16, Socket)| match socket.listen(BACKLOG) {
             Ok(()) => Ok(socket),
             Err(error) => Err((port, error)),
@@ -89,18 +90,19 @@ impl Listeners {
     /// Closes the ports, even if a router still has the sockets.
     pub(crate) fn close(self) {
         for socket in self.0 {
-            // It fails only for a socket that no longer listens.
+            // The shutdown fails only for a socket that no longer listens.
             let _ = socket.shutdown(Shutdown::Read);
         }
     }
 }
 
-/// The filter of a TCP socket, which sees a packet from its TCP header on.
+/// A classic BPF program that drops the SYNs for these addresses. The filter of a TCP socket sees each packet from its TCP
+/// header on.
 fn dropping_syns(addresses: &[&IpAddr]) -> Vec<SockFilter> {
     use nix::libc::{
         BPF_ABS, BPF_B, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET, BPF_W, SKF_NET_OFF,
     };
-    /// The offset of TCP's flags, and one of them.
+    /// The offset of the flags in the TCP header, and the flag SYN.
     const FLAGS: u32 = 13;
     const SYN: u32 = 2;
     let step = |code: u32, k, jt, jf| SockFilter::new(code as u16, jt, jf, k);

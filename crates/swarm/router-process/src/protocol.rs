@@ -12,15 +12,15 @@ use std::time::Duration;
 
 /// The first request: [`Setup`], with the listeners and then the files of the access log.
 pub(crate) const SETUP: u8 = 1;
-/// Has the absence limit as a `Duration`, and is answered with [`Hello`].
+/// This request has the absence limit as a `Duration`, and is answered with [`Hello`].
 pub(crate) const HELLO: u8 = 2;
-/// Is answered with the listeners.
+/// This request is answered with the descriptors of the listeners.
 pub(crate) const LISTENERS: u8 = 3;
-/// Has a `RouterUpdate`. When that is in force, it is answered with the texts about unusable items.
+/// This request has a `RouterUpdate`. Once that is in force, the answer has the descriptions of the unusable items.
 pub(crate) const UPDATE: u8 = 4;
-/// Is answered with the counters of all routes.
+/// This request is answered with the counters of all routes.
 pub(crate) const COUNTERS: u8 = 5;
-/// Has a `Duration`. The router closes its listeners, and exits when it is idle or that time has passed.
+/// This request has a `Duration`. The router closes its listeners, and exits when it is idle or that time has passed.
 pub(crate) const DRAIN: u8 = 6;
 /// The router exits now.
 pub(crate) const EXIT: u8 = 7;
@@ -30,7 +30,7 @@ pub(crate) const REPORT_PROGRESS: u8 = 8;
 pub(crate) const DONE: u8 = 128;
 /// The answer to a request that has failed, with the reason as text.
 pub(crate) const FAILED: u8 = 129;
-/// May precede an answer: the request has advanced, and all threads serve.
+/// This frame may precede an answer. It says that the request has advanced, and that all of the router's threads still serve.
 pub(crate) const WORKING: u8 = 130;
 
 /// The largest request in bytes. A complete update has certificates and secrets, and is smaller than a swarm's state.
@@ -73,8 +73,13 @@ pub(crate) struct Program(u64, u64, i64, i64);
 
 impl Program {
     pub(crate) fn at(path: &Path) -> io::Result<Program> {
-        let it = std::fs::metadata(path)?;
-        Ok(Program(it.dev(), it.ino(), it.mtime(), it.mtime_nsec()))
+        let file = std::fs::metadata(path)?;
+        Ok(Program(
+            file.dev(),
+            file.ino(),
+            file.mtime(),
+            file.mtime_nsec(),
+        ))
     }
 
     /// The executable of this process, even if its file was replaced.
@@ -87,7 +92,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("messages have only plain fields")
 }
 
-/// The error does not quote the content, which the daemon does not trust.
+/// Parses a message. The error does not quote the content, which the daemon does not trust.
 pub(crate) fn decode<T: DeserializeOwned>(content: &[u8]) -> io::Result<T> {
     serde_json::from_slice(content).map_err(|_| crate::frame::invalid("a message is malformed"))
 }

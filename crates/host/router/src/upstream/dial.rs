@@ -19,11 +19,11 @@ use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep, timeout};
 
-/// The tasks to which one request tries to connect.
+/// The most tasks to which one request tries to connect.
 const MAX_TASKS: usize = 5;
 /// The least time between one thread's warnings about tasks. Every request could cause one.
 const WARN_PAUSE: Duration = Duration::from_millis(100);
-/// Gives a quiet connection something to acknowledge.
+/// Keepalive probes give the task's host something to acknowledge on a quiet connection, so that a dead host is noticed.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(15))
     .with_interval(Duration::from_secs(5));
@@ -41,7 +41,8 @@ pub(crate) fn socket(egress: &Egress, to: SocketAddr) -> io::Result<TcpSocket> {
         options.bind_device(Some(egress.device.as_bytes()))?;
     }
     if let Some(source) = egress.source {
-        // Otherwise all tasks together could get only one range of ports.
+        // The source port is chosen at `connect`. If `bind` chose it, the connections to all tasks would share one range of
+        // ports.
         setsockopt(&socket, sockopt::IpBindAddressNoPort, &true)?;
         socket.bind(SocketAddr::new(source, 0))?;
     }
@@ -144,7 +145,8 @@ impl Search<'_> {
                 let (_, lease) = pending.remove(index);
                 match result {
                     Ok(socket) => {
-                        // Its node has seen no request on this connection, and would not wait for one before the stop.
+                        // A task that has left the table meanwhile is passed over if there is another. Its node has seen no
+                        // request on this connection, and so would not wait for one before it stops the task.
                         if lease.is_retired()
                             && let Some(other) = self.next(Instant::now())
                         {

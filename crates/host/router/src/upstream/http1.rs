@@ -40,7 +40,8 @@ impl Link {
     }
 
     fn poll_fill(&mut self, cx: &mut Context<'_>, room: usize) -> Poll<io::Result<usize>> {
-        // Frames that are still on their way share the buffer. Its rest is used up before another is allocated.
+        // Frames that were not yet sent to the client share the buffer's allocation. Most of the remaining room is used up
+        // before another is allocated.
         if !self.buffer.try_reclaim(room) && self.buffer.capacity() - self.buffer.len() < room / 4 {
             self.buffer.reserve(room);
         }
@@ -48,18 +49,19 @@ impl Link {
     }
 }
 
-/// The bytes of a request on their way.
+/// Sends the bytes of a request to a task.
 #[derive(Default)]
 struct Sender {
-    /// Without a body it keeps the whole request, for another attempt.
+    /// The bytes to send. For a request without a body this keeps the whole request, so that another attempt can send it again.
     output: Vec<u8>,
     written: usize,
     /// What remains of the body.
     upload: Option<Upload>,
-    /// The bytes that the body still owes; `None` if it is chunked.
+    /// The bytes that remain of the body's `Content-Length`; `None` if the body is chunked.
     owed: Option<u64>,
     has_begun: bool,
-    /// A task may answer and close without reading everything, so the response is read all the same.
+    /// Whether a write has failed. The response is read all the same, because a task may answer and close without reading
+    /// everything.
     is_broken: bool,
 }
 
@@ -90,7 +92,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Whether the body had something. Trailers are dropped, as by most proxies.
+    /// Appends the body's next frame to `output`, and returns whether a frame or the end was ready. Trailers are dropped,
+    /// as by most proxies.
     fn take_frame(&mut self, cx: &mut Context<'_>) -> Result<bool, Failure> {
         let Some(upload) = &mut self.upload else {
             return Ok(false);
@@ -102,7 +105,7 @@ impl Sender {
         let has_ended = data.is_none() || upload.is_end_stream();
         let data = data.unwrap_or_default();
         match &mut self.owed {
-            // Any other length would let the task see a request that the router did not.
+            // The body must have exactly the announced length. Otherwise the task could see a request that the router did not.
             Some(owed) => {
                 let left = owed
                     .checked_sub(data.len() as u64)
@@ -136,7 +139,7 @@ pub(crate) struct Http1Request {
     is_head: bool,
     /// The protocols to which the task may switch.
     upgrade: Vec<u8>,
-    /// Becomes the headers of the response.
+    /// An empty map whose memory is reused for the headers of the response.
     pub(crate) spare: HeaderMap,
 }
 
@@ -198,8 +201,11 @@ impl Http1Request {
         let head = poll_fn(|cx| self.poll_head(cx, exchange, &mut link, &mut has_interim)).await?;
         let mut headers = std::mem::take(&mut self.spare);
         let content = if head.status == StatusCode::SWITCHING_PROTOCOLS {
-            let is_offered =
-                |it: &HeaderValue| it.to_str().is_ok_and(|it| fields::lists(&self.upgrade, it));
+            let is_offered = |value: &HeaderValue| {
+                value
+                    .to_str()
+                    .is_ok_and(|protocol| fields::lists(&self.upgrade, protocol))
+            };
             let protocol = head
                 .upgrade
                 .filter(|it| is_offered(it) && self.sender.is_complete());
@@ -217,7 +223,8 @@ impl Http1Request {
         } else {
             let sender =
                 (!self.sender.is_complete()).then(|| Box::new(std::mem::take(&mut self.sender)));
-            // A task that refuses an upgrade may still have stopped reading HTTP.
+            // A connection on which an upgrade was offered is never reused, because even a task that refuses may have
+            // stopped reading HTTP.
             let keeps_alive = head.keeps_alive
                 && self.upgrade.is_empty()
                 && owner

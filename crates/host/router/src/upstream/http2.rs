@@ -26,11 +26,13 @@ use tokio::time::Instant;
 pub(super) struct Link {
     pub(super) port: u16,
     sender: SendRequest<Attempt>,
-    /// Owned by the task that drives it. Only it knows the limit on streams.
+    /// The connection, which the Tokio task that drives it owns. It is kept here because only it knows the peer's limit on
+    /// streams.
     connection: Weak<RefCell<Connection<TokioIo<Socket>, Attempt, Local>>>,
     streams: Cell<usize>,
     last_used: Cell<Instant>,
-    /// The task may have sent GOAWAY, which hyper reports only by failing requests.
+    /// Whether a request has failed, after which the connection is not used again. The task may have sent GOAWAY, which
+    /// hyper reports only by failing requests.
     has_failed: Cell<bool>,
 }
 
@@ -64,7 +66,8 @@ impl Link {
         self.has_failed.get() || self.sender.is_closed()
     }
 
-    /// Beyond the task's limit, a request would wait for streams that may never end.
+    /// Whether the connection can take another stream. Beyond the task's limit, a request would wait for streams that may
+    /// never end.
     pub(super) fn has_room(&self) -> bool {
         let limit = self
             .connection
@@ -120,7 +123,7 @@ impl Http2Request {
         .ok()?;
         let mut headers = HeaderMap::new();
         head.fields(&mut |name, value| {
-            // They were valid when they arrived.
+            // These conversions do not fail, because the fields were valid when they arrived.
             if let (Ok(name), Ok(value)) =
                 (HeaderName::try_from(name), HeaderValue::from_bytes(value))
             {
@@ -184,7 +187,7 @@ impl Http2Request {
         if let Some(owner) = owner.filter(|it| it.may_keep(response.status(), response.headers())) {
             owner.keep(&stream.lease, super::Link::Http2(stream.link.clone()));
         }
-        // h2 refuses the other fields that concern one connection.
+        // Only this hop-by-hop field must be removed here, because h2 refuses responses with the others.
         response
             .headers_mut()
             .remove(http::header::PROXY_AUTHENTICATE);
@@ -201,7 +204,8 @@ impl Http2Request {
 /// Whether the task has said that it did not process the stream. h2 reports GOAWAY only to streams above its last ID.
 fn is_refusal(error: &hyper::Error) -> bool {
     let cause = error.source().and_then(|it| it.downcast_ref::<h2::Error>());
-    cause.is_some_and(|it| {
-        it.is_remote() && (it.is_go_away() || it.reason() == Some(h2::Reason::REFUSED_STREAM))
+    cause.is_some_and(|cause| {
+        cause.is_remote()
+            && (cause.is_go_away() || cause.reason() == Some(h2::Reason::REFUSED_STREAM))
     })
 }

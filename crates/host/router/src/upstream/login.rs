@@ -1,8 +1,9 @@
 //! Connections that have carried a login of NTLM or Negotiate, which holds for the connection and not for the request.
 //!
-//! Such a connection never joins its task's pool. If the client's own connection has one user and one request at a time,
-//! it serves that one's later requests. A proxy's may have many users, and HTTP/2 has no such logins, so for those it is
-//! kept only from a task's challenge to the client's answer, and never once the login is complete.
+//! Such a connection never joins its task's pool. If the client's connection has one user and one request at a time, the
+//! connection to the task serves that client's later requests. But a proxy's connection may have many users, and HTTP/2 has
+//! no such logins. For those clients, the connection to the task is kept only from the task's challenge to the client's
+//! answer, and never once the login is complete.
 
 use super::Link;
 use super::task::Task;
@@ -17,15 +18,16 @@ use std::cell::RefCell;
 use std::net::IpAddr;
 use std::rc::Rc;
 
-/// The connections that are kept for one of a client. It needs one for each service, and each costs a descriptor.
+/// The most connections to tasks that are kept for one connection of a client. A client needs one for each service, and
+/// each costs a descriptor.
 const MAX_KEPT: usize = 4;
 
 /// What a request says about its user.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller {
-    /// Whether it has credentials that may hold for the connection.
+    /// Whether the request has credentials that may hold for the whole connection.
     pub(super) logs_in: bool,
-    /// Whether the client's connection cannot stand for a user.
+    /// Whether the client's connection cannot stand for one user, because it comes from a proxy or uses HTTP/2.
     is_shared: bool,
     address: Option<IpAddr>,
 }
@@ -47,12 +49,12 @@ impl Caller {
     }
 }
 
-/// An unused connection of one client.
+/// An idle connection to a task that only one client may use.
 pub(crate) struct Kept {
     service: ServiceId,
     task: Rc<Task>,
     caller: Caller,
-    /// Its task empties it on leaving the table.
+    /// The connection. It is taken out and closed when its task leaves the table.
     pub(super) link: RefCell<Option<Link>>,
 }
 
@@ -65,11 +67,11 @@ pub(super) fn take(
 ) -> Option<(Rc<Task>, Link)> {
     let mut all = client.logins.borrow_mut();
     all.retain(|it| it.link.borrow().as_ref().is_some_and(Link::is_open));
-    let at = all.iter().position(|it| {
-        it.service == served.service.id
-            && (it.caller.is_shared, it.caller.address) == (caller.is_shared, caller.address)
+    let at = all.iter().position(|kept| {
+        kept.service == served.service.id
+            && (kept.caller.is_shared, kept.caller.address) == (caller.is_shared, caller.address)
             && (caller.logs_in || !caller.is_shared)
-            && (it.link.borrow().as_ref()).is_some_and(|link| fits(&it.task, link))
+            && (kept.link.borrow().as_ref()).is_some_and(|link| fits(&kept.task, link))
     })?;
     let kept = all.remove(at);
     let link = kept.link.take()?;
@@ -89,7 +91,8 @@ impl Owner {
         let values = headers.get_all(WWW_AUTHENTICATE).into_iter();
         let mut challenges = values.flat_map(|it| fields::list(it.as_bytes()));
         let goes_on = status == StatusCode::UNAUTHORIZED
-            && challenges.any(|it| fields::connection_login(it).is_some_and(|it| !it.is_empty()));
+            && challenges
+                .any(|it| fields::connection_login(it).is_some_and(|token| !token.is_empty()));
         !self.caller.is_shared || goes_on
     }
 

@@ -1,7 +1,7 @@
 //! Sends a request to a task, and to another if that is safe.
 //!
-//! HTTP/1.1 is spoken by a small client that runs in the request's own task. hyper's would cost a channel and a second
-//! task for each request, and would not tell whether any byte was sent.
+//! HTTP/1.1 is spoken by a small client that runs in the request's own Tokio task. hyper's client would cost a channel and
+//! a second Tokio task for each request, and would not tell whether any byte was sent.
 
 mod dial;
 mod http1;
@@ -34,7 +34,7 @@ use std::rc::Rc;
 use task::Lease;
 use tokio::time::Instant;
 
-/// How often one request is given to a connection.
+/// The most attempts to send one request.
 const MAX_ATTEMPTS: usize = 3;
 
 /// How far a failed attempt got.
@@ -91,7 +91,8 @@ pub(crate) async fn forward(
             })
         });
         let port = served.upstream(&lease).port;
-        // After one idle connection has failed, the others probably would too.
+        // Only the first attempt takes a connection from the pool. After one idle connection has failed, the others
+        // probably would too.
         let max_idle = (attempt == 0 && owner.is_none()).then_some(if *is_repeatable {
             task::MAX_IDLE
         } else {
@@ -148,7 +149,7 @@ pub(crate) async fn forward(
                 task.avoid(limits.avoid);
                 search.tried.push(task);
             }
-            // It may be stopping, but it may also be the only task.
+            // The task may be stopping, so it is avoided. It does not count as tried, because it may be the only task.
             Err(Failed::Refused) if !is_reused => task.avoid(limits.avoid),
             Err(Failed::Unsent | Failed::Refused) => {}
             Err(Failed::Unanswered) if *is_repeatable && (is_reused || task.is_dead()) => {}

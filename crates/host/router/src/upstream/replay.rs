@@ -24,9 +24,10 @@ struct Frames {
 struct Source {
     upload: Upload,
     has_ended: bool,
-    /// hyper's HTTP/2 client reports only that the stream was reset.
+    /// Why reading the client's body has failed. It is kept here, because hyper's HTTP/2 client reports only that the
+    /// stream was reset.
     failure: Option<Failure>,
-    /// `None` once it is too much, or no longer needed.
+    /// What was read of the body so far; `None` once that exceeds [`MAX_KEPT_BYTES`], or is no longer needed.
     read: Option<Frames>,
     /// The number of the attempt that may read.
     attempt: usize,

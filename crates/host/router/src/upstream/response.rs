@@ -17,7 +17,7 @@ const INVALID: Failure = Failure::BadGateway;
 /// What is next in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
-    /// This many bytes, and more than none.
+    /// This many bytes remain. The number is never 0.
     Length(u64),
     ChunkStart {
         is_first: bool,
@@ -57,7 +57,7 @@ fn spans(buffer: &[u8], parsed: &[httparse::Header<'_>]) -> [Span; MAX_FIELDS] {
     spans
 }
 
-/// The value shares the memory of `head`.
+/// Returns the field at `span`. Its value shares the memory of `head`.
 fn field(head: &Bytes, span: Span) -> Result<(HeaderName, HeaderValue), Failure> {
     let [name, name_end, value, value_end] = span.map(usize::from);
     let name = HeaderName::from_bytes(&head[name..name_end]).map_err(|_| INVALID)?;

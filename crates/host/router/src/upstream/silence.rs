@@ -1,7 +1,7 @@
-//! Ends connections to a dead host that no leader reports.
+//! Ends the connections to a host that has died, even if no leader reports that.
 //!
-//! `TCP_USER_TIMEOUT` would also end those to a live task that reads nothing for a while, although its kernel answers
-//! each probe of the closed window.
+//! `TCP_USER_TIMEOUT` is not used, because it would also end the connections to a live task that reads nothing for a while,
+//! although its kernel answers each probe of the closed window.
 
 use sandbox::tcp::{self, Contact};
 use std::cell::{Cell, RefCell};
@@ -18,7 +18,7 @@ const LOST_PROBES: u8 = 2;
 /// A connection to a task.
 pub(super) struct Watched {
     pub(super) stream: RefCell<TcpStream>,
-    /// Whether the router has ended it, so that its end is not the task's.
+    /// Whether the router has ended the connection for its silence. That end must not be taken for the task's end of a response.
     pub(super) has_timed_out: Cell<bool>,
 }
 
@@ -35,7 +35,7 @@ impl Watched {
         if tcp::contact(stream.as_fd()).is_ok_and(|it| is_silent(it, limit)) {
             self.has_timed_out.set(true);
             let socket = socket2::SockRef::from(&*stream);
-            // The rest of the request must not reach a host that returns.
+            // The unsent rest of the request is discarded, because it must not reach the host if that returns.
             let _ = socket.set_linger(Some(Duration::ZERO));
             let _ = socket.shutdown(Shutdown::Both);
         }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-/// A connection that its task can end.
+/// A connection to a task. The [`super::Task`] has a weak reference to the stream, so that it can end the connection.
 pub(super) struct Socket {
     tcp: Tcp,
     tls: Option<Box<TlsStream<Tcp>>>,
@@ -40,7 +40,8 @@ impl Socket {
         Rc::downgrade(&self.tcp.0)
     }
 
-    /// Whether the task has neither closed it nor sent anything. This needs no system call unless epoll has reported it.
+    /// Whether the task has neither closed the connection nor sent anything. This needs no system call unless epoll has
+    /// reported the socket as readable.
     pub(super) fn is_quiet(&self) -> bool {
         let session = self.tls.as_ref().map(|it| it.get_ref().1);
         session.is_none_or(|it| it.wants_read() && !it.wants_write())
@@ -70,10 +71,11 @@ impl AsyncRead for Socket {
         let Some(tls) = &mut self.tls else {
             return Pin::new(&mut self.tcp).poll_read(cx, buffer);
         };
-        // The end of a request may still be in the buffer of TLS. A task may answer without reading it.
+        // The end of a request may still be in the buffer of TLS, so that is flushed first. An error is ignored, because a
+        // task may answer without reading the whole request.
         let _ = Pin::new(&mut *tls).poll_flush(cx);
         match Pin::new(tls).poll_read(cx, buffer) {
-            // Many servers close without an alert.
+            // Many servers close the connection without the `close_notify` alert of TLS, so that counts as a normal end.
             Poll::Ready(Err(error)) if error.kind() == ErrorKind::UnexpectedEof => {
                 Poll::Ready(Ok(()))
             }

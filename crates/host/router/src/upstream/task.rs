@@ -14,10 +14,16 @@ use tokio::time::{Instant, sleep};
 
 /// How long an unused connection is kept.
 pub(super) const MAX_IDLE: Duration = Duration::from_secs(15);
-/// The unused connections that are kept. With fewer than the requests in flight, each burst would connect again.
+/// The most idle connections that are kept. With fewer than the requests in flight, each burst would have to connect again.
 const MAX_IDLE_LINKS: usize = 1024;
 /// The pause between the checks of unused connections, and between the probes of a task that has left the table.
 const CHECK_PAUSE: Duration = Duration::from_secs(2);
+
+/// An HTTP/1 connection in the pool.
+struct IdleLink {
+    since: Instant,
+    link: http1::Link,
+}
 
 pub(crate) struct Task {
     pub(crate) id: TaskId,
@@ -29,10 +35,10 @@ pub(crate) struct Task {
     is_dead: Cell<bool>,
     is_swept: Cell<bool>,
     is_watched: Cell<bool>,
-    /// The unused ones, with the most recent last.
-    http1: RefCell<Vec<(Instant, http1::Link)>>,
+    /// The idle HTTP/1 connections, with the most recently used last.
+    http1: RefCell<Vec<IdleLink>>,
     http2: RefCell<Vec<Rc<http2::Link>>>,
-    /// The unused ones that belong to one client.
+    /// The idle connections that have carried a login, and so belong to one client each.
     logins: RefCell<Vec<Weak<Kept>>>,
     /// All connections with their ports, so that they can be ended without any cost to each request.
     sockets: RefCell<Vec<(u16, Weak<Watched>)>>,
@@ -74,12 +80,12 @@ impl Task {
         self.avoided_until.set(Some(Instant::now() + time));
     }
 
-    /// Whether it has left the table, so that it may be stopped at any moment.
+    /// Whether the task has left the table, so that it may be stopped at any moment.
     pub(super) fn is_retired(&self) -> bool {
         self.is_retired.get()
     }
 
-    /// Whether the router has ended its connections, because it left the table and did not answer.
+    /// Whether the router has ended the task's connections, because the task left the table and did not answer.
     pub(super) fn is_dead(&self) -> bool {
         self.is_dead.get()
     }
@@ -92,7 +98,7 @@ impl Task {
         }
     }
 
-    /// Makes sure that a client's connection is not used once this task has left the table.
+    /// Registers a connection that is kept for one client, so that it is closed once this task has left the table.
     pub(super) fn note_login(&self, kept: &Rc<Kept>) {
         if self.is_retired.get() {
             return drop(kept.link.take());
@@ -104,7 +110,8 @@ impl Task {
         logins.push(Rc::downgrade(kept));
     }
 
-    /// Ends each connection on which the host is silent for `limit`, for as long as any is open.
+    /// Starts a loop that ends each connection on which the host is silent for `limit`. The loop runs while any connection
+    /// is open.
     pub(super) fn watch(self: &Rc<Self>, limit: Duration) {
         if self.is_watched.replace(true) {
             return;
@@ -139,11 +146,11 @@ impl Task {
     ) -> Option<http1::Link> {
         let mut idle = self.http1.borrow_mut();
         loop {
-            let at = idle.iter().rposition(|(_, it)| it.socket.port == port)?;
-            if now - idle[at].0 >= max_idle {
+            let at = idle.iter().rposition(|it| it.link.socket.port == port)?;
+            if now - idle[at].since >= max_idle {
                 return None;
             }
-            let (_, link) = idle.remove(at);
+            let link = idle.remove(at).link;
             if link.socket.is_quiet() {
                 return Some(link);
             }
@@ -165,7 +172,8 @@ impl Task {
 
     pub(super) fn keep_http1(self: &Rc<Self>, link: http1::Link) {
         if !self.is_retired.get() && self.http1.borrow().len() < MAX_IDLE_LINKS {
-            self.http1.borrow_mut().push((Instant::now(), link));
+            let since = Instant::now();
+            self.http1.borrow_mut().push(IdleLink { since, link });
             self.sweep();
         }
     }
@@ -177,7 +185,7 @@ impl Task {
         }
     }
 
-    /// Drops old and closed connections, for as long as any are kept.
+    /// Starts a loop that drops old and closed connections from the pool. The loop runs while the pool has any.
     fn sweep(self: &Rc<Self>) {
         if self.is_swept.replace(true) {
             return;
@@ -188,7 +196,7 @@ impl Task {
                 sleep(CHECK_PAUSE).await;
                 let (mut http1, mut http2) = (task.http1.borrow_mut(), task.http2.borrow_mut());
                 let now = Instant::now();
-                http1.retain(|(since, it)| now - *since < MAX_IDLE && it.socket.is_quiet());
+                http1.retain(|it| now - it.since < MAX_IDLE && it.link.socket.is_quiet());
                 http2.retain(|it| it.idle_for(now) < MAX_IDLE && !it.is_closed());
                 task.is_swept.set(!http1.is_empty() || !http2.is_empty());
             }
@@ -196,7 +204,8 @@ impl Task {
     }
 }
 
-/// Handles a task that has left the table. One that is stopping finishes its requests; one on a dead host never would.
+/// Handles a task that has left the table. A task that is stopping finishes its requests, but one on a dead host never
+/// would. So the task is probed while it has requests, and its connections are ended if nothing answers.
 pub(crate) fn retire(worker: &Rc<Worker>, task: Rc<Task>) {
     task.is_retired.set(true);
     task.close_idle();

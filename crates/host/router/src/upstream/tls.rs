@@ -24,7 +24,8 @@ pub(crate) fn connect<S: AsyncRead + AsyncWrite + Unpin>(address: IpAddr, stream
     CONNECTOR.connect(address.into(), stream)
 }
 
-/// Checking the signature would prove nothing more, and fail for the version 1 certificates of many images.
+/// Accepts any certificate and any signature. Checking the signature would prove nothing more, and would fail for the
+/// version 1 certificates of many images.
 #[derive(Debug)]
 struct AnyCertificate;
 

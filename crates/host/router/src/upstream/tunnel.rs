@@ -26,7 +26,8 @@ impl Tunnel {
         }
     }
 
-    /// It may be quiet for any time. Once one side has closed, the other has `grace` to finish.
+    /// Relays bytes in both directions. The tunnel may be quiet for any time. Once one side has closed, the other has
+    /// `grace` to finish.
     pub(crate) async fn run(self: Box<Self>, client: ClientIo, early: Bytes, grace: Duration) {
         let (from_client, to_client) = tokio::io::split(client);
         let (from_task, to_task) = tokio::io::split(self.socket);
@@ -46,7 +47,7 @@ async fn relay(
     from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
 ) -> io::Result<()> {
-    // The copy frees the buffer in which the head was read.
+    // The early bytes are copied, so that the larger buffer in which the head was read can be freed.
     let first = io::Cursor::new(early.to_vec());
     drop(early);
     let copied = tokio::io::copy(&mut first.chain(from), &mut to).await;

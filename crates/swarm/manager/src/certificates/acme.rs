@@ -15,15 +15,15 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
 use std::time::Duration;
 
-/// The time for one step, after which it counts as a failure and frees its turn. A validation takes seconds.
+/// The time limit for one step. A step that takes longer fails, which lets another begin. A validation takes seconds.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The first pause between two reads of an order. It doubles up to [`MAX_POLL_PAUSE`].
 const FIRST_POLL_PAUSE: Duration = Duration::from_millis(200);
 /// The longest pause between two reads of an order, unless the server asks for more.
 const MAX_POLL_PAUSE: Duration = Duration::from_secs(5);
-/// The bytes of a URL that is stored.
+/// The longest URL from the server that is stored, in bytes.
 const MAX_URL_BYTES: usize = 2048;
-/// The bytes of a challenge's token that is stored. Routers answer no longer one.
+/// The longest token of a challenge that is stored, in bytes. Routers do not answer a challenge with a longer token.
 const MAX_TOKEN_BYTES: usize = 256;
 
 /// An ACME server, for one step.
@@ -60,7 +60,8 @@ pub(super) async fn with_server<T, F: Future<Output = Result<T, Failure>>>(
 }
 
 impl Server {
-    /// Sets the contact of the known account, or creates one if the server no longer accepts that.
+    /// Updates the contact of the `known` account. Creates an account if none is known, or the server no longer accepts the
+    /// known one.
     pub(super) async fn register(
         self,
         email: &str,
@@ -99,7 +100,8 @@ impl Server {
         })
     }
 
-    /// Creates an order, and returns its URL and the token or TXT record of its challenge, which is empty if it needs none.
+    /// Creates an order. Returns its URL, and the token or the TXT record for its challenge, which is empty if the order
+    /// needs no challenge.
     pub(super) async fn place(self, attempt: &Attempt) -> Result<(String, String), Failure> {
         let names = [Identifier::Dns(attempt.host.clone())];
         let account = self.open(&attempt.account).await?;
@@ -108,7 +110,7 @@ impl Server {
         Ok((url, self.answer(&mut order, attempt).await?))
     }
 
-    /// The token of a placed order's challenge of HTTP-01; empty if it needs none.
+    /// Returns the token for the HTTP-01 challenge of an existing order. It is empty if the order needs no challenge.
     pub(super) async fn http_token(self, attempt: &Attempt) -> Result<String, Failure> {
         let account = self.open(&attempt.account).await?;
         let mut order = self.read(&account, attempt).await?;
@@ -129,15 +131,16 @@ impl Server {
         let mut challenges = first.iter().flat_map(|it| &it.challenges);
         let token = challenges
             .find(|it| it.r#type == challenge_type(attempt) && it.token.len() <= MAX_TOKEN_BYTES);
-        let answer = token.map(|it| match attempt.uses_dns {
-            true => super::dns::txt(&it.token, &attempt.account.thumbprint),
-            false => it.token.clone(),
+        let answer = token.map(|challenge| match attempt.uses_dns {
+            true => super::dns::txt(&challenge.token, &attempt.account.thumbprint),
+            false => challenge.token.clone(),
         });
         Ok(answer.unwrap_or_default())
     }
 
-    /// Names the certificate that the order replaces, which exempts it from the limits of Let's Encrypt. Servers refuse
-    /// that in many ways, as for a certificate of another account or one with an open order, so it is then left out.
+    /// Creates an order that names the certificate that it replaces, which exempts it from the rate limits of Let's
+    /// Encrypt. Servers refuse such an order in many ways, as when the certificate belongs to another account or has an
+    /// open order. So after any failure other than a request to wait, the order is created again without that name.
     async fn create(
         &self,
         account: &Account,
@@ -179,7 +182,7 @@ impl Server {
         }
         self.wait_while(&mut order, OrderStatus::Processing).await?;
         if order.state().status == OrderStatus::Invalid {
-            // Only a new read has the authorizations as they ended.
+            // The order is read again, because the authorizations that were read earlier lack the reason for the failure.
             return Err(why_invalid(self.read(&account, attempt).await?, attempt).await);
         }
         let chain = order.certificate().await.map_err(|error| {
@@ -203,7 +206,7 @@ impl Server {
     async fn read(&self, account: &Account, attempt: &Attempt) -> Result<Order, Failure> {
         let order = account.order(attempt.order.url.clone()).await;
         order.map_err(|error| match self.transport.last().status {
-            // Pebble sends no problem document with it.
+            // The status alone decides, because Pebble sends no problem document with a 404.
             StatusCode::NOT_FOUND => {
                 Failure::new(FailureKind::Refused, "the ACME server has lost the order")
             }
@@ -227,7 +230,8 @@ impl Server {
             }
             match challenge.set_ready().await.map_err(|it| self.failure(it)) {
                 Err(failure) if failure.kind == FailureKind::Transient => return Err(failure),
-                // An earlier leader's request may have come first. The order's status tells the result.
+                // A refusal is ignored, because an earlier leader may have begun the validation already. The order's status
+                // tells the result.
                 _ => {}
             }
         }

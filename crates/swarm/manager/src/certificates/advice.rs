@@ -1,5 +1,5 @@
-//! Asks an ACME server when to renew certificates (ARI, RFC 9773). The function of `instant-acme` fails without a
-//! `Retry-After`, which [`super::transport`] keeps from it.
+//! Asks an ACME server when to renew certificates (ARI, RFC 9773). The function that `instant-acme` has for this cannot be
+//! used: it fails without a `Retry-After` header, and [`super::transport`] removes that header from all answers.
 
 use super::acme::{Server, transient, with_server};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The time after which a question that has failed is repeated, unless the server names another.
 const RETRY: Duration = Duration::from_secs(3600);
 
-/// The name of a chain's certificate at its server, if it has one.
+/// The identifier by which the ACME server knows the chain's certificate, if the certificate has the fields for one.
 pub(super) fn identifier(chain_pem: &str) -> Option<CertificateIdentifier<'static>> {
     let (issuer, serial) = pki::sites::issuer_and_serial(chain_pem)?;
     Some(CertificateIdentifier {
@@ -20,7 +20,8 @@ pub(super) fn identifier(chain_pem: &str) -> Option<CertificateIdentifier<'stati
     })
 }
 
-/// The advice for each question. A failure only postpones it, because certificates are renewed without advice too.
+/// Returns the advice for each question. A failure only postpones the question, because certificates are renewed without
+/// advice too.
 pub(super) async fn ask(
     directory: &str,
     roots_pem: &str,
@@ -52,7 +53,7 @@ fn postponed(failure: &Failure) -> Advice {
 }
 
 impl Server {
-    /// Adds the answers in the order of `chains`. There are none from a server that gives no advice.
+    /// Appends the advice for each of `chains` to `answers`, in their order. Appends nothing if the server gives no advice.
     async fn advise(self, chains: &[&str], answers: &mut Vec<Advice>) -> Result<(), Failure> {
         let directory = self.get(&self.directory).await?;
         let Some(base) = directory["renewalInfo"].as_str() else {

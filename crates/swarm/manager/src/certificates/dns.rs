@@ -11,11 +11,13 @@ use model::provider::Goal;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// The time for publishing a record, beyond the provider's own delay. It may wait for another order with the same name.
+/// How long an order waits for its record to be published, beyond the provider's `--dns-wait`. The record may have to wait
+/// for another order with the same name.
 const PUBLISH_WAIT: Duration = Duration::from_secs(120);
-/// The same for a provider that fails, if HTTP-01 can take over. It allows for four attempts.
+/// How long an order waits for a provider that fails, if HTTP-01 can take over. It allows for four attempts.
 const FAILING_WAIT: Duration = Duration::from_secs(10);
-/// The time for the name servers after `--dns-wait`. PowerDNS by itself tells its secondaries once a minute.
+/// How long the zone's name servers get to show the record, after `--dns-wait`. PowerDNS by itself tells its secondaries of
+/// changes only once a minute.
 const SPREAD_WAIT: Duration = Duration::from_secs(120);
 
 /// The TXT record for a challenge (RFC 8555, 8.4).
@@ -43,8 +45,8 @@ pub(super) async fn hidden(here: &LocalControl, attempt: &Attempt) -> Option<Str
     zone(here, attempt).await?.hides(&name).await
 }
 
-/// Waits until the provider has the attempt's record, and then until the zone's name servers have it.
-/// Returns why they may not, if the validation is to be tried all the same.
+/// Waits until the provider has the attempt's record, and then until the zone's name servers have it. If the name servers
+/// may lack the record but the validation is to be tried all the same, returns the reason for that doubt.
 pub(super) async fn published(
     here: &LocalControl,
     attempt: &Attempt,

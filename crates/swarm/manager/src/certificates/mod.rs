@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// How long an order waits for the routers. One whose node has failed stops counting well before.
+/// How long an order waits for all routers to confirm its challenge. A router whose node has failed stops counting well before.
 const ROUTERS_WAIT: Duration = Duration::from_secs(30);
 /// The pause after a step that could not record its result, which would otherwise be repeated at once.
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
@@ -60,7 +60,7 @@ async fn lead(here: &LocalControl) {
                 },
             }
         }
-        // One pass serves all that has happened by now.
+        // All other steps that have ended are collected, and waiting events are dropped, because the next pass covers them all.
         while let Some(Some((subject, news))) = running.next().now_or_never() {
             issuance.done(&subject, news, wall());
         }
@@ -123,7 +123,8 @@ async fn perform(here: &LocalControl, step: Step) -> Result<Option<News>, StepEr
     Ok(None)
 }
 
-/// Until its validation begins, an order can change from DNS-01 to HTTP-01, which costs no failure.
+/// Takes a placed order to its certificate. If its DNS record cannot be published, the order changes from DNS-01 to HTTP-01
+/// where that is possible. The validation has not begun by then, so this does not count as a failure.
 async fn finish(here: &LocalControl, mut attempt: Attempt) -> Result<Option<News>, StepError> {
     let (directory, roots) = (attempt.order.directory.clone(), attempt.roots_pem.clone());
     let mut of_dns = None;

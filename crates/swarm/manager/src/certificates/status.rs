@@ -10,11 +10,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
 
-/// How many days before its end a certificate in a secret is a problem, because nothing renews it.
+/// How many days before it expires a certificate in a secret is reported as a problem, because nothing renews it.
 const WARNING_DAYS: u64 = 14;
-/// How long before its end such a certificate is an error.
+/// How long before it expires the problem of a certificate in a secret becomes an error.
 const SECRET_ERROR: Duration = Duration::from_secs(3 * 24 * 3600);
-/// How long before its end a certificate whose renewal fails is an error: after about half of the time for a renewal.
+/// How long before a certificate expires its failing renewal becomes an error. About half of the time for the renewal has
+/// passed by then.
 const RENEWAL_ERROR: Duration = Duration::from_secs(14 * 24 * 3600);
 
 /// The statuses of certificates in one state and at one time.
@@ -23,7 +24,7 @@ pub(crate) struct Statuses<'a> {
     now: Timestamp,
     sources: BTreeMap<&'a str, Source<'a>>,
     next_order: Timestamp,
-    /// Many routes may share the secret of a wildcard.
+    /// Each secret is parsed only once, because many routes may share the secret of a wildcard certificate.
     bundles: RefCell<BTreeMap<&'a SecretOrConfigId, Result<Bundle, UnusableBundle>>>,
 }
 
@@ -38,7 +39,8 @@ impl<'a> Statuses<'a> {
         }
     }
 
-    /// The status of a route in force; none for plain HTTP. A first certificate that is on its way has no problem.
+    /// The status of the certificate of a route in force, or `None` for plain HTTP. A first certificate that is still being
+    /// ordered is not a problem.
     pub(crate) fn of(&self, route: &Route) -> Option<CertificateStatus> {
         let host = route.host.as_str();
         let source = *self.sources.get(host).filter(|_| route.https)?;
@@ -48,21 +50,26 @@ impl<'a> Statuses<'a> {
             Source::Secret(secret) => {
                 return Some(self.of_secret(host, route.cert.as_ref().unwrap_or(secret)));
             }
-            Source::Internal(why) => (CertificateSource::Internal, untrusted(why).into(), None),
+            Source::Internal(why) => (
+                CertificateSource::Internal,
+                untrusted(why).map(String::from),
+                None,
+            ),
             Source::Acme(directory) => {
-                let (problem, retry_at) = self.delay(site, directory).unwrap_or_default();
-                (CertificateSource::Acme, problem, retry_at)
+                let (problem, retry_at) = self.delay(site, directory).unzip();
+                (CertificateSource::Acme, problem, retry_at.flatten())
             }
         };
-        // Clients do not trust the swarm's own certificate, which stands in for that of an ACME server.
+        // A certificate of the swarm's own CA that stands in until the ACME server has issued one does not count, because
+        // clients do not trust it.
         let is_acme = source == CertificateSource::Acme;
         let issued = (site.issued.as_ref()).filter(|it| !(is_acme && it.directory.is_empty()));
         let not_after = issued.map(|it| it.not_after);
         let is_expired = not_after.is_some_and(|end| end <= self.now);
-        let problem = match (is_expired, problem.is_empty()) {
-            (true, true) => "the certificate has expired, and is being renewed".into(),
-            (true, false) => format!("the certificate has expired; {problem}"),
-            (false, _) => problem,
+        let problem = match (is_expired, problem) {
+            (true, None) => "the certificate has expired, and is being renewed".into(),
+            (true, Some(problem)) => format!("the certificate has expired; {problem}"),
+            (false, problem) => problem.unwrap_or_default(),
         };
         let problem = match issued.iter().any(|it| it.not_before.is_future(self.now)) {
             true => {
@@ -80,7 +87,7 @@ impl<'a> Statuses<'a> {
         })
     }
 
-    /// Whether at most `margin` is left of a validity, and at most a sixth of a short one.
+    /// Whether the certificate expires within `margin`, or within a sixth of its validity if that is shorter.
     fn ends_soon(&self, start: Timestamp, end: Timestamp, margin: Duration) -> bool {
         end.since(self.now) <= margin.min(end.since(start) / 6)
     }
@@ -135,7 +142,7 @@ impl<'a> Statuses<'a> {
                 None,
                 Some(format!("has a certificate that does not cover {host}")),
             ),
-            // Clients refuse it, so the name has none.
+            // Clients refuse a certificate that is not valid yet, so the name counts as having none.
             Some(Ok(bundle)) if bundle.not_before > self.now => {
                 let start = notation::time::format(bundle.not_before.0 / 1_000_000_000, 0);
                 let fault = format!("has a certificate that is not valid yet (only from {start})");
@@ -170,14 +177,15 @@ fn untimely(bundle: &Bundle, now: Timestamp) -> Option<String> {
     Some(format!("has a certificate that {fault}"))
 }
 
-fn untrusted(why: WhyInternal) -> &'static str {
+/// The problem of a route whose certificate comes from the swarm's own CA, unless that is intended.
+fn untrusted(why: WhyInternal) -> Option<&'static str> {
     match why {
-        WhyInternal::Intended => "",
-        WhyInternal::Wildcard => {
-            "browsers do not trust the swarm's own CA, and a wildcard cannot be validated over HTTP: give the route a certificate with cert=SECRET, or its zone to `starling provider set`"
-        }
-        WhyInternal::AcmeOff => {
-            "browsers do not trust the swarm's own CA, and ACME is off: run `starling swarm update --acme-email ADDRESS`"
-        }
+        WhyInternal::Intended => None,
+        WhyInternal::Wildcard => Some(
+            "browsers do not trust the swarm's own CA, and a wildcard cannot be validated over HTTP: give the route a certificate with cert=SECRET, or its zone to `starling provider set`",
+        ),
+        WhyInternal::AcmeOff => Some(
+            "browsers do not trust the swarm's own CA, and ACME is off: run `starling swarm update --acme-email ADDRESS`",
+        ),
     }
 }

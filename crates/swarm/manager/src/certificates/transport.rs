@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 
 /// The time for one request with its answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The bytes of an answer. The largest is a chain of some 4 KiB, which is stored and sent to every router.
+/// The largest answer in bytes. The largest real one is a chain of some 4 KiB, which is stored and sent to every router.
 const MAX_ANSWER_BYTES: usize = 32 << 10;
 
 /// What the latest answer said besides its body. `instant-acme` does not pass that on with its errors.
@@ -34,13 +34,14 @@ pub(super) struct Transport {
 }
 
 impl Transport {
-    /// Trusts the host's roots and those in `roots_pem`. It blocks, because it reads the former.
+    /// Creates a client that trusts the host's root certificates and those in `roots_pem`. This blocks, because it reads
+    /// the host's roots from disk.
     pub(super) fn new(directory: &str, roots_pem: &str) -> Result<Transport, String> {
-        // `instant-acme` panics on an invalid one.
+        // The URL is checked here, because `instant-acme` panics on an invalid one.
         let uri: Uri = directory
             .parse()
             .map_err(|_| "the directory is not a valid URL: correct --acme-directory")?;
-        // An error means that a provider is installed already.
+        // An error means that rustls has a cryptography provider already.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let roots = notation::pem::read(roots_pem.as_bytes()).map_err(|fault| {
             format!("the server's CA is unusable, as {fault}: correct --acme-ca")
@@ -91,7 +92,7 @@ impl Transport {
         };
         let mut answer = request.send().await.map_err(broken)?;
         let (status, mut headers) = (answer.status(), std::mem::take(answer.headers_mut()));
-        // `instant-acme` must not see it, because it panics on a huge value.
+        // The header is removed, because `instant-acme` panics on a huge value.
         let retry_after = headers.remove(RETRY_AFTER);
         let retry_after = retry_after.and_then(|it| parse_retry_after(it.to_str().ok()?));
         *isolation::lock(&self.last) = LastAnswer {
@@ -140,7 +141,7 @@ pub(crate) fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
 }
 
-/// Reads seconds or a date.
+/// Parses the value of `Retry-After`, which is a number of seconds or a date.
 pub(crate) fn parse_retry_after(text: &str) -> Option<Duration> {
     if let Ok(seconds) = text.parse() {
         return Some(Duration::from_secs(seconds));

@@ -1,4 +1,4 @@
-//! One attempt at a goal.
+//! One attempt to reach a goal at a provider, such as moving an address or setting a DNS record.
 
 use super::caller::Caller;
 use crate::control::LocalControl;
@@ -7,7 +7,7 @@ use leader::providers::Outcome;
 use model::provider::{Goal, ProviderSpec, Purpose};
 use provider::{Action, Run, Template};
 
-/// A panic over a provider's answer fails only this attempt.
+/// Sends the requests for a goal. A panic over a provider's answer fails only this attempt.
 pub(super) async fn make(here: &LocalControl, spec: &ProviderSpec, goal: &Goal) -> Outcome {
     let outcome = isolation::catch_async(send_all(here, spec, goal)).await;
     outcome.map_err(|it| failed(it.to_string()))?
@@ -61,7 +61,8 @@ async fn is_current(here: &LocalControl, spec: &ProviderSpec, goal: &Goal) -> bo
         let provider = view
             .cluster()
             .and_then(|it| it.routing.provider(&spec.name));
-        provider.is_some_and(|it| it.spec == *spec && it.calls.iter().any(|it| it.goal == *goal))
+        provider
+            .is_some_and(|it| it.spec == *spec && it.calls.iter().any(|call| call.goal == *goal))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Sends requests to a provider. Like notifications, they follow `HTTPS_PROXY` but no redirect.
 //!
-//! The leader's host may be the one that has lost the internet. If it gets no answer, other managers send its requests.
+//! The leader's host may be the one that has lost its connection to the internet. So if the leader gets no answer, other
+//! managers send its requests.
 
 use crate::certificates::transport::parse_retry_after;
 use crate::control::{LocalControl, forward};
@@ -19,17 +20,17 @@ use wire::pb::routing::{ProviderAnswer, ProviderRequest};
 
 /// The time for one request with its answer. A newer goal for the same subject waits that long at most.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// What another manager gets beyond that.
+/// The time that a request gets beyond [`REQUEST_TIMEOUT`] if another manager sends it.
 const RELAY_SLACK: Duration = Duration::from_secs(2);
-/// How long a read may lack its answer before the next manager sends it too. A dead link gives no error.
+/// How long a GET request may go unanswered before the next manager sends it too. A dead link gives no error to wait for.
 const NEXT_MANAGER_AFTER: Duration = Duration::from_secs(2);
-/// The bytes of an answer: many times the largest page of a list.
+/// The largest answer in bytes: many times the largest page of a list.
 const MAX_ANSWER_BYTES: usize = 4 << 20;
-/// How often a busy provider is asked again, and for how long in one run. Its operations take seconds.
+/// The pause before a busy provider is asked again, and how long one run waits for it in all. Its operations take seconds.
 const BUSY_PAUSE: Duration = Duration::from_millis(500);
 const BUSY_LIMIT: Duration = Duration::from_secs(30);
 
-/// Who sends a request: the manager at this address, or this one.
+/// Who sends a request: the manager at this address, or this manager for `None`.
 type Sender = Option<String>;
 
 /// The connection to a provider for one attempt.
@@ -37,7 +38,7 @@ pub(super) struct Caller<'a> {
     here: &'a LocalControl,
     spec: &'a ProviderSpec,
     client: Client,
-    /// The one that has had an answer.
+    /// The sender that has first got an answer. It sends all further requests of the attempt.
     sender: Option<Sender>,
 }
 
@@ -92,13 +93,14 @@ impl<'a> Caller<'a> {
         Ok(())
     }
 
-    /// This manager, and then the others that it reaches.
+    /// The possible senders, in the order in which they are tried: this manager, and then the other managers that it reaches.
     fn senders(&self) -> Vec<Sender> {
         let (raft, mut all) = (&self.here.raft, vec![None]);
         if self.here.machine.view().has(Feature::ProviderChecks) {
             let reachable = raft.reachability();
-            let others = raft.members().into_iter().filter(|it| {
-                it.node_id != self.here.node.as_str() && reachable.contains(&(it.raft_id, true))
+            let others = raft.members().into_iter().filter(|member| {
+                member.node_id != self.here.node.as_str()
+                    && reachable.contains(&(member.raft_id, true))
             });
             all.extend(others.map(|it| Some(it.addr)));
         }

@@ -12,9 +12,9 @@ use crate::clock::Clock;
 use crate::control::LocalControl;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use leader::providers::{Action, Planner, goals, matters};
+use leader::providers::{Action, Outcome, Planner, goals, matters};
 use model::control::Write;
-use model::provider::ProviderChange;
+use model::provider::{Goal, ProviderChange};
 use model::routing::RoutingWrite;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,6 +23,14 @@ use tokio::time::sleep;
 
 /// The pause after the log refused a write, which would otherwise be repeated at once.
 const ERROR_PAUSE: Duration = Duration::from_secs(1);
+
+/// An attempt that has ended.
+struct Ended {
+    /// The name of the provider.
+    name: String,
+    goal: Goal,
+    outcome: Outcome,
+}
 
 /// Runs until the manager stops. A loss of leadership cancels all attempts.
 pub(crate) async fn run(here: LocalControl) {
@@ -60,7 +68,15 @@ async fn lead(here: &LocalControl) {
             match planner.next(&provider, goals, clock.now()) {
                 Action::Wait(wake) => wakes.extend(wake),
                 Action::Start(goal) => {
-                    running.push(async move { (name, attempt::make(here, &provider.spec, &goal).await, goal) }.boxed());
+                    let ended = async move {
+                        let outcome = attempt::make(here, &provider.spec, &goal).await;
+                        Ended {
+                            name,
+                            goal,
+                            outcome,
+                        }
+                    };
+                    running.push(ended.boxed());
                     wakes.push(clock.now());
                 }
                 Action::Record(calls) => {
@@ -76,7 +92,7 @@ async fn lead(here: &LocalControl) {
         let wake = wakes.into_iter().min();
         loop {
             tokio::select! {
-                Some((name, outcome, goal)) = running.next() => {
+                Some(Ended { name, goal, outcome }) = running.next() => {
                     if let Some(planner) = planners.get_mut(&name) {
                         planner.done(&goal, outcome, clock.now());
                     }

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 /// How long a client waits for a test.
 pub(crate) const TEST_LIMIT: Duration = Duration::from_secs(300);
-/// The nodes, addresses or zones that are tested at a time.
+/// How many nodes, addresses or zones are tested at a time.
 const AT_ONCE: usize = 4;
 /// How often a record is read back, and the pause before that.
 const READS: u32 = 10;
@@ -45,7 +45,7 @@ pub(crate) async fn test(here: &LocalControl, name: &str) -> Result<Found, Contr
         Template::read(&provider.spec.template).map_err(ControlError::FailedPrecondition)?;
     let work = async {
         let (turn, here) = (TURN.lock().await, here.clone());
-        // In a task of its own, so that its record is removed even if the client leaves.
+        // The test runs in its own task, so that its TXT record is removed even if the client leaves.
         let all = async move {
             let (_turn, spec) = (turn, &provider.spec);
             let mut tested = of_nodes(&here, &provider, &template).await;
@@ -139,7 +139,7 @@ async fn of_address(
     finding(format!("address {ip}"), outcome.await)
 }
 
-/// What the loss of the address's holder would meet.
+/// Says which node would take the address if its holder failed. The error says why none would.
 fn failover(here: &LocalControl, ip: IpAddr) -> Result<String, String> {
     let view = here.machine.view();
     let address = view.cluster().and_then(|it| it.routing.address(ip));
@@ -174,7 +174,7 @@ async fn of_record(
     };
     let (add, remove) = (goal(Purpose::Challenge), goal(Purpose::Cleanup));
     let added = reach(here, spec, template, &add).await;
-    // A write that has failed may have had its effect.
+    // The record is removed even if adding it has failed, because that write may still have had its effect.
     let removed = reach(here, spec, template, &remove).await;
     let done = || format!("the TXT record {} was written and removed", add.subject);
     finding(format!("zone {zone}"), added.and(removed).map(|()| done()))

@@ -22,10 +22,11 @@ use store::Event;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::sleep;
 
-/// The characters of a reason. It is stored for each node.
+/// The most characters of the reason why no server was found. A reason is stored for each node.
 const MAX_REASON: usize = 200;
 
-/// One lookup at a time, which leaves the rate limit to failovers.
+/// Looks up the nodes that are due, while this manager leads. Only one lookup runs at a time, so that failovers have most
+/// of the provider's rate limit.
 pub(super) async fn lead(here: &LocalControl) {
     let (mut events, clock) = (here.machine.events(), Clock::start());
     let mut all = BTreeMap::<String, Lookups>::new();
@@ -77,7 +78,8 @@ fn providers(here: &LocalControl) -> Vec<Arc<Provider>> {
         .unwrap_or_default()
 }
 
-/// Stores the answers that were given to `spec`, and forgets those about other nodes. Returns false if that fails.
+/// Stores the `new` results of lookups, unless the provider's spec is no longer `spec`, and forgets the results for nodes
+/// that cannot hold its addresses. Returns false if the write fails.
 pub(super) async fn record(here: &LocalControl, spec: &ProviderSpec, new: &[Server]) -> bool {
     let provider = providers(here).into_iter().find(|it| it.spec == *spec);
     let servers =
@@ -92,7 +94,7 @@ pub(super) async fn record(here: &LocalControl, spec: &ProviderSpec, new: &[Serv
         .is_ok()
 }
 
-/// The provider's addresses.
+/// The floating addresses that this provider moves.
 pub(super) fn addresses(here: &LocalControl, spec: &ProviderSpec) -> Vec<IpAddr> {
     let view = here.machine.view();
     let all = view
@@ -105,7 +107,8 @@ pub(super) fn addresses(here: &LocalControl, spec: &ProviderSpec) -> Vec<IpAddr>
     )
 }
 
-/// By its name, or else by its addresses. An error means that the provider has not said either.
+/// Finds a node's server at the provider by its name, or else by its addresses. An error means that the provider has not
+/// said whether the server exists.
 pub(super) async fn look_up(
     here: &LocalControl,
     spec: &ProviderSpec,
@@ -124,7 +127,7 @@ pub(super) async fn look_up(
     };
     let mut own = BTreeSet::from([node.status.addr.clone()]);
     own.extend(node.spec.labels.get(PUBLIC_ADDRESS_LABEL).cloned());
-    // A private address proves little, so it never overrules a name that the user gave.
+    // A private address proves little, so a node whose label names its server is never searched by address.
     let searches = template.has(Action::FindServer) && !node.spec.labels.contains_key(SERVER_LABEL);
     own.retain(|it| searches && it.parse::<IpAddr>().is_ok());
     for address in own {
@@ -137,7 +140,7 @@ pub(super) async fn look_up(
         }
         match run.server() {
             None => reason += &format!("; no single server has the address {address}"),
-            // A move goes by the name, which another server may have too.
+            // The name is checked too, because an address is moved to a server by its name, which another server may also have.
             Some(name) => match refutation(&mut caller, here, spec, template, name).await? {
                 None => return Ok(server(name, "")),
                 Some(why) => reason = why,
@@ -147,7 +150,7 @@ pub(super) async fn look_up(
     Ok(server("", &reason))
 }
 
-/// Why a move would not find the server of this name, if it would not.
+/// Why moving an address would not find the server of this name, or `None` if it would find it.
 async fn refutation(
     caller: &mut Caller<'_>,
     here: &LocalControl,

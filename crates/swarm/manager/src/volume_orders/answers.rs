@@ -1,4 +1,4 @@
-//! Gets each part of a node's report answered once in a call.
+//! Answers each part of a node's report about volumes once in each call.
 
 use futures_util::future::BoxFuture;
 use model::volume::orders::{Answer, FromLeader, Part, Report};
@@ -8,7 +8,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
-/// The first pause before a part without an answer is taken again. Tasks may be stopped meanwhile.
+/// The first pause before a part that got no answer is tried again. It is short, because a move or a backup may be keeping
+/// tasks stopped meanwhile.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The longest such pause. A list of copies stays without an answer until all managers are upgraded.
 const LONGEST_PAUSE: Duration = Duration::from_secs(8);
@@ -16,15 +17,15 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(8);
 /// The messages for a node. An error ends its call.
 pub(crate) type Outbound = mpsc::Sender<Result<FromLeader, Status>>;
 
-/// Takes one part. Without an answer, it is called again later.
+/// Processes one part, and returns its answer. If it returns `None`, it is called for that part again later.
 pub(crate) type Take = dyn Fn(Arc<Part>) -> BoxFuture<'static, Option<Answer>> + Send + Sync;
 
-/// A call has one queue of each kind, so that a slow commit delays no lease.
+/// A call has one queue of each kind, so that a slow commit to the Raft log never delays the renewal of a lease.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Queue {
     /// The parts that [need a quorum](Part::needs_quorum).
     Quorum,
-    /// The others, which may need a log entry.
+    /// All other parts, which may need an entry in the Raft log.
     Log,
 }
 

@@ -1,4 +1,4 @@
-//! The node's end of its call.
+//! The node's end of its call to the leader about volumes.
 
 use crate::Connector;
 use crate::connector::MAX_MESSAGE_BYTES;
@@ -15,8 +15,9 @@ use wire::pb::volume_orders::volume_orders_client::VolumeOrdersClient;
 pub type LeaderMessages = BoxStream<'static, Result<FromLeader, Status>>;
 
 impl Connector {
-    /// Sends the leader this node's report about volumes and each change of it, and returns the orders and answers. An
-    /// older leader sends orders in pieces, which are completed from `known`, those that the node follows already.
+    /// Sends the leader this node's report about volumes and each change of it, and returns the stream of orders and
+    /// answers. `known` has the orders that the node follows already. An older leader sends its orders in pieces, which are
+    /// completed from `known`.
     ///
     /// # Errors
     /// `Unavailable` if `leader` is unreachable or does not lead, and `Unimplemented` if it is older than 0.3.0.
@@ -29,7 +30,8 @@ impl Connector {
         Box::pin(async move {
             let channel = self.leader_channel(leader).await;
             let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-            // The connection would go on sending reports after the answers were dropped.
+            // The stream of reports is ended when the caller drops the answers. Otherwise the connection would go on
+            // sending reports.
             let (ended, mut last) = (CancellationToken::new(), Report::default());
             let outgoing = WatchStream::new(reports.clone()).map(move |report| {
                 let message = wire::volume_orders::encode_report(&report, &last);

@@ -14,7 +14,7 @@ impl Connector {
     /// Gives up the claim of a volume that this node is to remove.
     ///
     /// # Errors
-    /// `FailedPrecondition` with the reason if a service needs it, and `Unimplemented` if the leader is too old.
+    /// `FailedPrecondition` with the reason if a service needs the volume, and `Unimplemented` if the leader is too old.
     pub async fn give_up_unused(
         &self,
         leader: &str,
@@ -33,7 +33,7 @@ pub(crate) async fn serve(
     node: NodeId,
     Removal { volume, force }: Removal,
 ) -> Result<(), Status> {
-    // A node must not fill the audit log with names of its choice.
+    // The claim is checked before the write, so that a node cannot fill the audit log with names of its choice.
     let claim = here.machine.view().claim(&volume).cloned();
     if claim.is_none_or(|claim| claim.node != node) {
         return Err(Status::aborted("the claim has changed: try again"));

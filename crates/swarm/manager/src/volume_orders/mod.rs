@@ -32,13 +32,15 @@ pub(crate) struct VolumeBoard {
     mailboxes: Mailboxes<Orders>,
     /// The last call of each node.
     calls: Mutex<BTreeMap<NodeId, service::Call>>,
-    /// A node has called, or the attempt to store images has ended.
+    /// Notified when the orders must be computed again: a node has called, a report about a backup was processed, or an
+    /// attempt to store images has ended.
     orders_changed: Notify,
-    /// A standby has reserved its copy, or a primary has sent its last round.
+    /// Notified when a report needs a decision about standbys, as when a standby has reserved its copy or a primary has
+    /// sent its last round.
     standbys_changed: Notify,
 }
 
-/// The state of one term of Raft.
+/// What this manager keeps in memory for one term of Raft in which it leads.
 struct Office {
     term: u64,
     since: Instant,
@@ -46,8 +48,9 @@ struct Office {
 }
 
 impl LocalControl {
-    /// Returns `None` on a follower. `work` must read the state itself, under this lock, so that a grant never overtakes
-    /// a decision. The caller must not hold a view of the state.
+    /// Runs `work` with the planner of this term, or returns `None` on a follower. `work` must read the swarm's state
+    /// itself, under the planner's lock, so that no lease is granted from a state that is older than the last decision. The
+    /// caller must not hold a view of the state.
     fn with_planner<T>(&self, work: impl FnOnce(&mut Planner, Now) -> T) -> Option<T> {
         let mut office = isolation::lock(&self.volumes.office);
         let leadership = self.raft.leadership().borrow().clone();
@@ -79,8 +82,8 @@ impl LocalControl {
             .unwrap_or_default()
     }
 
-    /// The node's orders, from the next pass on. `port` is the one on which it serves volumes. Returns `None` on a
-    /// follower.
+    /// Subscribes to the node's orders, which arrive when they are next computed. `port` is the one on which the node
+    /// serves volumes. Returns `None` on a follower.
     pub(crate) fn follow_orders(
         &self,
         node: &NodeId,
@@ -94,7 +97,8 @@ impl LocalControl {
         Some(mailbox)
     }
 
-    /// Completes when the present term of office ends. The nodes must then report again, even to this manager.
+    /// Completes when this manager's current term as leader ends. The nodes must then report again, even if it leads the
+    /// next term too.
     pub(crate) fn office_ended(&self) -> BoxFuture<'static, ()> {
         let mut leadership = self.raft.leadership();
         let term = leadership.borrow().term;
@@ -104,7 +108,8 @@ impl LocalControl {
         })
     }
 
-    /// Takes a part of the report of `node`. Without an answer, the part may have been committed, and may be taken again.
+    /// Processes a part of the report of `node`, and returns its answer. After `None`, the part's changes may or may not
+    /// have been committed, and the part may be processed again.
     pub(crate) fn answer_part(
         &self,
         node: &NodeId,
@@ -113,7 +118,7 @@ impl LocalControl {
         let (here, node) = (self.clone(), node.clone());
         Box::pin(async move {
             match part.needs_quorum() {
-                // Its ages are too old for a second attempt.
+                // Such a part is refused rather than tried again, because the ages that it reports would be outdated by then.
                 true => Some((here.confirm_part(&node, &part).await).unwrap_or(Answer::Refused)),
                 false => here.record_part(&node, &part).await,
             }
@@ -124,7 +129,7 @@ impl LocalControl {
         self.with_planner(|planner, now| planner.take(&self.machine.view(), node, part, now))
     }
 
-    /// A deposed leader must grant no lease, so a quorum confirms this one first.
+    /// Answers a part after a quorum has confirmed that this manager still leads, because a deposed leader must grant no lease.
     async fn confirm_part(&self, node: &NodeId, part: &Part) -> Option<Answer> {
         let confirmed = timeout(STANDBY_ANSWER_LIMIT, self.raft.read_barrier()).await;
         confirmed.ok()?.ok()?;
@@ -132,8 +137,8 @@ impl LocalControl {
         if let Part::Standbys(report) = part
             && (!report.complete.is_empty()
                 || report.served.iter().any(|it| it.request.is_some())
-                || report.copies.iter().any(|it| {
-                    it.reserved_for.is_some() || it.silence >= model::volume::standby::SILENCE
+                || report.copies.iter().any(|copy| {
+                    copy.reserved_for.is_some() || copy.silence >= model::volume::standby::SILENCE
                 }))
         {
             self.volumes.standbys_changed.notify_one();

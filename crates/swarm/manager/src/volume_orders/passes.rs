@@ -1,4 +1,5 @@
-//! The leader's two loops about volumes. Both sleep until an event in a swarm without standbys and pinned images.
+//! The leader's two loops about volumes: one computes the nodes' orders, and the other decides about standbys. In a swarm
+//! without standbys and pinned images, both wake only for events.
 
 use crate::clock::wall;
 use crate::control::LocalControl;
@@ -17,7 +18,8 @@ const ORDERS_PAUSE: Duration = Duration::from_millis(10);
 /// The same for each decision about standbys, which reads all services too.
 const DECISION_PAUSE: Duration = Duration::from_millis(20);
 
-/// Never returns. `own` is this manager's node. The decisions wait for commits, which the orders must not.
+/// Runs both loops, and never returns. `own` is this manager's node. The loops are separate because decisions about
+/// standbys wait for commits, which must not delay the orders.
 pub(crate) async fn run(here: LocalControl, own: NodeId) {
     tokio::join!(keep_ordering(&here, &own), keep_deciding(&here));
 }
@@ -68,7 +70,7 @@ async fn decide_images(here: &LocalControl, own: &NodeId) -> Option<Timestamp> {
     match next? {
         Next::Wait(until) => until,
         Next::Fail(id, change) => {
-            // If this fails, the destination or the leader has changed, which ends the attempt too.
+            // The proposal fails only if the destination or the leader has changed, which ends the attempt too.
             let _ = here.driver.propose(vec![*change]).await;
             here.with_planner(|planner, _| planner.end_images(&id));
             here.volumes.orders_changed.notify_one();
@@ -77,7 +79,8 @@ async fn decide_images(here: &LocalControl, own: &NodeId) -> Option<Timestamp> {
     }
 }
 
-/// Decides about standbys after each change that matters. In a swarm without any, only a service that asks for them does.
+/// Decides about standbys after each change that matters. In a swarm without standbys, only a service that asks for one
+/// matters, or a change of the settings for disposable stacks.
 async fn keep_deciding(here: &LocalControl) {
     let (mut events, mut leadership) = (here.machine.events(), here.raft.leadership());
     loop {
@@ -87,7 +90,7 @@ async fn keep_deciding(here: &LocalControl) {
             planner.decide_standbys(&here.machine.view(), now, &mut OsIds)
         });
         let decided = decided.unwrap_or_default();
-        // After a refusal, the change that caused it leads to another decision.
+        // A refused proposal is not repeated here, because the change that caused the refusal leads to another decision.
         let proposals = decided.proposals.into_iter();
         let proposed = join_all(proposals.map(|changes| here.driver.propose(changes)));
         tokio::join!(mailboxes::rest(began, DECISION_PAUSE), proposed);
@@ -96,17 +99,17 @@ async fn keep_deciding(here: &LocalControl) {
             decided.again_in.unwrap_or_default(),
         );
         let concerns = |event: &Event| match event {
-            Event::Service(it) => {
+            Event::Service(change) => {
                 is_used
-                    || it
+                    || change
                         .new
                         .as_ref()
                         .is_some_and(|it| it.spec.labels.volumes().has_standby)
             }
             Event::Claim(_) | Event::Node(_) => is_used,
-            Event::Cluster(it) => {
-                let [old, new] =
-                    [&it.old, &it.new].map(|it| it.as_ref().map(|it| &it.users.disposable));
+            Event::Cluster(change) => {
+                let [old, new] = [&change.old, &change.new]
+                    .map(|it| it.as_ref().map(|cluster| &cluster.users.disposable));
                 old != new
             }
             _ => false,

@@ -1,4 +1,4 @@
-//! The leader's end of a node's call.
+//! The leader's end of a node's call about volumes.
 
 use super::answers::{Outbound, Queue, Take};
 use crate::auth::Authorizer;
@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 use wire::pb::volume_orders as pb;
 use wire::pb::volume_orders::volume_orders_server::{VolumeOrders, VolumeOrdersServer};
 
-/// The size of a report: twice that of the longest list of copies and named volumes.
+/// The largest size of a report: twice that of the longest list of copies and named volumes.
 const MAX_REPORT_BYTES: usize = 4 << 20;
 
 #[derive(Clone)]
@@ -24,11 +24,12 @@ pub(crate) struct VolumeService {
     pub(crate) here: LocalControl,
 }
 
-/// A node has one call at a time.
+/// A node's current call. A node has only one at a time, so a new call cancels `replaced` of the previous one.
 #[derive(Clone, Default)]
 pub(super) struct Call {
     replaced: CancellationToken,
-    /// Shared with the node's earlier calls, so that a late commit of theirs cannot undo what this one reports.
+    /// Held while a call's parts are written to the Raft log. The node's earlier calls share this lock, so that a late
+    /// commit of theirs cannot undo what this call reports.
     recording: Arc<Mutex<()>>,
 }
 
@@ -47,7 +48,7 @@ impl VolumeService {
         }
     }
 
-    /// Ends the node's last call.
+    /// Begins a new call of the node, and ends its previous one.
     fn begin_call(&self, node: &NodeId) -> Call {
         let mut calls = isolation::lock(&self.here.volumes.calls);
         let call = calls.entry(node.clone()).or_default();
@@ -55,7 +56,7 @@ impl VolumeService {
         call.clone()
     }
 
-    /// Returns why the call ends.
+    /// Sends the node its orders and answers its reports. Returns the status with which the call ends.
     async fn serve(
         &self,
         node: NodeId,
@@ -72,7 +73,8 @@ impl VolumeService {
         };
         let (reports, here) = (watch::Sender::new(first), self.here.clone());
         let take: Arc<Take> = Arc::new(move |part| here.answer_part(&node, part));
-        // A task of its own, which keeps the lock until its last proposal has an outcome.
+        // This queue runs in its own task, so that it keeps the lock until its last proposal has an outcome, even after the
+        // call has ended.
         isolation::plain::spawn({
             let (reports, recording) = (reports.subscribe(), Arc::clone(&call.recording));
             let (take, outbound) = (Arc::clone(&take), outbound.clone());
@@ -109,7 +111,7 @@ async fn send_orders(mut mailbox: watch::Receiver<Option<Orders>>, outbound: &Ou
     while mailbox.changed().await.is_ok() {
         let orders = mailbox.borrow_and_update().clone();
         if let Some(orders) = orders {
-            // The call ends once the node has hung up.
+            // Sending fails only if the node has hung up, which ends the call anyway.
             let _ = outbound.send(Ok(FromLeader::Orders(orders))).await;
         }
     }

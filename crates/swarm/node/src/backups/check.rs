@@ -18,7 +18,7 @@ pub(super) struct Check {
     pub(super) policy: CheckPolicy,
 }
 
-/// Returns the size of the volume's last backup.
+/// Checks the structure of a volume's repository and a share of its data. Returns the size of the volume's last backup.
 async fn examine(
     (volume, access): &(CheckedVolume, Access),
     progress: OnProgress,

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Whichever manager leads.
+/// The owner of the jobs that the swarm orders. Their reports go to whichever manager leads.
 struct Leader {
     cluster: ClusterId,
     link: VolumeLink,
@@ -28,7 +28,8 @@ impl Owner for Leader {
     }
 }
 
-/// The jobs of the last list. One that has ended stays until its order is gone, so that it does not begin again.
+/// The jobs for the leader's last list of orders. A job that has ended stays until its order is gone, so that the order
+/// does not start it again.
 #[derive(Default)]
 struct Jobs(BTreeMap<BackupRunId, (Job, watch::Sender<Terms>)>);
 
@@ -90,7 +91,7 @@ impl Jobs {
 }
 
 impl Backups {
-    /// Never returns.
+    /// Starts and ends jobs as the leader's orders change. Never returns.
     pub(crate) async fn follow(self, cluster: ClusterId, link: VolumeLink) {
         let (mut lists, mut jobs) = (link.orders(), Jobs::default());
         let leader = Arc::new(Leader { cluster, link });

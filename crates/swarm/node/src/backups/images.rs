@@ -15,11 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio_util::io::StreamReader;
 
-/// How long an image stays after it was last pinned. Backups of the swarm name it for a week by default.
+/// How long an image stays in the repository after it was last pinned. By default, backups of the swarm's state still refer
+/// to the image for a week.
 const KEEP_UNPINNED: Duration = Duration::from_secs(90 * 24 * 3600);
-/// The start of the lineage of a list of pins; the swarm's ID follows. The keys of its labels are the images' IDs.
+/// The prefix of the lineage of a list of pins, which the swarm's ID follows. A list is stored as a backup that has the
+/// images' IDs as the keys of its labels.
 const LIST: &str = "pins-";
-/// The errors that a report has; the rest are counted.
+/// The most errors that a report spells out. Further ones are only counted.
 const MAX_ERRORS: usize = 3;
 
 /// The repository's backups, oldest first; none if it certainly does not exist.
@@ -30,7 +32,7 @@ async fn list(access: &Access) -> Result<Vec<Backup>, String> {
     }
 }
 
-/// As [`list`], but only the backups that are complete, and any damage.
+/// Lists the backups that are complete, and finds damage by reading back a share of the repository's data.
 async fn examine(
     backups: &Backups,
     access: &Access,
@@ -38,7 +40,8 @@ async fn examine(
 ) -> Result<Inventory, String> {
     let now = Timestamp(crate::host::unix_nanos());
     let last = isolation::lock(&backups.images_examined).replace(now);
-    // Before that period, another node has had the order.
+    // The share that is read grows with the time since this host last examined the repository. That time is limited to two
+    // periods, because another node has had the order before then.
     let since = last.unwrap_or_default().max(now - CHECK_PERIOD * 2);
     match repository::examine(access.clone(), since, progress).await {
         Err(error) if error.kind == ErrorKind::NoRepository => Ok(Inventory::default()),
@@ -50,8 +53,9 @@ fn newest<'a>(backups: &'a [Backup], lineage: &str) -> Option<&'a Backup> {
     backups.iter().rfind(|it| it.description.lineage == lineage)
 }
 
-/// Stores those of `images`, the pins of the swarm with the ID `swarm`, that the repository lacks or has lost
-/// data of. Damage is an error until it is repaired. A prune waits for `may_prune`.
+/// Stores each pinned image of the swarm with the ID `swarm`, unless the repository has a complete backup of it. Damage in
+/// the repository is reported as an error until it is repaired. Expired backups are deleted only after `may_prune` has
+/// completed.
 pub(super) async fn save(
     here: &Backups,
     access: Access,
@@ -84,7 +88,7 @@ pub(super) async fn save(
     };
     let lineage = format!("{LIST}{swarm}");
     let is_listed = |it: &Backup| it.description.labels.keys().eq(&images);
-    // The list comes first, so that no other swarm deletes an image on which this one counts.
+    // The list of pins is stored before the images, so that no other swarm deletes an image that this swarm needs.
     if !images.is_empty() && !newest(&backups, &lineage).is_some_and(is_listed) {
         let text = String::from_iter(images.iter().map(|id| format!("{id}\n")));
         let labels = images
@@ -103,7 +107,7 @@ pub(super) async fn save(
     let (mut saved, mut errors) = (BTreeSet::new(), Vec::from_iter(damage));
     for id in &images {
         if newest(&backups, id).is_none() {
-            // The leader asks a node that has it.
+            // This host lacks the image, so the leader will ask a node that has it.
             if engine.images().inspect(id).is_err() {
                 continue;
             }
@@ -143,8 +147,9 @@ fn summary(mut errors: Vec<String>) -> String {
     errors.join("; ")
 }
 
-/// The IDs of the lists that `swarm` replaced more than [`KEEP_UNPINNED`] ago, and of the images that only they name. A
-/// swarm's last list never expires, and neither does an image that no list names. `backups` is oldest first.
+/// Returns the IDs of the backups that may be deleted: the lists of pins that `swarm` replaced more than [`KEEP_UNPINNED`]
+/// ago, and the images that only those lists name. A swarm's last list never expires, and neither does an image that no
+/// list names. `backups` must have the oldest first.
 fn expired(backups: &[Backup], swarm: &str, now: Timestamp) -> Vec<String> {
     let mut replaced_at = BTreeMap::new();
     let (mut ids, mut once, mut needed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
@@ -179,15 +184,15 @@ fn expired(backups: &[Backup], swarm: &str, now: Timestamp) -> Vec<String> {
     ids
 }
 
-/// Those of `ids` that the repository lacks.
+/// Returns the images among `ids` that the repository lacks.
 pub(crate) async fn lacking(access: Access, mut ids: Vec<String>) -> Result<Vec<String>, String> {
     let backups = list(&access).await?;
     ids.retain(|id| newest(&backups, id).is_none());
     Ok(ids)
 }
 
-/// Loads these images, and returns the IDs that the repository lacks. One that fails does not keep the others from being
-/// loaded. Like all loaded images they are never collected, and a prune keeps them while they are pinned.
+/// Loads these images from the repository, and returns the IDs that it lacks. If one image fails, the others are still
+/// loaded. Like all loaded images, they are never garbage-collected, and a prune keeps them while they are pinned.
 pub(crate) async fn restore(
     engine: &Engine,
     access: Access,
@@ -215,7 +220,7 @@ async fn load(engine: &Engine, access: &Access, backup: &Backup) -> Result<(), S
     let archive = archive.map_err(|error| error.text)?;
     let loaded = engine.images().load(archive, images::Progress::none());
     let loaded = loaded.await.map_err(|error| error.to_string())?;
-    // The store computes each ID from what it has read.
+    // The image store computes each ID from the bytes that it has read, so a matching ID proves that the image is the right one.
     let id = &backup.description.lineage;
     match loaded.iter().any(|it| it.id.as_str() == id) {
         true => Ok(()),

@@ -20,28 +20,28 @@ const REPORT_PERIOD: Duration = Duration::from_secs(2);
 /// What has become of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// The run is still this host's.
+    /// The owner still wants this host to do the run.
     Accepted,
-    /// It is not.
+    /// The owner no longer wants the run, so the work on that repository ends.
     Refused,
 }
 
 /// Whoever has begun a job: the leader, or this host's schedule.
 #[async_trait]
 pub(super) trait Owner: Send + Sync {
-    /// Waits for as long as there is no leader.
+    /// Delivers a report, and returns the owner's answer. In a swarm, this waits for as long as there is no leader.
     async fn tell(&self, report: Report) -> Answer;
 }
 
 /// A job's work on one repository.
 pub(super) struct Part {
     pub(super) name: String,
-    /// Its receivers are woken only by a new phase and by the result.
+    /// What is to be reported. A new phase or the result wakes the receivers, but progress within a phase does not.
     news: watch::Sender<News>,
     /// The last phase whose report was accepted.
     accepted: watch::Sender<Option<Phase>>,
     unwanted: CancellationToken,
-    /// Shared by the parts of a job, so that one that waits for another does not appear to be stuck.
+    /// Counts the steps of all parts of a job, so that a part that waits for another does not appear to be stuck.
     pub(super) work: Arc<AtomicU64>,
 }
 
@@ -56,12 +56,12 @@ impl Part {
         })
     }
 
-    /// Whether it is wanted and has no result yet.
+    /// Whether this part is still wanted and has no result yet.
     pub(super) fn is_open(&self) -> bool {
         !self.unwanted.is_cancelled() && matches!(*self.news.borrow(), News::Progress(..))
     }
 
-    /// Reports this from now on, unless it has a result already.
+    /// Makes `news` what this part reports from now on, unless the part has a result already or is no longer wanted.
     pub(super) fn announce(&self, news: News) {
         if self.is_open() {
             self.news.send_replace(news);
@@ -89,8 +89,8 @@ impl Part {
         }
     }
 
-    /// Records the progress of a child process. `repository` keeps the callback until that process has exited, also after
-    /// its call was dropped, so the callback holds the turn.
+    /// Returns the callback that records the progress of a child process. The callback holds the turn, because `repository`
+    /// keeps it until that process has exited, even if the call was dropped earlier.
     pub(super) fn on_progress(self: &Arc<Self>, turn: Arc<Turn>) -> OnProgress {
         let part = Arc::clone(self);
         Arc::new(move |progress| {
@@ -133,7 +133,7 @@ impl Part {
     }
 }
 
-/// Dropping it ends its work, its child processes and its reports.
+/// A backup or a check in progress. Dropping it ends its work, its child processes and its reports.
 pub(super) struct Job {
     parts: Vec<Arc<Part>>,
     _task: AbortOnDropHandle<()>,

@@ -1,6 +1,7 @@
 //! Backups without a swarm: this host's own destination, and the schedule that its standalone containers' labels ask for.
 //!
-//! A host that joins a swarm keeps both, for the volumes that the swarm has not claimed. One run goes on at a time.
+//! A host that joins a swarm keeps its destination and its schedule, for the volumes that the swarm has not claimed. Only
+//! one run is in progress at a time.
 
 mod file;
 mod plan;
@@ -40,7 +41,8 @@ pub struct LocalBackups(Arc<Shared>);
 
 struct Shared {
     path: PathBuf,
-    /// What the file has. Held while the file or the plan is replaced, and locked before `state`.
+    /// The content that the file is known to have. This lock is held while the file or the plan is replaced, and is taken
+    /// before that of `state`.
     written: Mutex<Vec<u8>>,
     state: Mutex<State>,
     /// Wakes the schedule after a client's change and at the end of a run.
@@ -52,7 +54,8 @@ fn now() -> Timestamp {
 }
 
 impl LocalBackups {
-    /// Reads the file in the data root. If it cannot be used, that is a problem of the host, and the file is left alone.
+    /// Reads the stored state from the data root. A file that cannot be used is reported as a problem of the host, and left
+    /// alone.
     pub fn open(data_root: &Path) -> LocalBackups {
         let path = data_root.join(file::NAME);
         let state = file::read(&path).unwrap_or_else(|problem| {
@@ -94,8 +97,8 @@ impl LocalBackups {
         lock(&self.0.state).follow(plan, now());
     }
 
-    /// A destination changes only once that is on disk. Requests are saved later, so a full disk does not prevent a cancel.
-    /// Blocks.
+    /// Applies a client's change. A change of the destination takes effect only once it is on disk. Other changes are saved
+    /// later, so that a full disk does not prevent a cancel. Blocks.
     fn apply(&self, change: VolumeBackupChange) -> Result<(), Error> {
         let (mut written, now) = (lock(&self.0.written), now());
         if let VolumeBackupChange::SetDestination(_) | VolumeBackupChange::RemoveDestination =
@@ -179,7 +182,8 @@ impl Backups {
             let (mut containers, mut volumes) = (self.engine.events(), self.engine.volume_events());
             let (mut membership, mut job) = (self.swarm.membership(), None);
             loop {
-                // Also before each run, because the swarm may have claimed a volume since the last event.
+                // The plan is made again in each pass, and so before each run, because the swarm may have claimed a volume
+                // since the last event.
                 let this = self.clone();
                 let replan = move || this.local.replan(&|| this.plan());
                 let _ = isolation::plain::spawn_blocking(replan).await;
@@ -187,7 +191,7 @@ impl Backups {
                 let local = self.local.clone();
                 let _ = isolation::plain::spawn_blocking(move || local.save()).await;
                 let pause = wake.map(|at| at.since(now()).min(LONGEST_SLEEP));
-                // An error means that events were missed.
+                // An error from either stream means that events were missed, so it ends the wait too.
                 let labelled =
                     async { while containers.recv().await.is_ok_and(|it| !changes_plan(&it)) {} };
                 let removed = async {
@@ -208,7 +212,7 @@ impl Backups {
         })
     }
 
-    /// Ends the job if its run has ended, and begins the next if one is due. Returns when to do that again.
+    /// Drops the job if its run has ended, and begins the next backup or check if one is due. Returns when to call this again.
     fn advance(&self, job: &mut Option<(Job, watch::Sender<Terms>)>) -> Option<Timestamp> {
         let (mut state, now) = (lock(&self.local.0.state), now());
         state.end_stalled(now);

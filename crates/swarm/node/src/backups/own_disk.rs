@@ -1,7 +1,8 @@
 //! Finds backups that stay on their volume's own host.
 //!
-//! On other hosts, a backup to a directory that is not shared fails for want of the destination's salt. The manager that set
-//! the destination has written that file itself, so managers look at the file system instead.
+//! If the destination is a directory that is not shared, backups on other hosts fail, because they do not find the file
+//! with its salt. The manager that set the destination has written that file itself, so its backups succeed. Managers
+//! therefore look at the type of the directory's file system.
 
 use crate::Swarm;
 use model::NodeId;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use store::Store;
 use tokio::sync::Mutex;
 
-/// The name of the check. The leader keeps one problem of each.
+/// The name of the doctor's check. The leader keeps one problem for each check.
 const CHECK: &str = "backup target";
 /// The file systems that only one host can mount: ext4, XFS, Btrfs, ZFS, F2FS, bcachefs, FAT, exFAT, overlayfs, tmpfs.
 const LOCAL: [u32; 10] = [
@@ -26,7 +27,7 @@ const LOCAL: [u32; 10] = [
     0x794c_7630,
     0x0102_1994,
 ];
-/// How long a file system may take to name its type. One that takes longer waits for a server.
+/// How long `statfs` may take. A file system that takes longer is waiting for a server, and so does not count as local.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The problem of a manager that backs up its volumes to one of its own disks, in a swarm with other nodes.
@@ -40,7 +41,8 @@ pub(crate) async fn problem(swarm: &Swarm, node: Option<&NodeId>) -> Option<Prob
     (is_local(directory).await).then(|| Problem::warning(CHECK, text, remedy))
 }
 
-/// A single node is exempt, since it does not claim to outlast its host.
+/// Returns the destination if it is a directory, and a volume on `node` has been backed up there. A swarm with a single
+/// node is exempt, since it is not expected to survive the loss of its host.
 fn directory_used_by(view: &Store, node: &NodeId) -> Option<String> {
     let location = &view
         .cluster()?
@@ -55,7 +57,7 @@ fn directory_used_by(view: &Store, node: &NodeId) -> Option<String> {
 }
 
 async fn is_local(directory: String) -> bool {
-    // A share that does not answer blocks one thread, not one for each look.
+    // Only one call runs at a time, so that a share that does not answer blocks only one thread.
     static ASKING: Mutex<()> = Mutex::const_new(());
     let ask = async {
         let turn = ASKING.lock().await;

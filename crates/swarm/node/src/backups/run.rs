@@ -28,7 +28,7 @@ pub(super) enum Identity {
 }
 
 impl Identity {
-    /// The lineage of its new backups, and then those of the copies whose data it continues.
+    /// Returns the lineage of the volume's new backups, followed by the lineages of the earlier copies from which it descends.
     fn lineage(&self) -> Vec<String> {
         match self {
             Identity::Claimed(claim) => claim.lineage(),
@@ -36,12 +36,12 @@ impl Identity {
         }
     }
 
-    /// Checks that this host has that volume under this name, and returns its labels. Blocks.
+    /// Checks that the volume called `name` on this host has this identity, and returns its labels. Blocks.
     fn verify(&self, engine: &Engine, name: &str) -> Result<Labels, String> {
         let failed = |error| format!("cannot check the volume {name}: {error}");
         let mark = engine.volume_mark(name).map_err(failed)?;
         if let Identity::Claimed(claim) = self {
-            // The check would create an empty volume for a new claim.
+            // For a new claim, `check_claim` would create an empty volume, which must not be backed up.
             if claim.state == ClaimState::New && mark != VolumeMark::Marked(claim.mark.to_string())
             {
                 return Err(format!(
@@ -65,11 +65,11 @@ impl Identity {
     }
 }
 
-/// What a later copy of an order may change.
+/// The parts of an order that may change while its run is in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Terms {
     pub(super) may_snapshot: bool,
-    /// By volume. One that is absent keeps all its backups.
+    /// The retention of each volume. A volume that is absent keeps all its backups.
     pub(super) retention: BTreeMap<String, Retention>,
 }
 
@@ -78,7 +78,7 @@ pub(super) struct Run {
     pub(super) id: BackupRunId,
     /// The ID of the swarm that has ordered it; empty for this host's own schedule.
     pub(super) swarm: String,
-    /// The name of each repository is its volume's.
+    /// The volumes with their repositories. Each repository has the name of its volume.
     pub(super) volumes: Vec<(Identity, Access)>,
     pub(super) snapshot: SnapshotOptions,
     /// Whether the last backups may stand for this one, if no volume has changed since.
@@ -93,14 +93,14 @@ struct Member {
     access: Access,
     turn: Arc<Turn>,
     labels: Labels,
-    /// What was stored before the snapshot, if its writes are tracked.
+    /// What [`Member::refresh`] has stored before the snapshot. It is empty unless the volume's writes are tracked.
     refreshed: Refreshed,
 }
 
 /// What follows a stored backup.
 enum Next {
     Prune,
-    /// `damage` is what it has found wrong with the repository.
+    /// The volume's part ends without pruning. `damage` is what the backup has found wrong with the repository, if anything.
     End {
         damage: Option<String>,
     },
@@ -120,7 +120,7 @@ impl Member {
         self.part.on_progress(Arc::clone(&self.turn))
     }
 
-    /// Stores what has changed straight from the volume, if its writes are tracked.
+    /// If the volume's writes are tracked, stores what has changed straight from the live volume, before the snapshot is taken.
     async fn refresh(&self, engine: &Engine) -> Result<Refreshed, String> {
         let (host, name) = (engine.clone(), self.part.name.clone());
         let find = move || Some((host.tracking_server(&name)?, host.volume(&name).ok()?));
@@ -138,7 +138,7 @@ impl Member {
     }
 }
 
-/// Ends the members that are not the right volumes, and keeps those that are still open.
+/// Fails each member whose volume does not have the expected identity, and removes all members that have ended from the list.
 async fn keep_verified(engine: &Engine, members: &mut Vec<Member>) {
     for member in members.iter_mut().filter(|it| it.part.is_open()) {
         let (engine, identity) = (engine.clone(), member.identity.clone());
@@ -181,8 +181,8 @@ impl Run {
         Job::start(id, reported, owner, run)
     }
 
-    /// The last backups of all members, if those can stand for this run. A restore to a time takes the volumes from one run,
-    /// so none is skipped alone.
+    /// Returns the last backups of all members, if no volume has changed since and this run may be skipped. A restore to a
+    /// point in time takes all volumes from one run, so either all volumes are skipped or none.
     async fn unchanged(
         &self,
         engine: &Engine,
@@ -240,7 +240,7 @@ impl Run {
                     .for_each(|it| it.end(None, Some(error.clone())));
             }
         };
-        // A volume may have been replaced meanwhile, and its files must not enter the other one's lineage.
+        // A volume may have been replaced since the first check. The new volume's files must not enter the old one's lineage.
         keep_verified(engine, &mut members).await;
         members.iter().for_each(|it| it.part.enter(Phase::Saving));
         let mut stored = Vec::new();
@@ -248,12 +248,16 @@ impl Run {
             let store = self.store(&member, &snapshot);
             let outcome = member.part.while_wanted(store).await;
             if let Some(Ok((saved, Next::Prune | Next::End { damage: None }))) = &outcome {
-                let backup = member.refreshed.baseline.as_ref().map(|it| LastBackup {
-                    saved: saved.clone(),
-                    mark: it.mark,
-                    swarm: self.swarm.clone(),
-                    lineage: member.identity.lineage(),
-                });
+                let backup = member
+                    .refreshed
+                    .baseline
+                    .as_ref()
+                    .map(|baseline| LastBackup {
+                        saved: saved.clone(),
+                        mark: baseline.mark,
+                        swarm: self.swarm.clone(),
+                        lineage: member.identity.lineage(),
+                    });
                 last.note(engine, &member.part.name, backup);
             }
             match outcome {
@@ -263,7 +267,7 @@ impl Run {
                 None => {}
             }
         }
-        // It takes up space, and pruning may wait long for a leader.
+        // The snapshot is deleted now, because it takes up space and pruning may wait long for a leader.
         drop(snapshot);
         for (member, saved) in stored {
             let prune = self.prune(&member, saved.id.clone());

@@ -1,4 +1,5 @@
-//! Lets a scheduled backup of idle volumes upload nothing. Their servers say that they are idle, so this needs tracked writes.
+//! Lets a scheduled backup upload nothing if its volumes have not changed. This needs tracked writes, because only the
+//! server that tracks a volume's writes can tell that it is idle.
 
 use engine::Engine;
 use isolation::lock;
@@ -9,10 +10,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-/// The longest wait for pages that were written through mappings. The kernel delivers the rest before a later backup.
+/// The longest wait for the kernel to write back pages that were changed through memory mappings. Pages that take longer
+/// reach a later backup.
 const WRITE_BACK_LIMIT: Duration = Duration::from_secs(2);
 
-/// A backup that has all that its volume had at a mark.
+/// A backup that has all of its volume's writes up to `mark`.
 #[derive(Clone)]
 pub(super) struct LastBackup {
     pub(super) saved: Saved,
@@ -38,7 +40,8 @@ impl LastBackups {
     pub(super) fn note(&self, engine: &Engine, name: &str, backup: Option<LastBackup>) {
         let mut all = lock(&self.0);
         all.retain(|other, _| other != name && engine.volume(other).is_ok());
-        // Somebody may review a shrink meanwhile, which the next backup must find out.
+        // A backup that has found the volume shrunk is not reused. A user may lift the hold meanwhile, which only a new
+        // backup finds out.
         let backup = backup.filter(|it| it.saved.shrunk_from.is_none());
         all.extend(backup.map(|it| (name.to_owned(), it)));
     }

@@ -7,13 +7,13 @@ use model::stack::disposable::Disposal;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The first pause before an order is repeated. It doubles up to [`OBEY_AGAIN`]. Most often, the container of a stopped
-/// task is about to be removed, which its volumes do not signal.
+/// The first pause before a failed order is repeated. It doubles up to [`OBEY_AGAIN`]. It is short, because most often the
+/// container of a stopped task still uses the volume and is about to be removed, which causes no event of the volume.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest such pause while only containers are in the way, since the stack's next deploy may wait.
+/// The longest pause while an order fails only because containers use the volume. The stack's next deploy may be waiting.
 const IN_USE_PAUSE: Duration = Duration::from_secs(1);
 
-/// Returns the longest pause before the next attempt, if one is needed.
+/// Carries out the orders. If any has failed, returns the longest pause that is allowed before the next attempt.
 fn obey(engine: &Engine, orders: &[Disposal]) -> Option<Duration> {
     let pause = |order: &Disposal| match engine.dispose_of_volume(order).err()? {
         VolumeError::InUse { .. } => Some(IN_USE_PAUSE),

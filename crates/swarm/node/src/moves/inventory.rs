@@ -12,12 +12,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The least time between two measurements. It doubles while no container starts or stops, up to the longest.
+/// The least time between two measurements of the copies' sizes. The period doubles up to [`LONGEST_PERIOD`] while no
+/// container starts or stops.
 const MEASURE_AGAIN: Duration = Duration::from_secs(2);
 const LONGEST_PERIOD: Duration = Duration::from_secs(10 * 60);
-/// How many times as long as a measurement took the disk is left alone after it.
+/// After a measurement, the disk is left alone for this many times as long as the measurement took.
 const MEASURE_REST: u32 = 20;
-/// The same for reading the marks, which the leader needs sooner.
+/// The same factor for listing the copies. It is smaller, because the leader needs the list sooner than the sizes.
 const LIST_REST: u32 = 10;
 /// The pause after the marks could not be read.
 const LIST_AGAIN: Duration = Duration::from_secs(2);
@@ -38,8 +39,8 @@ fn list(engine: &Engine) -> io::Result<(Vec<VolumeCopy>, Vec<NamedVolume>)> {
     Ok((engine.volume_copies()?, engine.named_volumes()))
 }
 
-/// Keeps the figures that were reported already, since each new one is an entry in the log. A size that has more than
-/// doubled is reported anyway, or a new database would be listed as empty for minutes.
+/// Replaces the new figures in `all` with those that were reported already, because each changed report adds an entry to
+/// the Raft log. A size that has more than doubled stays, or a new database would be listed as empty for minutes.
 fn keep_reported(all: &mut Measured, reported: &Measured) {
     for (copy, usage) in all {
         let kept = reported
@@ -50,7 +51,8 @@ fn keep_reported(all: &mut Measured, reported: &Measured) {
 }
 
 impl Moves {
-    /// Never returns. A large volume takes long to measure, so no report waits for that.
+    /// Measures and reports the copies, and never returns. Measuring has its own loop, because a large volume takes long,
+    /// and no report should wait for that.
     pub(super) async fn report_copies(&self) {
         let (measured, usage) = watch::channel(Measured::new());
         tokio::join!(self.keep_measuring(&measured), self.keep_telling(usage));
@@ -62,7 +64,7 @@ impl Moves {
         loop {
             changes.mark_unchanged();
             let began = Instant::now();
-            // The other loop logs the error.
+            // `keep_telling` lists the same copies, and logs the error.
             let mut all = with_engine(&self.engine, measure).await.unwrap_or_default();
             if renewed.elapsed() < LONGEST_PERIOD {
                 keep_reported(&mut all, &measured.borrow());

@@ -1,4 +1,4 @@
-//! Receives a volume from a source of 0.3.0 or 0.4.0, which knows no rounds. The move fails with its connection.
+//! Receives a volume from a source of 0.3.0 or 0.4.0, which knows no rounds. Such a move fails if its connection breaks.
 
 use super::receive::{Ordered, await_last, relay};
 use super::{Key, Moves};
@@ -9,8 +9,9 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Runs a step of the first pass. If the last pass is ordered meanwhile, an earlier daemon has reported the first one.
-/// Its copy is gone, and the tasks must not stay stopped while the whole volume is copied again.
+/// Runs a step of the first pass, and fails if the last pass is ordered before the step ends. That order means that an
+/// earlier daemon has reported the first pass as complete. That daemon's copy is gone, and the tasks must not stay stopped
+/// while the whole volume is copied again.
 async fn unless_last<T>(
     order: &watch::Receiver<Ordered>,
     step: impl Future<Output = T>,
@@ -34,7 +35,7 @@ impl Moves {
         transfer: &Arc<Transfer>,
     ) -> io::Result<()> {
         let (socket, mut relay) = relay(connection)?;
-        let ((id, volume), shared) = (key.clone(), Arc::clone(transfer));
+        let (Key { id, volume }, shared) = (key.clone(), Arc::clone(transfer));
         let begin = move |engine: &Engine| {
             let incoming = engine.receive_volume(id.as_str(), &volume, socket, shared)?;
             incoming.copy()
@@ -59,10 +60,13 @@ mod tests {
             hostname: "a".into(),
             addr: None,
         };
-        let (ordered, order) = watch::channel((source, Pass::First));
+        let (ordered, order) = watch::channel(Ordered {
+            source,
+            pass: Pass::First,
+        });
         assert_eq!(unless_last(&order, async { 1 }).await.unwrap(), 1);
         let overtaken = async {
-            ordered.send_modify(|it| it.1 = Pass::Last);
+            ordered.send_modify(|it| it.pass = Pass::Last);
             std::future::pending::<()>().await;
         };
         assert!(unless_last(&order, overtaken).await.is_err());

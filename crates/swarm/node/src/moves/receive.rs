@@ -17,10 +17,14 @@ use tokio_util::task::AbortOnDropHandle;
 /// The pause between reports of progress.
 const PROGRESS_PERIOD: Duration = Duration::from_secs(1);
 
-/// The parts of the order that change.
-pub(super) type Ordered = (Source, Pass);
+/// The parts of an order to receive a volume that can change during the move.
+pub(super) struct Ordered {
+    pub(super) source: Source,
+    pub(super) pass: Pass,
+}
 
-/// Dropping it ends the transfer. The copy stays, since this daemon may only be restarting.
+/// A volume that is being received. Dropping this ends the transfer but keeps the partial copy, because the daemon may only
+/// be restarting.
 pub(crate) struct Receiving {
     ordered: watch::Sender<Ordered>,
     transfer: Arc<Transfer>,
@@ -31,8 +35,9 @@ impl Receiving {
     pub(crate) fn update(&self, source: Source, pass: Pass) {
         self.ordered.send_modify(|ordered| {
             // A new leader may not know the address yet.
-            let addr = source.addr.or(ordered.0.addr);
-            *ordered = (Source { addr, ..source }, pass);
+            let addr = source.addr.or(ordered.source.addr);
+            let source = Source { addr, ..source };
+            *ordered = Ordered { source, pass };
         });
     }
 }
@@ -61,7 +66,7 @@ pub(crate) fn copied(pass: Pass, transfer: &Transfer) -> News {
 
 /// Returns when the last pass is ordered.
 pub(super) async fn await_last(order: &watch::Receiver<Ordered>) {
-    drop(order.clone().wait_for(|it| it.1 == Pass::Last).await);
+    drop(order.clone().wait_for(|it| it.pass == Pass::Last).await);
 }
 
 /// Connects a socket for a blocking thread to the source. Dropping the task closes both.
@@ -74,7 +79,7 @@ pub(crate) fn relay(
 }
 
 impl Moves {
-    /// `if_full` is added to the error of a full disk.
+    /// Starts to receive a volume. If the disk becomes full, `if_full` is appended to the error that is reported.
     pub(crate) fn receiving(
         &self,
         key: &Key,
@@ -83,24 +88,25 @@ impl Moves {
         images: Vec<Image>,
         if_full: &'static str,
     ) -> Receiving {
-        let (ordered, order) = watch::channel((source, pass));
+        let (ordered, order) = watch::channel(Ordered { source, pass });
         let transfer = Arc::<Transfer>::default();
         let (moves, key, shared) = (self.clone(), key.clone(), Arc::clone(&transfer));
-        // Before the task runs, so that an earlier daemon's copy counts as in use.
+        // The copy is registered before the task runs, so that what an earlier daemon has received counts as in use and is
+        // not deleted.
         let copy = Arc::new(self.engine.incoming_copy(
-            key.0.as_str(),
-            &key.1,
+            key.id.as_str(),
+            &key.volume,
             Arc::clone(&transfer),
         ));
         let task = isolation::plain::spawn(async move {
             let received = moves.receive(&key, &order, &images, &copy, &shared).await;
             if let Err(error) = with_engine(&moves.engine, move |_| copy.discard()).await {
-                tracing::warn!(volume = key.1, %error, "cannot delete the temporary copy of a volume");
+                tracing::warn!(volume = key.volume, %error, "cannot delete the temporary copy of a volume");
             }
             let news = match received {
                 Ok(()) => copied(Pass::Last, &shared),
                 Err(error) => {
-                    tracing::warn!(volume = key.1, %error, "cannot receive a volume");
+                    tracing::warn!(volume = key.volume, %error, "cannot receive a volume");
                     let is_full = error.kind() == io::ErrorKind::StorageFull;
                     News::Failed(format!("{error}{}", if is_full { if_full } else { "" }))
                 }
@@ -123,13 +129,13 @@ impl Moves {
         copy: &Arc<IncomingCopy>,
         transfer: &Arc<Transfer>,
     ) -> io::Result<()> {
-        let (id, volume) = key.clone();
+        let Key { id, volume } = key.clone();
         let has_copy = move |engine: &Engine| match engine.has_copy(id.as_str(), &volume)? {
             true => Ok(true),
-            // Before images are pulled in vain.
+            // This fails if a local volume of that name cannot be retired. Doing it first avoids pulling the images in vain.
             false => engine.make_vacant(&volume).map(|()| false),
         };
-        // The previous daemon may have reported it, so the claim may already be here.
+        // A sealed copy is kept as it is. The previous daemon may have reported it as complete, so the claim may already be here.
         if with_engine(&self.engine, has_copy).await? {
             return Ok(());
         }
@@ -141,7 +147,7 @@ impl Moves {
         }
         let mut resumption = Resumption::new(CONNECT_LIMIT);
         loop {
-            let source = order.borrow().0.clone();
+            let source = order.borrow().source.clone();
             let attempt = match self.connect(key, &source).await {
                 Ok(connection) if connection.stream() == MoveStream::Older => {
                     return self
@@ -170,7 +176,7 @@ impl Moves {
         let (socket, mut relay) = relay(connection)?;
         let (copy, ordered) = (Arc::clone(copy), order.clone());
         let first = move |_: &Engine| {
-            copy.copy(&socket, || ordered.borrow().1 == Pass::Last)?;
+            copy.copy(&socket, || ordered.borrow().pass == Pass::Last)?;
             Ok((copy, socket))
         };
         let (copy, socket) = self
@@ -181,7 +187,8 @@ impl Moves {
         self.with_progress(key, Pass::Last, transfer, last).await
     }
 
-    /// Reports the first pass until the last one is ordered, whose progress is then counted.
+    /// Reports that the first pass is complete, until the last pass is ordered. Then resets the counters of progress for
+    /// that pass.
     pub(super) async fn report_first(
         &self,
         key: &Key,
@@ -203,7 +210,11 @@ impl Moves {
         Ok(())
     }
 
-    async fn connect(&self, (id, volume): &Key, source: &Source) -> io::Result<VolumeConnection> {
+    async fn connect(
+        &self,
+        Key { id, volume }: &Key,
+        source: &Source,
+    ) -> io::Result<VolumeConnection> {
         let why = match source.addr {
             Some(addr) => {
                 let to = addr.to_string();

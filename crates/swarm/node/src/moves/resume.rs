@@ -6,13 +6,15 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long a source is tried at first. Its daemon may be restarting, but more likely a firewall is in the way.
+/// How long the first connection to a source is tried. The source's daemon may be restarting, but more likely a firewall
+/// blocks the port.
 pub(crate) const CONNECT_LIMIT: Duration = Duration::from_secs(20);
 /// How long a source that was reached before is tried. While the tasks are stopped, the leader gives up sooner.
 const RECONNECT_LIMIT: Duration = Duration::from_secs(120);
 /// The pause between attempts.
 const CONNECT_AGAIN: Duration = Duration::from_millis(250);
-/// The connections in a row that may break without bringing any data. The leader would take each for progress.
+/// How many connections in a row may break without bringing any data. Without a limit the move would never fail, because
+/// the leader takes each attempt for progress.
 const MAX_FRUITLESS: u32 = 5;
 
 /// The error for a source that cannot be reached, or refuses.

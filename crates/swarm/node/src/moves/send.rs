@@ -16,21 +16,23 @@ use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::timeout;
 
-/// How long a request waits for its order, which may reach the receiver first. It is below the receiver's stall limit.
+/// How long a receiver's request waits for this node's order to send, because the receiver may get its own order first.
+/// This is shorter than the time after which the receiver takes the connection for stalled.
 pub(crate) const ORDER_WAIT: Duration = Duration::from_secs(5);
 
 struct Grant {
     receiver: NodeId,
-    /// Its receivers see the end of the grant as the channel's closing.
+    /// The latest pass that may be sent. The channel closes when the grant ends, which stops the transfer.
     pass: watch::Sender<Pass>,
     turn: Arc<Turn>,
 }
 
-/// Admits one connection, so that the receiver cannot occupy more than one thread.
+/// Admits one connection at a time, so that the receiving node cannot occupy more than one thread.
 #[derive(Default)]
 struct Turn {
     source: Arc<Mutex<MoveSource>>,
-    /// Tells that connection of a later one. The receiver may notice a broken connection long before this node does.
+    /// Tells the admitted connection to end, because a new one has arrived. The receiving node may notice a broken
+    /// connection long before this node does.
     superseded: watch::Sender<()>,
 }
 
@@ -114,7 +116,8 @@ async fn admit(
 }
 
 impl Turn {
-    /// Ends the present connection, and waits for its thread. The receiver changes when a later one does the same.
+    /// Ends the current connection, and waits for its thread. The returned channel changes when a later connection takes
+    /// the turn.
     async fn take(&self) -> (OwnedMutexGuard<MoveSource>, watch::Receiver<()>) {
         self.superseded.send_replace(());
         let source = Arc::clone(&self.source).lock_owned().await;
@@ -131,7 +134,7 @@ impl VolumeSource for Grants {
         volume: &str,
         stream: MoveStream,
     ) -> Result<tokio::net::UnixStream, String> {
-        let key: Key = (id.to_owned().into(), volume.to_owned());
+        let key = Key::new(id.to_owned().into(), volume.to_owned());
         let admitted = timeout(ORDER_WAIT, async {
             let (pass, turn) = admit(self.granted.subscribe(), node, &key).await?;
             Some((pass, turn.take().await))
@@ -146,17 +149,20 @@ impl VolumeSource for Grants {
                 let mut allowed = allowed.clone();
                 let last = runtime.block_on(allowed.wait_for(|it| *it == Pass::Last));
                 last.map(drop).map_err(|_| {
-                    // A reason would fail the move, although this daemon may only be restarting.
+                    // The socket is closed before an error can be sent. An error would fail the move, although this daemon
+                    // may only be restarting.
                     let _ = used.shutdown(Shutdown::Both);
                     io::Error::other("the move has ended")
                 })
             };
             let sent = match stream {
-                MoveStream::Rounds => engine.serve_move(&key.1, &mut source, &used, await_last),
-                MoveStream::Older => engine.send_volume(&key.1, &used, await_last),
+                MoveStream::Rounds => {
+                    engine.serve_move(&key.volume, &mut source, &used, await_last)
+                }
+                MoveStream::Older => engine.send_volume(&key.volume, &used, await_last),
             };
             if let Err(error) = sent {
-                tracing::warn!(volume = key.1, %node, %error, "stopped sending a volume");
+                tracing::warn!(volume = key.volume, %node, %error, "stopped sending a volume");
             }
         });
         isolation::plain::spawn(async move {
@@ -179,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_volume_is_served_only_to_the_receiver_of_its_move() {
-        let key = |id: &str, volume: &str| -> Key { (id.to_owned().into(), volume.into()) };
+        let key = |id: &str, volume: &str| Key::new(id.to_owned().into(), volume.into());
         let grant = Grant {
             receiver: "receiver".into(),
             pass: watch::Sender::new(Pass::First),

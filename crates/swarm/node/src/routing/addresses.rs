@@ -14,23 +14,23 @@ use tokio::sync::watch;
 
 /// The directory in the exec root from which the next daemon learns the addresses.
 const DIR: &str = "floating";
-/// The delay before the kernel's network is opened again. It may fail for lack of descriptors.
+/// The delay before [`Floating::open`] is tried again. It may fail for lack of file descriptors.
 const RETRY: Duration = Duration::from_secs(1);
 
 type Refused = BTreeMap<IpAddr, String>;
 
-/// The addresses of this host, once it has had any.
+/// Holds this host's floating addresses. It is created only once the host has had any.
 struct Holder {
     floating: Floating,
     changes: watch::Receiver<Vec<IpAddr>>,
-    /// What it was last told to hold; `None` if it has to be asked again.
+    /// The addresses that `floating` was last told to hold; `None` if it has to be told again.
     held: Option<Vec<HeldAddress>>,
     /// The addresses whose device is not connected, also those that have moved since.
     unplugged: Vec<IpAddr>,
 }
 
 impl Holder {
-    /// Returns the refused addresses, unless nothing has changed.
+    /// Holds exactly the `wanted` addresses, and returns the ones that cannot be held. Returns `None` if nothing has changed.
     async fn hold(&mut self, wanted: Vec<HeldAddress>) -> Option<Refused> {
         if self.held.as_ref() == Some(&wanted) {
             return None;
@@ -49,7 +49,7 @@ impl Holder {
         )
     }
 
-    /// Completes when other addresses are refused, as when a device goes down.
+    /// Completes when the set of addresses that cannot be held has changed, as when a device goes down.
     async fn changed(&mut self) {
         match self.changes.changed().await {
             Ok(()) => self.held = None,
@@ -60,7 +60,7 @@ impl Holder {
 
 pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
     let (dir, mut asked) = (shared.exec_root.join(DIR), shared.asked.subscribe());
-    // `shared` has the sender.
+    // The wait cannot fail, because `shared` has the sender.
     drop(asked.wait_for(|asked| asked.pass > 0).await);
     // The addresses of an earlier daemon are renewed even without a leader.
     let mut is_needed = dir.try_exists().unwrap_or(true);

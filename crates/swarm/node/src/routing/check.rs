@@ -1,4 +1,4 @@
-//! The task that sends this node's router requests, so that an address leaves a router that hangs.
+//! The task that sends requests to this node's own router, so that the leader moves floating addresses away if the router hangs.
 
 use super::Shared;
 use leader::RouterAnswer;
@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 
-/// The pause between checks while this node holds an address. A hang causes no event.
+/// The pause between checks while this node holds an address. The router must be polled, because a hang causes no event.
 const PERIOD: Duration = Duration::from_millis(500);
-/// The pause otherwise, when the outcome only decides whether it could take one over.
+/// The pause while this node holds no address. The outcome then only decides whether it could take an address over.
 const IDLE_PERIOD: Duration = Duration::from_secs(5);
-/// The checks that must fail in a row. Each takes [`CHECK_TIMEOUT`].
+/// The checks that must fail in a row before the router counts as hanging. Each takes [`CHECK_TIMEOUT`].
 const FAILURES: u32 = 3;
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut progress = shared.progress.subscribe();
-    // A firewall may stop the requests. Their failure counts only after one has succeeded.
+    // A firewall may block these requests, so failures count only after one request has succeeded.
     let (mut has_answered, mut failures) = (false, 0_u32);
     loop {
         let next = Instant::now() + CHECK_TIMEOUT;
@@ -42,7 +42,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         if failures > 0 {
             sleep_until(next).await;
         } else if !listens {
-            // `shared` has the sender.
+            // The wait cannot fail, because `shared` has the sender.
             drop(progress.wait_for(|it| it.health.listens).await);
         } else {
             let pause = if held.is_empty() { IDLE_PERIOD } else { PERIOD };

@@ -6,15 +6,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The time between two readings. The router only counts, so that a request costs no more.
+/// The time between two readings of the counters. The router only counts responses, so that this check adds nothing to the
+/// cost of a request.
 const PERIOD: Duration = Duration::from_secs(5);
-/// A period has failed if one response in so many has a status of 5xx, as when one task in four is broken.
+/// A period has failed if at least one in this many responses has a status of 5xx, as when one task in four is broken.
 const ONE_IN: u64 = 4;
-/// How long periods with requests must fail in a row. A restart or a failover is over by then.
+/// How long periods with requests must fail in a row before the route is reported. A restart or a failover is over by then.
 const LASTING: Duration = Duration::from_secs(20);
 /// The errors that must have been counted in those periods.
 const MIN_ERRORS: u64 = 5;
-/// How long errors count without another request. The route may have been mended, and its clients may use another node.
+/// How long a streak of errors still counts while the route gets no request here. The route may have been mended since, and
+/// its clients may be using another node.
 const MEMORY: Duration = Duration::from_secs(120);
 
 /// Periods that have failed in a row.
@@ -25,22 +27,33 @@ struct Streak {
     errors: u64,
 }
 
-/// For each route, its responses, the errors among them, and its streak.
+/// One route's counters when they were last read.
 #[derive(Default)]
-struct Failures(BTreeMap<String, (u64, u64, Option<Streak>)>);
+struct Reading {
+    responses: u64,
+    /// The responses with a status of 5xx.
+    errors: u64,
+    streak: Option<Streak>,
+}
+
+/// The last reading of each route, by the route's key.
+#[derive(Default)]
+struct Failures(BTreeMap<String, Reading>);
 
 impl Failures {
     /// Takes a reading, and returns the keys of the failing routes.
     fn take(&mut self, counters: Vec<RouteCounters>, now: Instant) -> Vec<String> {
         let mut before = std::mem::take(&mut self.0);
-        for it in counters {
-            let all = it.responses.into_iter().fold(0, u64::saturating_add);
-            let [.., errors] = it.responses;
+        for counted in counters {
+            let all = counted.responses.into_iter().fold(0, u64::saturating_add);
+            let [.., errors] = counted.responses;
             // Counters begin again with a new router, and when the route goes to another service.
-            let known = before.remove(&it.route).filter(|old| old.0 <= all);
-            let (had, had_errors, streak) = known.unwrap_or_default();
-            let (new, new_errors) = (all - had, errors.saturating_sub(had_errors));
-            let streak = streak.filter(|it| now < it.last + MEMORY);
+            let known = before
+                .remove(&counted.route)
+                .filter(|old| old.responses <= all);
+            let known = known.unwrap_or_default();
+            let (new, new_errors) = (all - known.responses, errors.saturating_sub(known.errors));
+            let streak = known.streak.filter(|it| now < it.last + MEMORY);
             let streak = match new {
                 0 => streak,
                 _ if new_errors.saturating_mul(ONE_IN) < new => None,
@@ -50,10 +63,15 @@ impl Failures {
                     errors: new_errors.saturating_add(streak.map_or(0, |it| it.errors)),
                 }),
             };
-            self.0.insert(it.route, (all, errors, streak));
+            let reading = Reading {
+                responses: all,
+                errors,
+                streak,
+            };
+            self.0.insert(counted.route, reading);
         }
         let lasts = |it: Streak| it.errors >= MIN_ERRORS && it.last >= it.first + LASTING;
-        let failing = self.0.iter().filter(|(_, it)| it.2.is_some_and(lasts));
+        let failing = self.0.iter().filter(|(_, it)| it.streak.is_some_and(lasts));
         Vec::from_iter(failing.map(|(key, _)| key.clone()).take(MAX_FAILING_ROUTES))
     }
 }
@@ -63,14 +81,14 @@ pub(super) async fn run(routing: Routing) {
     loop {
         let failing = failures.take(routing.counters().await, Instant::now());
         let is_idle = failing.is_empty();
-        routing.0.progress.send_if_modified(|it| {
-            it.failing_routes != failing && {
-                it.failing_routes = failing;
+        routing.0.progress.send_if_modified(|progress| {
+            progress.failing_routes != failing && {
+                progress.failing_routes = failing;
                 true
             }
         });
         if is_idle {
-            // `routing` has the sender.
+            // The wait cannot fail, because `routing` has the sender.
             drop(progress.wait_for(|it| it.health.has_processes).await);
         }
         sleep(PERIOD).await;

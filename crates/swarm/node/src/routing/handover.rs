@@ -1,7 +1,8 @@
-//! The task that lets the requests at an address finish before it moves.
+//! The task that lets the requests at a floating address finish before the address moves to another node.
 //!
-//! A connection cannot follow the address. So the router is replaced, which makes it finish its requests and close its
-//! connections in order. Then new connections are made to wait for the next holder, and it is replaced once more.
+//! A TCP connection cannot follow the address. So the router is replaced, which makes the old one finish its requests and
+//! close its connections in order. Then new connections are made to wait for the next holder, and the router is replaced
+//! once more, to end the connections that began in between.
 
 use super::{Shared, ips};
 use isolation::lock;
@@ -15,9 +16,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// How often the router is asked for its requests. It sends nothing by itself.
+/// How often the router is asked whether it still has requests. It sends nothing by itself.
 const POLL: Duration = Duration::from_millis(50);
-/// How long new connections wait for the leader to complete the move. It may have lost its quorum.
+/// How long new connections wait for the leader to complete the move. The wait is limited, because the leader may have lost
+/// its quorum.
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
 
 /// What the task of the routers is to do.
@@ -26,7 +28,7 @@ pub(super) struct Orders {
     /// The addresses at which new connections wait.
     pub(super) paused: Vec<IpAddr>,
     pub(super) renews: bool,
-    /// Those who want to know whether the replaced router still has requests.
+    /// Each of these is told whether the replaced router still has requests.
     pub(super) waiting: Vec<oneshot::Sender<bool>>,
 }
 
@@ -59,7 +61,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             () = shared.addresses_change(|it| it.finishes, &moving) => {}
         }
         if !addresses.is_empty() {
-            // No connection may begin before the address is gone.
+            // New connections wait until the leader's latest change of addresses is applied, so that none begins just
+            // before its address is removed.
             let pass = shared.asked.borrow().pass;
             (shared.wait(LEADER_LIMIT, |it| it.addresses.pass >= pass)).await;
             shared.progress.send_modify(|it| it.finished.clear());
@@ -68,14 +71,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Makes new connections to these addresses wait, and ends the others once they are idle, or at the limit.
+/// Makes new connections to these addresses wait. Existing connections are ended once they are idle, or after [`PAUSE_LIMIT`].
 pub(super) async fn pause(shared: &Shared, addresses: &[IpAddr]) {
     if addresses.is_empty() || !shared.progress.borrow().health.listens {
         return;
     }
     lock(&shared.handover).paused.extend(addresses);
     let finished = async {
-        // The answer comes when the pause is in force.
+        // The answer is ignored. It comes only after the task of the routers has put the pause in force.
         is_finishing(shared).await;
         finish(shared, addresses).await;
         while is_finishing_at(shared, addresses).await {

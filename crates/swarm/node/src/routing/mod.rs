@@ -1,4 +1,4 @@
-//! This node's router and floating addresses. They outlive its agents and sessions, and for a while its daemon.
+//! This node's router and floating addresses. They outlive the node's agents and sessions, and for a while even its daemon.
 //!
 //! The router, the addresses, their checks and the status each have a task, so that none waits for the slow work of another.
 
@@ -32,17 +32,18 @@ use table::RouterTable;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-/// How long facts wait for routers before they are confirmed anyway. It is well below the time that the leader waits
-/// for hosts before it stops a task.
+/// How long the confirmation of new network facts waits for the routers to have them. It is well below the time that the
+/// leader waits for hosts before it stops a task.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(2);
 /// How long a reader waits for counters. A router that is being started or hangs delays them.
 const COUNTERS_LIMIT: Duration = Duration::from_secs(2);
 /// How long a node that leaves or shuts down waits for its addresses to be released, and then for its routers to exit.
 const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 const EXIT_LIMIT: Duration = Duration::from_secs(6);
-/// How long the health path fails before a shutdown: three checks at an interval of 3 s, which providers allow.
+/// How long the health path fails before a shutdown, so that a load balancer stops sending clients. That is enough for
+/// three checks at an interval of 3 s, which providers allow.
 const BALANCER_NOTICE: Duration = Duration::from_secs(10);
-/// The directory in the exec root, and the one in the data root.
+/// The name of the routers' directory in the exec root, and of the access log's directory in the data root.
 const DIR: &str = "router";
 
 /// This node's router and floating addresses. Cheap to clone.
@@ -57,14 +58,15 @@ struct Shared {
     asked: watch::Sender<Asked>,
     progress: watch::Sender<Progress>,
     status: watch::Sender<RouterStatus>,
-    /// Those who wait for counters.
+    /// The callers of [`Routing::counters`] that wait for an answer.
     readers: Mutex<Vec<oneshot::Sender<Vec<RouteCounters>>>>,
     handover: Mutex<handover::Orders>,
 }
 
 #[derive(Default)]
 struct Known {
-    /// Whether the leader's messages count. An agent that hands over its tasks still gets some.
+    /// Whether this node is in a swarm, so that the leader's messages count. An agent that hands over its tasks still gets
+    /// messages after that has ended.
     is_member: bool,
     is_shutting_down: bool,
     table: RouterTable,
@@ -85,8 +87,8 @@ impl Routing {
         }))
     }
 
-    /// Starts the tasks. They leave the host alone until [`Routing::join`] or [`Routing::release`], so that the router
-    /// and the addresses of a daemon that has no agent end with the absence limit.
+    /// Starts the tasks. They change nothing on the host until [`Routing::join`] or [`Routing::release`] is called. So if
+    /// this daemon gets no agent, the router and the addresses of an earlier daemon end after the absence limit.
     pub(crate) fn start(&self, engine: &Engine) {
         isolation::plain::spawn(routers::run(Arc::clone(&self.0), engine.clone()));
         isolation::plain::spawn(addresses::run(Arc::clone(&self.0), engine.clone()));
@@ -156,7 +158,7 @@ impl Routing {
         self.0.wait(EXIT_LIMIT, has_ended).await;
     }
 
-    /// Takes a message of the leader.
+    /// Applies the leader's update of routes, certificates and addresses.
     pub(crate) fn route(&self, update: RoutingUpdate) {
         let mut known = lock(&self.0.known);
         if known.is_member {
@@ -168,7 +170,7 @@ impl Routing {
         }
     }
 
-    /// Takes facts that were given to the data plane, and waits until routers have them.
+    /// Applies the network facts that the data plane was given, and waits briefly until the routers have them.
     pub(crate) async fn inform(&self, news: Vec<Facts>, egress: Option<Egress>) {
         let pass = {
             let mut known = lock(&self.0.known);
@@ -186,7 +188,7 @@ impl Routing {
         self.0.wait(CONFIRM_LIMIT, has_them).await;
     }
 
-    /// Follows what the leader is to be told.
+    /// Subscribes to the status that is reported to the leader.
     pub(crate) fn status(&self) -> watch::Receiver<RouterStatus> {
         self.0.status.subscribe()
     }
@@ -227,7 +229,7 @@ impl Routing {
         count: usize,
         wanted: backend::WantedLine,
     ) -> Result<Vec<String>, backend::Error> {
-        /// A reader has a file of the log in memory.
+        /// Only one reader runs at a time, because each holds a whole file of the log in memory.
         static READING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
         let dir = self.0.access_log.clone();
         let read = move || router_process::last_lines(&dir, count, &*wanted);
@@ -248,7 +250,8 @@ fn ips(addresses: &[HeldAddress]) -> Vec<IpAddr> {
 }
 
 impl Shared {
-    /// Decides whether the health path fails, apart from a drain.
+    /// Sets whether this host has a reason of its own to fail the health path. It always has one during a shutdown. A drain
+    /// makes the path fail too, regardless of this.
     fn set_unfit(&self, is_unfit: bool) {
         let known = &mut *lock(&self.known);
         if known.is_member && known.table.set_unfit(is_unfit || known.is_shutting_down) {
@@ -266,7 +269,7 @@ impl Shared {
     async fn addresses_change(&self, wanted: fn(&HeldAddress) -> bool, known: &[HeldAddress]) {
         let mut asked = self.asked.subscribe();
         while self.addresses(wanted) == known {
-            // `self` has the sender.
+            // The wait cannot fail, because `self` has the sender.
             drop(asked.changed().await);
         }
     }
@@ -282,7 +285,7 @@ impl Shared {
 
     async fn wait(&self, limit: Duration, is_done: impl FnMut(&Progress) -> bool) {
         let mut progress = self.progress.subscribe();
-        // What is late is reported as a problem, and must not hold up the node.
+        // A timeout is ignored. A router or an address that is late is reported as a problem, and must not hold up the node.
         let _ = timeout(limit, progress.wait_for(is_done)).await;
     }
 }

@@ -24,7 +24,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 async fn probe(held: HeldAddress) -> ProbedAddress {
     let address = held.address.addr();
-    // This node could not hold the address either, which is reported once it is added.
+    // An error counts as no owner. This node could not hold the address either, which is reported once the address is added.
     let owner = network::floating::owner(held).await.unwrap_or_else(|error| {
         tracing::warn!(%address, error = with_causes(&error), "cannot check whether an address is free");
         None

@@ -36,7 +36,7 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
     let mut asked = shared.asked.subscribe();
     let source = NodeSource { shared, engine };
     let shared = &source.shared;
-    // `shared` has the sender.
+    // The wait cannot fail, because `shared` has the sender.
     drop(asked.wait_for(|asked| asked.pass > 0).await);
     loop {
         let now = *asked.borrow_and_update();
@@ -45,7 +45,7 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
             progress.forwarded = now.pass;
             let has_processes = progress.health.has_processes;
             progress.health = routers.health();
-            // The last router is gone only once its rules are.
+            // The last router counts as gone only after `maintain` below has removed its firewall rules.
             progress.health.has_processes |= has_processes;
         });
         let orders = lock(&shared.handover).take();
@@ -57,7 +57,7 @@ pub(super) async fn run(shared: Arc<Shared>, engine: Engine) {
         if !orders.waiting.is_empty() {
             let is_finishing = routers.is_finishing(source.absence_limit()).await;
             for waiting in orders.waiting {
-                // It may have given up.
+                // The caller may have stopped waiting.
                 let _ = waiting.send(is_finishing);
             }
         }

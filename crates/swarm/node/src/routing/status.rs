@@ -14,14 +14,14 @@ use tokio::time::{Instant, timeout_at};
 /// How long a node may lack its router before the leader moves its addresses. A restart takes a fraction of that.
 const FAILING_AFTER: Duration = Duration::from_secs(3);
 
-/// A point in the sequence of changes.
+/// A position in the sequence of changes that the routing tasks are asked to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Asked {
     /// The number of changes of any kind.
     pub(super) pass: u64,
     /// The number of the leader's updates among them.
     pub(super) updates: u64,
-    /// The log index of the last of those.
+    /// The Raft log index of the leader's last update.
     pub(super) index: u64,
 }
 
@@ -55,14 +55,14 @@ pub(super) struct Progress {
 /// Decides when a status is sent.
 #[derive(Default)]
 pub(super) struct Reporter {
-    /// When the router that is missing counts as failing.
+    /// While a router is wanted but none listens, the time from which that is reported as a failure.
     failing_at: Option<Instant>,
     updates: u64,
     last: RouterStatus,
 }
 
 impl Reporter {
-    /// Returns the status if it has changed, or if another update is in force.
+    /// Returns the status to send, if it has changed or a further update from the leader has been applied.
     pub(super) fn next(&mut self, progress: &Progress, now: Instant) -> Option<RouterStatus> {
         let is_missing = progress.health.is_wanted && !progress.health.listens;
         self.failing_at = is_missing.then(|| self.failing_at.unwrap_or(now + FAILING_AFTER));
@@ -91,11 +91,12 @@ impl Reporter {
                 .iter()
                 .flat_map(|it| &it.silent)
                 .take(model::routing::MAX_SILENT)
-                .map(|it| it.0.clone())
+                .map(|(node, _)| node.clone())
                 .collect(),
         };
         let mut is_news = false;
-        // An ACME server may be sent to this host as soon as the leader has the index.
+        // The index advances only while a wanted router listens, or is reported as failing. As soon as the leader has the
+        // index, it may let an ACME server send its challenge to this host.
         if !is_missing || failing {
             let done = progress.routers.min(progress.addresses);
             is_news = done.updates != self.updates;
@@ -116,7 +117,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         if let Some(status) = status {
             shared.status.send_replace(status);
         }
-        // `shared` has the sender.
+        // The wait cannot fail, because `shared` has the sender.
         match reporter.failing_at.filter(|at| *at > now) {
             Some(at) => drop(timeout_at(at, progress.changed()).await),
             None => drop(progress.changed().await),

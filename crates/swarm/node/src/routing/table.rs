@@ -1,6 +1,6 @@
-//! Joins the leader's items with the facts of the ingress network into updates for routers. Pure.
+//! Combines the leader's routing items with the facts of the ingress network into updates for routers. It does no I/O.
 //!
-//! The cost of a message follows the services that it changes.
+//! The cost of a message depends on the number of services that it changes, not on the size of the table.
 
 use model::address::{HeldAddress, MAX_CHECKED_SERVICES};
 use model::network::{Fact, FactKey, Facts, MemberFact};
@@ -11,18 +11,21 @@ use std::mem::take;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// A routed service, with some of its ready tasks.
-pub(super) type Sample = (ServiceId, Vec<SocketAddr>);
+pub(super) struct Sample {
+    pub(super) service: ServiceId,
+    pub(super) tasks: Vec<SocketAddr>,
+}
 
 /// What this node's routers are to know, and what of it they have not been told.
 #[derive(Default)]
 pub(super) struct RouterTable {
-    /// `None` until the leader has sent them. A router of an earlier daemon keeps its own until then.
+    /// The routing items; `None` until the leader has sent them. A router of an earlier daemon keeps its own items until then.
     items: Option<BTreeMap<RoutingKey, RoutingItem>>,
     index: u64,
     has_facts: bool,
     /// The facts of the ingress network.
     facts: BTreeMap<FactKey, Fact>,
-    /// The tasks that serve.
+    /// For each service, the addresses of the tasks that take requests.
     ready: BTreeMap<ServiceId, BTreeMap<TaskId, IpAddr>>,
     egress: Egress,
     /// Whether routers have had a complete update, and every change of items since.
@@ -31,12 +34,13 @@ pub(super) struct RouterTable {
     changed_services: BTreeSet<ServiceId>,
     /// Whether this host has a reason of its own to get no clients.
     is_unfit: bool,
-    /// Whether that or the egress has changed.
+    /// Whether `is_unfit` or `egress` has changed since the routers' last update.
     has_host_changed: bool,
 }
 
 impl RouterTable {
-    /// Takes a message of the leader. Only differences count, so a new session costs routers nothing.
+    /// Applies an update from the leader. Only items that differ count as changed, so the complete update of a new session
+    /// costs the routers nothing.
     pub(super) fn take_items(&mut self, update: RoutingUpdate) {
         let items = match update.complete {
             true => self.items.get_or_insert_default(),
@@ -70,8 +74,8 @@ impl RouterTable {
         }
     }
 
-    /// Takes facts that were given to the data plane, even if it has failed. Most failures do not concern routers, and a
-    /// router tries another task if it cannot connect.
+    /// Applies the facts that the data plane was given, even if the data plane has failed to apply them. Most of its
+    /// failures do not concern routers, and a router that cannot connect to a task tries another.
     pub(super) fn take_facts(&mut self, news: Vec<Facts>, egress: Option<Egress>) {
         for facts in news {
             self.has_facts |= facts.complete;
@@ -84,7 +88,7 @@ impl RouterTable {
         }
     }
 
-    /// Returns whether that is a change.
+    /// Sets whether this host has a reason of its own to get no clients, and returns whether that has changed.
     pub(super) fn set_unfit(&mut self, is_unfit: bool) -> bool {
         let is_new = std::mem::replace(&mut self.is_unfit, is_unfit) != is_unfit;
         self.has_host_changed |= is_new;
@@ -92,7 +96,7 @@ impl RouterTable {
     }
 
     fn of_ingress(&self, mut facts: Facts) -> Facts {
-        // Keys of networks come first.
+        // The keys of networks sort first, so the search can stop at the first other fact.
         let known = self.facts.values();
         let known = known.take_while(|fact| matches!(fact, Fact::Network(_)));
         let ingress = known.chain(&facts.put).filter_map(|fact| match fact {
@@ -140,7 +144,7 @@ impl RouterTable {
         }
     }
 
-    /// The items, if they are those of a router.
+    /// Returns the items, if this node is to run a router and the network facts have arrived.
     fn routed(&self) -> Option<&BTreeMap<RoutingKey, RoutingItem>> {
         let items = self.items.as_ref().filter(|_| self.has_facts);
         items.filter(|items| items.contains_key(&RoutingKey::Router))
@@ -163,7 +167,8 @@ impl RouterTable {
         Some(held.collect())
     }
 
-    /// Up to `count` tasks of each service that is checked, and the way there. They are the same on every router.
+    /// Returns up to `count` ready tasks of each service that is checked, and the egress through which they are reached.
+    /// Every node chooses the same tasks.
     pub(super) fn samples(&self, count: usize) -> Option<(Egress, Vec<Sample>)> {
         let items = self.routed()?;
         let samples = self.ready.iter().filter_map(|(id, tasks)| {
@@ -175,7 +180,10 @@ impl RouterTable {
                 .values()
                 .take(count)
                 .map(|it| SocketAddr::new(*it, port));
-            Some((id.clone(), tasks.collect()))
+            Some(Sample {
+                service: id.clone(),
+                tasks: tasks.collect(),
+            })
         });
         Some((
             self.egress.clone(),
@@ -189,7 +197,7 @@ impl RouterTable {
         has_items || !self.changed_services.is_empty() || self.has_host_changed
     }
 
-    /// Takes the changes. A router that is to stop keeps its routes, and only learns of tasks.
+    /// Returns the changes since the last call. A router that is to stop keeps its routes, and learns only of changed tasks.
     pub(super) fn changes(&mut self) -> Option<RouterUpdate> {
         if !self.has_facts || !self.has_changes() {
             return None;

@@ -1,6 +1,6 @@
 //! The task that connects to the routed tasks as this node's router does, while the node holds or checks an address.
 //!
-//! It sends no request, so an application that fails makes no difference between nodes.
+//! It only connects and sends no request, so that an application's errors cannot make one node look worse than another.
 
 use super::Shared;
 use futures_util::StreamExt;
@@ -16,34 +16,48 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
-/// The interval of passes, and that while a service is missed.
+/// The interval of passes, and the shorter one that applies while some service is missed.
 const PERIOD: Duration = Duration::from_secs(2);
 const RETRY_PERIOD: Duration = Duration::from_secs(1);
-/// The tasks of a service that are tried, and the pause before each further one.
+/// How many tasks of a service are tried in a pass, and the delay before each further task is tried.
 const TASKS: usize = 3;
 const STAGGER: Duration = Duration::from_millis(150);
-/// The passes in a row that make a service unreached. Every other node has missed it by then, if its tasks are the cause.
+/// The failed passes in a row after which a service is reported as unreached. If its own tasks are the cause, every other
+/// node has reported it as missed by then.
 const FAILURES: u32 = 4;
-/// The passes for which it counts as missed afterwards. An overloaded task answers some connections.
+/// The successful passes for which a service still counts as missed after a failed one. An overloaded task answers some
+/// connections, so one success proves little.
 const MEMORY: u32 = 10;
 
-/// For each service that is missed, the passes in a row that have failed, and those that have succeeded.
+/// The latest passes in a row with the same outcome for a service. One of the two counts is 0.
+struct Streak {
+    failed: u32,
+    succeeded: u32,
+}
+
+/// The streak of each service that is missed, which means that none of its tasks has answered in a recent pass.
 #[derive(Default)]
-struct Streaks(BTreeMap<ServiceId, (u32, u32)>);
+struct Streaks(BTreeMap<ServiceId, Streak>);
 
 impl Streaks {
     fn take(&mut self, pass: Vec<(ServiceId, bool)>) -> TaskChecks {
         let streaks = pass.into_iter().filter_map(|(id, has_answered)| {
             let streak = match (self.0.get(&id), has_answered) {
-                (known, false) => (known.map_or(0, |it| it.0).saturating_add(1), 0),
-                (known, true) => (0, known.filter(|it| it.1 < MEMORY)?.1 + 1),
+                (known, false) => Streak {
+                    failed: known.map_or(0, |it| it.failed).saturating_add(1),
+                    succeeded: 0,
+                },
+                (known, true) => Streak {
+                    failed: 0,
+                    succeeded: known.filter(|it| it.succeeded < MEMORY)?.succeeded + 1,
+                },
             };
             Some((id, streak))
         });
         self.0 = streaks.collect();
-        let unreached = self.0.iter().filter(|it| it.1.0 >= FAILURES);
+        let unreached = self.0.iter().filter(|(_, it)| it.failed >= FAILURES);
         TaskChecks {
-            unreached: unreached.map(|it| it.0.clone()).collect(),
+            unreached: unreached.map(|(id, _)| id.clone()).collect(),
             missed: self.0.keys().cloned().collect(),
         }
     }
@@ -60,10 +74,18 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let mut checks = None;
         match samples.filter(|_| !is_idle) {
             Some((egress, samples)) => {
-                let answers = Vec::from_iter(samples.iter().map(|it| any_answers(&egress, &it.1)));
+                let answers =
+                    Vec::from_iter(samples.iter().map(|it| any_answers(&egress, &it.tasks)));
                 let answers = join_all(answers).await;
-                checks =
-                    Some(streaks.take(samples.into_iter().map(|it| it.0).zip(answers).collect()));
+                checks = Some(
+                    streaks.take(
+                        samples
+                            .into_iter()
+                            .map(|it| it.service)
+                            .zip(answers)
+                            .collect(),
+                    ),
+                );
             }
             None => streaks = Streaks::default(),
         }

@@ -1,4 +1,4 @@
-//! The task that requests the floating addresses of other nodes, as a client would.
+//! The task that sends requests to the floating addresses that other nodes hold, as a client would.
 
 use super::Shared;
 use futures_util::future::join_all;
@@ -9,15 +9,17 @@ use model::route::HTTP_PORT;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep_until};
 
-/// The requests in a row that must get no answer. One begins after each [`CHECK_TIMEOUT`].
+/// The requests in a row that must get no answer before an address is reported as unreached. A request begins after each
+/// [`CHECK_TIMEOUT`].
 const FAILURES: u32 = 3;
 
 pub(super) async fn run(shared: Arc<Shared>) {
     loop {
         let asked = shared.addresses(|it| it.only_checks);
-        let is_asked = |it: &CheckedAddress| {
-            (asked.iter())
-                .any(|held| (held.address.addr(), held.generation) == (it.address, it.generation))
+        let is_asked = |checked: &CheckedAddress| {
+            (asked.iter()).any(|held| {
+                (held.address.addr(), held.generation) == (checked.address, checked.generation)
+            })
         };
         shared
             .progress
@@ -48,11 +50,12 @@ async fn check(shared: &Shared, held: &HeldAddress) {
                 generation,
                 is_reached: failures == 0,
             });
-            shared.progress.send_if_modified(|it| {
-                let is_new = it.checked.iter().find(|it| it.address == address) != new.as_ref();
+            shared.progress.send_if_modified(|progress| {
+                let is_new =
+                    progress.checked.iter().find(|it| it.address == address) != new.as_ref();
                 if is_new {
-                    it.checked.retain(|it| it.address != address);
-                    it.checked.extend(new);
+                    progress.checked.retain(|it| it.address != address);
+                    progress.checked.extend(new);
                 }
                 is_new
             });

@@ -2,7 +2,9 @@
 
 use super::streams::Streams;
 use super::{StandbyState, plain};
-use crate::moves::{CONNECT_LIMIT, Moves, Resumption, copied, relay, unreachable, with_engine};
+use crate::moves::{
+    CONNECT_LIMIT, Key, Moves, Resumption, copied, relay, unreachable, with_engine,
+};
 use engine::{Engine, ReadBack, StandbyCopy, Transfer, Urgency, boot_time};
 use futures_util::future::join_all;
 use isolation::lock;
@@ -18,22 +20,22 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wire::pb::peers::RoundRequest;
 
-/// The pause after the first failure. It doubles up to the interval, since each attempt may pause the writers.
+/// The pause after the first failed round. It doubles up to the interval of rounds, since each attempt may pause the writers.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
-/// The longest such pause, so that a long interval does not delay the recovery from an outage.
+/// The longest pause after a failure, so that a long interval of rounds does not delay the recovery from an outage.
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
 /// The time until a copy is first read back, in which a host that has just started has more urgent work.
 const FIRST_READ_BACK: Duration = Duration::from_secs(10);
 /// The time between checks that this host has the services' images.
 const CHECK_IMAGES: Duration = Duration::from_secs(300);
-/// The most bytes of a synchronous copy that is compared while its primary shuts down, and the time for that. The service
-/// is down meanwhile, and the primary asks again after 5 s.
+/// The size of the largest synchronous copy that is compared with its volumes while its primary shuts down, and the time
+/// limit for that comparison. The service is down meanwhile, and the primary repeats its offer of a last round after 5 s.
 const LAST_COMPARISON: (u64, Duration) = (256 << 20, Duration::from_secs(4));
 
-/// Dropping it ends the rounds, and leaves the copy.
+/// The task that keeps one standby copy up to date. Dropping this ends the rounds, and leaves the copy on disk.
 pub(super) struct Keeping {
     order: watch::Sender<Standby>,
-    error: watch::Receiver<String>,
+    error: watch::Receiver<Option<String>>,
     streams: Arc<Streams>,
     _task: AbortOnDropHandle<()>,
 }
@@ -42,12 +44,21 @@ struct Keeper {
     moves: Moves,
     state: Arc<StandbyState>,
     order: watch::Receiver<Standby>,
-    error: watch::Sender<String>,
-    /// Reading the copy back has found damage.
+    /// Why the last job has failed, if it has.
+    error: watch::Sender<Option<String>>,
+    /// Notified when reading the copy back has found damage, so that the next round begins at once and repairs it.
     damaged: Notify,
-    /// The last move for which the copy was checked, and whether its primary is to be told of a comparison.
-    checked: Mutex<Option<(MoveId, bool)>>,
+    /// The result of the last check of the copy for a move.
+    checked: Mutex<Option<Checked>>,
     streams: Arc<Streams>,
+}
+
+/// The result of checking the copy for a move.
+#[derive(Clone)]
+struct Checked {
+    move_id: MoveId,
+    /// Whether the copy was compared with its volumes, which the primary is told in the move's rounds.
+    is_compared: bool,
 }
 
 /// Ends the thread that works for a transfer, when dropped.
@@ -61,7 +72,7 @@ impl Drop for Canceling {
 
 impl Keeping {
     pub(super) fn start(moves: &Moves, state: &Arc<StandbyState>, order: Standby) -> Keeping {
-        let (order, (failed, error)) = (watch::Sender::new(order), watch::channel(String::new()));
+        let (order, (failed, error)) = (watch::Sender::new(order), watch::channel(None));
         let keeper = Keeper {
             moves: moves.clone(),
             state: Arc::clone(state),
@@ -92,10 +103,8 @@ impl Keeping {
         self.order.send_replace(order);
     }
 
-    pub(super) fn error(&self) -> String {
-        self.streams
-            .error()
-            .unwrap_or_else(|| self.error.borrow().clone())
+    pub(super) fn error(&self) -> Option<String> {
+        self.streams.error().or_else(|| self.error.borrow().clone())
     }
 
     pub(super) fn is_failing(&self) -> bool {
@@ -114,16 +123,16 @@ impl Keeping {
 
 /// What the leader is told of a copy's damage and of its other error.
 pub(super) fn with_damage(damage: Option<String>, error: Option<String>) -> String {
-    match (damage, error.filter(|it| !it.is_empty())) {
+    match (damage, error) {
         (None, error) => error.unwrap_or_default(),
         (Some(damage), None) => format!("its copy is damaged: {damage}; the next round repairs it"),
         (Some(damage), Some(error)) => format!("its copy is damaged: {damage}; {error}"),
     }
 }
 
-/// The first volume reports the progress of a move for all.
-fn progress_key(order: &Standby, id: &MoveId) -> (MoveId, String) {
-    (
+/// The key under which a move reports its progress. The group's first volume stands for all of them.
+fn progress_key(order: &Standby, id: &MoveId) -> Key {
+    Key::new(
         id.clone(),
         order.volumes.first().cloned().unwrap_or_default(),
     )
@@ -172,7 +181,7 @@ impl Keeper {
         }
     }
 
-    /// Returns the pause until the next call.
+    /// Compares a synchronous copy with its volumes, if the daily comparison is due. Returns the pause until the next call.
     async fn compare_daily(&self, id: String) -> Duration {
         let canceling = Canceling(Arc::default());
         let transfer = Arc::clone(&canceling.0);
@@ -185,7 +194,8 @@ impl Keeper {
         })
     }
 
-    /// Compares a small synchronous copy before its primary's last round. Returns whether it has.
+    /// Compares a small synchronous copy with its volumes before the primary's last round. Returns whether the comparison
+    /// was completed.
     async fn compare_last(&self, order: &Standby, bytes: Option<u64>) -> bool {
         let (copy, (max_bytes, limit)) = (&order.primary.copy, LAST_COMPARISON);
         let is_due = order.is_sync && self.state.last_rounds.is_offered(copy);
@@ -200,7 +210,9 @@ impl Keeper {
         matches!(timeout(limit, compared).await, Ok(Ok(true)))
     }
 
-    /// A new order interrupts rounds and waits, but no change of the reservation: its thread could undo a later one.
+    /// Does the job of the current order, and repeats it after a failure. A new order interrupts a round or a wait. It
+    /// never interrupts a change of the copy's reservation, whose blocking thread would go on and could undo a later
+    /// change.
     async fn keep_working(&self) {
         let (mut retry, mut is_seeded) = (FIRST_RETRY, self.order.borrow().is_sync);
         let mut previous = Job::Follow;
@@ -213,11 +225,12 @@ impl Keeper {
                     .is_some();
                 continue;
             }
-            // The leader waits longer for a reservation that has no error, and the last round's says nothing about it.
+            // A reservation begins without an error. The leader waits longer for a reservation that reports none, and the
+            // error of the previous round says nothing about the reservation.
             if std::mem::replace(&mut previous, order.job.clone()) != order.job
                 && matches!(order.job, Job::Reserve(_))
             {
-                self.error.send_replace(String::new());
+                self.error.send_replace(None);
             }
             let done = match &order.job {
                 Job::Follow => self.follow(&order).await,
@@ -227,8 +240,10 @@ impl Keeper {
                 }
                 Job::Reserve(id) => self.reserve(&order, id).await,
             };
-            let error = done.err().map(|it| it.to_string()).unwrap_or_default();
-            if self.error.send_replace(error.clone()) != error && !error.is_empty() {
+            let error = done.err().map(|it| it.to_string());
+            if self.error.send_replace(error.clone()) != error
+                && let Some(error) = &error
+            {
                 tracing::warn!(
                     volumes = order.volumes.join(","),
                     error,
@@ -236,7 +251,7 @@ impl Keeper {
                 );
             }
             self.state.news.notify_one();
-            if error.is_empty() {
+            if error.is_none() {
                 retry = FIRST_RETRY;
                 if matches!(order.job, Job::Reserve(_)) {
                     self.while_ordered(&order, std::future::pending::<()>())
@@ -255,7 +270,8 @@ impl Keeper {
         }
     }
 
-    /// One attempt, since it only saves traffic.
+    /// Begins the standby copy from an old copy of the volumes on this host. This is tried only once, since it only saves
+    /// traffic.
     async fn seed(&self, order: &Standby) {
         let canceling = Canceling(Arc::default());
         let (id, volumes, transfer) = (
@@ -271,12 +287,12 @@ impl Keeper {
         }
     }
 
-    /// Returns `None` as soon as `order` is replaced.
+    /// Runs `work`, or returns `None` as soon as `order` is replaced by one that asks for something else.
     async fn while_ordered<T>(&self, order: &Standby, work: impl Future<Output = T>) -> Option<T> {
         let mut orders = self.order.clone();
-        let differs = |it: &Standby| {
-            it.is_sync != order.is_sync
-                || (&it.job, &it.term, &it.primary, it.every)
+        let differs = |new: &Standby| {
+            new.is_sync != order.is_sync
+                || (&new.job, &new.term, &new.primary, new.every)
                     != (&order.job, &order.term, &order.primary, order.every)
         };
         tokio::select! {
@@ -286,7 +302,7 @@ impl Keeper {
         }
     }
 
-    /// Reads the copy, and ends its reservation unless that is for `kept`.
+    /// Returns the state of the copy on disk, after ending its reservation unless that is for the move `kept`.
     async fn prepare(
         &self,
         order: &Standby,
@@ -340,7 +356,7 @@ impl Keeper {
         self.while_ordered(order, round).await.unwrap_or(Ok(()))
     }
 
-    /// Makes a pass, and repeats its result until the order is replaced.
+    /// Receives one pass of a move, and keeps reporting its result until the order is replaced.
     async fn receive_move(&self, order: &Standby, id: &MoveId, pass: Pass) {
         if plain::is_sealed(&self.moves, order, id).await {
             return plain::receive(&self.moves, self.order.clone(), id).await;
@@ -355,7 +371,12 @@ impl Keeper {
             }
             Err(error) => News::Failed(error.to_string()),
         };
-        let keys = Vec::from_iter(order.volumes.iter().map(|it| (id.clone(), it.clone())));
+        let keys = Vec::from_iter(
+            order
+                .volumes
+                .iter()
+                .map(|it| Key::new(id.clone(), it.clone())),
+        );
         let mut reports = Vec::new();
         for key in &keys {
             // The first volume stands for the bytes of all.
@@ -370,7 +391,8 @@ impl Keeper {
         self.while_ordered(order, join_all(reports)).await;
     }
 
-    /// Returns whether the pass is complete, which it is unless the order was replaced.
+    /// Fetches the round of a move's pass, and reserves the copy after the last pass. Returns false if the order was
+    /// replaced before the pass was complete.
     async fn pass(
         &self,
         order: &Standby,
@@ -393,15 +415,17 @@ impl Keeper {
                     .await
                     .map_err(io::Error::other)?;
             }
-            // A daemon that has restarted since the first pass does not know what that has found.
-            let known = lock(&self.checked).clone().filter(|it| it.0 == *id);
+            // The copy is checked once for each move, in the first pass. A daemon that has restarted since has lost the
+            // result, and repeats the check only for a synchronous copy.
+            let known = lock(&self.checked).clone().filter(|it| it.move_id == *id);
             let is_compared = match known {
-                Some((_, is_compared)) => is_compared,
+                Some(checked) => checked.is_compared,
                 None if pass == Pass::First || order.is_sync => self.check(order, id, pass).await?,
                 None => false,
             };
             let _canceling = Canceling(Arc::clone(transfer));
-            // A first round that is refused has an alternative.
+            // The first pass does not wait for a primary that refuses or cannot be reached, because the volumes can be
+            // copied in full instead.
             let limit = if pass == Pass::First {
                 Duration::ZERO
             } else {
@@ -436,7 +460,7 @@ impl Keeper {
     }
 
     /// Reads the whole copy while the service still runs, so that the move's rounds replace what is damaged. Returns the
-    /// result of [`Engine::compare_standby`] for a synchronous one.
+    /// result of [`Engine::compare_standby`] for a synchronous copy, and false for any other.
     async fn check(&self, order: &Standby, id: &MoveId, pass: Pass) -> io::Result<bool> {
         let canceling = Canceling(Arc::default());
         let (copy, transfer) = (order.primary.copy.to_string(), Arc::clone(&canceling.0));
@@ -450,11 +474,14 @@ impl Keeper {
             .moves
             .with_progress(&key, pass, &canceling.0, check)
             .await?;
-        *lock(&self.checked) = Some((id.clone(), is_compared));
+        *lock(&self.checked) = Some(Checked {
+            move_id: id.clone(),
+            is_compared,
+        });
         Ok(is_compared)
     }
 
-    /// The engine's thread ends when `transfer` is canceled.
+    /// Fetches one round from the primary. The engine receives it on a blocking thread, which ends when `transfer` is canceled.
     async fn round(
         &self,
         order: &Standby,
@@ -467,8 +494,8 @@ impl Keeper {
         };
         let request = RoundRequest {
             copy: order.primary.copy.to_string(),
-            move_id: moving.map(|it| it.0.to_string()),
-            is_last: moving.is_some_and(|it| it.1 == Pass::Last),
+            move_id: moving.map(|(id, _)| id.to_string()),
+            is_last: moving.is_some_and(|(_, pass)| pass == Pass::Last),
             stream_of: None,
         };
         let (id, volumes, shared) = (
@@ -481,7 +508,8 @@ impl Keeper {
             .map_err(|why| unreachable(format!("cannot get a snapshot from the primary: {why}")))?;
         let (socket, mut relay) = relay(connection)?;
         let is_sync = order.is_sync;
-        // The primary has accepted a round outside a move, so no reservation counts.
+        // Replacing a damaged record forgets any reservation in it. That is safe here, because the primary has accepted a
+        // round outside a move, so no reservation counts.
         if is_sync && moving.is_none() {
             let (id, volumes) = (id.clone(), volumes.clone());
             with_engine(&self.moves.engine, move |engine| {
@@ -496,12 +524,17 @@ impl Keeper {
         match moving.zip(order.volumes.first()) {
             Some(((id, pass), first)) => {
                 self.moves
-                    .with_progress(&(id.clone(), first.clone()), pass, transfer, receive)
+                    .with_progress(
+                        &Key::new(id.clone(), first.clone()),
+                        pass,
+                        transfer,
+                        receive,
+                    )
                     .await?
             }
             None => with_engine(&self.moves.engine, receive).await?,
         }
-        // The primary should still get the last bytes.
+        // The relay gets a moment to deliver this side's last bytes to the primary.
         drop(timeout(FIRST_RETRY, &mut relay).await);
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! Makes a fault of a disk that hangs under a served volume. The pings of its streams and this node's calls go on meanwhile.
+//! Reports a fault when the disk of a volume with a server hangs. Nothing else would show it, because the pings on the
+//! volume's streams and this node's calls to the leader go on meanwhile.
 
 use super::Standbys;
 use crate::moves::with_engine;
@@ -25,7 +26,7 @@ impl Hangs {
 }
 
 impl Standbys {
-    /// Runs apart from all else, which may be waiting for that disk.
+    /// Keeps the set of hanging volumes up to date. This has its own loop, because all others may be waiting for such a disk.
     pub(super) async fn keep_watching_disks(&self) {
         let (mut served, mut watches) = (self.served.subscribe(), DiskWatches::default());
         loop {

@@ -1,9 +1,10 @@
-//! The orders in force: they are passed to the engine as leases, and decide what other nodes get.
+//! Holds this node's current orders about standbys. They give the engine its leases, and decide which nodes get rounds,
+//! streams and leases from this one.
 
 use super::last_round::{LastRounds, Progress};
 use super::stored;
 use crate::disk_space::is_disk_failure;
-use crate::moves::{Grants, ORDER_WAIT, socket_pair, with_engine};
+use crate::moves::{Grants, Key, ORDER_WAIT, socket_pair, with_engine};
 use async_impl::async_impl;
 use engine::{Engine, Lease, RoundOptions, StandbySource, VolumeMark, boot_time};
 use futures_util::future::join_all;
@@ -21,7 +22,8 @@ use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use wire::pb::peers::RoundRequest;
 
-/// How long a daemon that stops waits for its disk to sync the synchronous copies. Those that it has not then catch up.
+/// How long a stopping daemon waits for the synchronous copies to be synced to disk. A copy that is not synced by then must
+/// catch up after the restart.
 const SUSPEND_LIMIT: Duration = Duration::from_secs(10);
 
 pub(crate) struct StandbyState {
@@ -29,22 +31,22 @@ pub(crate) struct StandbyState {
     node: NodeId,
     grants: Arc<Grants>,
     file: PathBuf,
-    /// What the file has, if that is known.
+    /// The orders that `file` has on disk, if that is known.
     stored: Mutex<Option<Orders>>,
-    /// Its receivers wake up for new orders.
+    /// The current orders and leases. Receivers are woken by new orders, but not by [`StandbyState::change`].
     pub(super) leases: watch::Sender<Leases>,
-    /// A copy has something to report.
+    /// Notified when there is something new to report to the leader.
     pub(super) news: Notify,
     pub(super) last_rounds: Arc<LastRounds>,
     /// Orders change only under its write lock, so the engine never gets a lease after the order that ends it.
     enforcing: RwLock<()>,
-    /// By the term of their group.
+    /// What serves the rounds of each group whose primary is this node, by the group's term.
     sources: Mutex<BTreeMap<String, Source>>,
 }
 
 struct Source {
     snapshots: StandbySource,
-    /// One for each standby. A new request ends the round before.
+    /// The round that is being sent to each standby. A standby's new request ends its previous round.
     rounds: BTreeMap<StandbyId, AbortOnDropHandle<()>>,
 }
 
@@ -128,14 +130,15 @@ impl StandbyState {
     /// Changes the leases without waking anyone.
     pub(super) fn change<T: Default>(&self, change: impl FnOnce(&mut Leases) -> T) -> T {
         let mut result = T::default();
-        self.leases.send_if_modified(|it| {
-            result = change(it);
+        self.leases.send_if_modified(|leases| {
+            result = change(leases);
             false
         });
         result
     }
 
-    /// Takes the leader's answer to a call that began at `asked`. Fails, without effect, if older orders stay on disk.
+    /// Stores and follows the orders in the leader's answer to a call that began at `asked`. Fails without any effect if
+    /// the previous orders can be neither replaced on disk nor removed.
     pub(super) async fn follow(&self, mut orders: Orders, asked: Duration) -> io::Result<()> {
         self.leases.borrow().complete(&mut orders);
         self.store(stored::lasting(&orders)).await?;
@@ -206,7 +209,8 @@ impl StandbyState {
         }
     }
 
-    /// Waits for the orders that allow the request, which may reach the standby first.
+    /// Waits until this node's orders allow the standby's request, because the standby may get its own orders first.
+    /// Returns the group that the standby may fetch.
     async fn admit(
         &self,
         node: &NodeId,
@@ -222,14 +226,15 @@ impl StandbyState {
             .clone();
         if let Some(moved) = &request.move_id {
             for volume in &group.volumes {
-                let key = (moved.as_str().into(), volume.name.clone());
+                let key = Key::new(moved.as_str().into(), volume.name.clone());
                 self.grants.await_pass(node, &key, request.is_last).await?;
             }
         }
         Some(group)
     }
 
-    /// Whether the group's writers run only with a lease. The supervisor exits once it has stopped them for a shutdown.
+    /// Whether the group's writers run only with a lease. After they have stopped for a shutdown, this only reads which
+    /// volumes are leased, because the supervisor, which enforces leases, has exited by then.
     async fn is_fenced(&self, group: &Primary, has_stopped: bool) -> io::Result<bool> {
         if !has_stopped {
             return self.enforce(&group.term).await;
@@ -259,14 +264,16 @@ impl StandbyState {
             stream.set_nonblocking(true)?;
             return UnixStream::from_std(stream);
         }
-        // The term in a snapshot tells the leader that the writers stop without a lease.
+        // A snapshot of this term tells the leader that the writers stop when their lease ends, so none is sent until that
+        // is true.
         let has_stopped = self.last_rounds.has_stopped(&group);
         if group.needs_lease && !self.is_fenced(&group, has_stopped).await? {
             return Err(io::Error::other("it has no lease"));
         }
         let options = RoundOptions {
             max_pause: group.max_pause,
-            // Standbys share a snapshot, and none can cause pauses at will.
+            // A recent snapshot is reused, so that standbys share one and none can pause the writers at will. A move and a
+            // last round need a new one.
             max_age: if request.move_id.is_some() || has_stopped {
                 Duration::ZERO
             } else {
@@ -290,8 +297,8 @@ impl StandbyState {
         let serving = match group.is_sync {
             false => source.snapshots.serve(socket, options),
             true => Box::pin(async move {
-                with_engine(&engine, move |it| {
-                    it.serve_streamed_round(&request.copy, &names, &socket, &options)
+                with_engine(&engine, move |engine| {
+                    engine.serve_streamed_round(&request.copy, &names, &socket, &options)
                 })
                 .await
             }),

@@ -11,16 +11,17 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// How long a shutdown waits for last rounds. The unit's time limit of 120 s must also cover the tasks' grace periods.
+/// How long a shutdown waits for last rounds. The systemd unit's limit of 120 s must also cover the tasks' grace periods.
 const ROUND_LIMIT: Duration = Duration::from_secs(60);
 /// How long a standby has to begin its round before it is asked again, which shows whether it is still there.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
-/// The rounds of one standby that may fail. A full disk must not delay the shutdown for the whole limit.
+/// The failed rounds after which a standby is given up. Its full disk must not delay the shutdown for all of [`ROUND_LIMIT`].
 const MAX_FAILURES: u32 = 3;
-/// How long a shutdown then waits for the failover. The leader may be on this host, and the next would wait for the lease.
+/// How long a shutdown waits for the failover after the last rounds. The leader may run on this host, and a new leader
+/// would first wait for the lease to expire.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(5);
 
-/// The last round of one of this primary's standbys.
+/// How far the last round to one of this primary's standbys has got.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     Offered,
@@ -29,7 +30,7 @@ pub(super) enum Progress {
     Complete,
 }
 
-/// The rounds of one of this node's copies, in [`boot_time`].
+/// The times of the rounds of a standby copy that this node keeps, in [`boot_time`].
 #[derive(Clone, Copy, Default)]
 struct Fetched {
     /// When the primary offered a last round.
@@ -40,7 +41,7 @@ struct Fetched {
 
 #[derive(Default)]
 pub(super) struct LastRounds {
-    /// Has only the standbys of groups whose writers have stopped.
+    /// The progress of each standby's last round. Only the standbys of groups whose writers have stopped are listed.
     sent: watch::Sender<BTreeMap<StandbyId, Progress>>,
     fetched: watch::Sender<BTreeMap<StandbyId, Fetched>>,
 }
@@ -52,7 +53,8 @@ impl LastRounds {
         group.standbys.iter().any(|it| sent.contains_key(&it.copy))
     }
 
-    /// A standby that has one last round has all writes, whatever becomes of later ones.
+    /// Records the progress of a last round. [`Progress::Complete`] is final, because a standby with one complete last
+    /// round has all writes, even if a later round fails.
     pub(super) fn note_sent(&self, copy: &StandbyId, progress: Progress) {
         self.sent.send_modify(|sent| {
             if sent.get(copy) != Some(&Progress::Complete) {
@@ -90,13 +92,13 @@ impl LastRounds {
         fetched.is_none_or(|it| it.began <= it.offered)
     }
 
-    /// Whether the primary waits for its last round.
+    /// Whether the primary has offered a last round that this node has not fetched yet.
     pub(super) fn is_offered(&self, copy: &StandbyId) -> bool {
         let fetched = self.fetched.borrow().get(copy).copied();
         fetched.is_some_and(|it| it.began < it.offered)
     }
 
-    /// Waits for `pause`, unless the primary has offered a last round after `since` or does so.
+    /// Waits for `pause`, but returns as soon as the primary has offered a last round at any time after `since`.
     pub(super) async fn pause(&self, copy: &StandbyId, since: Duration, pause: Duration) {
         let mut fetched = self.fetched.subscribe();
         let offered =
@@ -104,7 +106,7 @@ impl LastRounds {
         drop(timeout(pause, async { offered.await.is_ok() }).await);
     }
 
-    /// Returns once the standby has its last round, or why it will not.
+    /// Offers a standby its last round, and waits until it has fetched that. The error says why it will not.
     async fn send(&self, peers: &Peers, standby: &Peer) -> Result<(), String> {
         let (copy, mut sent, mut failures) = (&standby.copy, self.sent.subscribe(), 0);
         loop {

@@ -1,7 +1,8 @@
-//! A move to a standby whose rounds fail. Live rounds need no snapshot, so neither room for one nor a pause. The
-//! source serves them under the same order, and the standby's copy stays as it is.
+//! Moves volumes to a standby whose rounds fail, as if that node had no standby copy. The rounds of an ordinary move read
+//! the live volume, so they need neither room for a snapshot nor a pause of the writers. The source serves them under the
+//! same order, and the standby copy stays as it is.
 
-use crate::moves::{Moves, with_engine};
+use crate::moves::{Key, Moves, with_engine};
 use model::MoveId;
 use model::volume::moves::Source;
 use model::volume::standby::{Job, Standby};
@@ -14,7 +15,7 @@ const IF_FULL: &str = ". The new host also has a standby copy, which is deleted 
 pub(super) async fn is_sealed(moves: &Moves, order: &Standby, id: &MoveId) -> bool {
     let (id, volumes) = (id.clone(), order.volumes.clone());
     let has_one = with_engine(&moves.engine, move |engine| {
-        // After an error, the pass that follows reports it.
+        // An I/O error counts as no sealed copy here, because the pass that follows reports it.
         Ok((volumes.iter()).any(|it| engine.has_copy(id.as_str(), it).unwrap_or(false)))
     });
     has_one.await.unwrap_or(false)
@@ -36,7 +37,7 @@ pub(super) async fn receive(moves: &Moves, mut orders: watch::Receiver<Standby>,
         };
         if all.is_empty() {
             all.extend(order.volumes.into_iter().map(|volume| {
-                let key = (id.clone(), volume);
+                let key = Key::new(id.clone(), volume);
                 moves.receiving(&key, source.clone(), pass, order.images.clone(), IF_FULL)
             }));
         }

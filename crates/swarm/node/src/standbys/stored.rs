@@ -1,7 +1,7 @@
 //! `<data root>/standby-orders`: the last orders, so that rounds and leases go on after a restart without a leader.
 //!
-//! The file has the newest orders that the node has acted on, or is absent. That is how a standby durably stops
-//! granting, and how a primary never forgets a standby.
+//! The file has the newest orders that the node has acted on, or is absent. So after a restart, a standby that had stopped
+//! granting leases does not grant again, and a primary does not overlook a standby whose grant it needs.
 
 use model::NodeId;
 use model::volume::standby::Orders;
@@ -18,7 +18,8 @@ fn header(node: &NodeId, body: &[u8]) -> String {
     )
 }
 
-/// The part that is stored. Images have credentials, and the rest holds only for the moment.
+/// Returns the part of the orders that is stored. The images are left out because they have registry credentials, and the
+/// grants and the other lists because they are valid only when they arrive.
 pub(super) fn lasting(orders: &Orders) -> Orders {
     let (mut primaries, mut standbys) = (orders.primaries.clone(), orders.standbys.clone());
     primaries.iter_mut().for_each(|it| it.is_granted = false);
@@ -30,14 +31,15 @@ pub(super) fn lasting(orders: &Orders) -> Orders {
     }
 }
 
-/// Without orders, a node grants nothing and gets its leases only from the leader, which is safe.
+/// Returns `None` if the file is missing, damaged or another node's. That is safe, because a node without orders grants no
+/// lease, and gets its own leases only from the leader.
 pub(super) fn read(path: &Path, node: &NodeId) -> Option<Orders> {
     let content = std::fs::read(path).ok()?;
     let (first, body) = content.split_at_checked(header(node, &[]).len())?;
     wire::standbys::decode_orders(body).filter(|_| first == header(node, body).as_bytes())
 }
 
-/// Returns whether the file has the orders. On a full disk, it is removed instead.
+/// Stores the orders, and returns true. If that fails, as on a full disk, removes the file instead and returns false.
 pub(super) fn write(path: &Path, node: &NodeId, orders: &Orders) -> io::Result<bool> {
     let body = wire::standbys::encode_orders(orders);
     match disk::replace(path, disk::PRIVATE).write([header(node, &body).as_bytes(), &body].concat())

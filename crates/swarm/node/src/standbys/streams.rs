@@ -13,17 +13,19 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use wire::pb::peers::RoundRequest;
 
-/// The pause before a new connection. Commits may be waiting for it.
+/// The pause before a stream is connected again. It is short, because commits on the primary may be waiting for the stream.
 const CONNECT_AGAIN: Duration = Duration::from_millis(250);
-/// The longest pause after a failure of this host. It doubles up to this, since each attempt reads the whole volume.
+/// The longest pause after this host has failed to apply a stream. The pause doubles up to this, since each attempt reads
+/// the whole volume.
 const LONGEST_RETRY: Duration = Duration::from_secs(60);
-/// The failures of this host in a row after which another should get the copy. With their pauses, they take half a minute.
+/// The failures in a row after which this host reports that it keeps failing, so that another host gets the copy. With
+/// their pauses, they take half a minute.
 const LASTING_FAILURES: u32 = 7;
 
 pub(super) struct Streams {
     /// The [`boot_time`] of the primary's last sign of life.
     heard: Mutex<Duration>,
-    /// Why volumes have no stream.
+    /// For each volume whose stream has failed, the reason.
     errors: Mutex<BTreeMap<String, String>>,
     /// How often this host has failed to apply each volume's stream since the copy was last complete.
     failures: Mutex<BTreeMap<String, u32>>,
@@ -56,7 +58,7 @@ impl Streams {
         lock(&self.failures).clear();
     }
 
-    /// Returns the pause before the next attempt.
+    /// Counts a failure to apply a volume's stream, and returns the pause before the next attempt.
     fn note_failure(&self, name: &str) -> Duration {
         let mut failures = lock(&self.failures);
         let count = failures.entry(name.into()).or_default();
@@ -64,18 +66,15 @@ impl Streams {
         LONGEST_RETRY.min(CONNECT_AGAIN * 2_u32.saturating_pow(*count))
     }
 
-    /// Only waits while the copy gets rounds.
+    /// Keeps a stream connected for each volume while the copy is synchronous and is not to be reserved for a failover.
+    /// Otherwise this only waits for another order.
     pub(super) async fn follow(
         self: &Arc<Self>,
         moves: &Moves,
         mut orders: watch::Receiver<Standby>,
     ) {
-        let key = |it: &Standby| {
-            (
-                it.primary.clone(),
-                it.is_sync && !matches!(it.job, Job::Reserve(_)),
-            )
-        };
+        let is_streamed = |it: &Standby| it.is_sync && !matches!(it.job, Job::Reserve(_));
+        let key = |it: &Standby| (it.primary.clone(), is_streamed(it));
         while orders.has_changed().is_ok() {
             let order = orders.borrow().clone();
             lock(&self.errors).clear();
@@ -90,7 +89,7 @@ impl Streams {
             );
             tokio::select! {
                 () = async { drop(orders.wait_for(|it| key(it) != key(&order)).await) } => {}
-                _ = join_all(all), if key(&order).1 && !order.volumes.is_empty() => {}
+                _ = join_all(all), if is_streamed(&order) && !order.volumes.is_empty() => {}
             }
         }
     }
@@ -148,7 +147,8 @@ impl Streams {
     }
 }
 
-/// Runs work without an end. The runtime has a limited number of blocking threads, and all access to files needs those.
+/// Runs work that may last indefinitely on a new thread. It must not occupy one of the runtime's blocking threads, because
+/// their number is limited and all access to files needs them.
 async fn on_own_thread(work: impl FnOnce() -> io::Result<()> + Send + 'static) -> io::Result<()> {
     let (done, result) = tokio::sync::oneshot::channel();
     let runtime = tokio::runtime::Handle::current();

@@ -20,11 +20,12 @@ const OPEN_FILES: u64 = 1 << 20;
 /// Detaches this process, and returns its control socket `name` in `dir`.
 pub(super) fn detach(dir: &Path, name: &str) -> io::Result<UnixListener> {
     close_inherited()?;
-    // It fails harmlessly if this process already leads a session or group.
+    // `setsid` fails harmlessly if this process already leads a session or group.
     let _ = nix::unistd::setsid();
     nix::sys::prctl::set_name(COMM)?;
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
-    // Clients cause its use of memory, so it does not keep the daemon's protection. Lowering the score may be refused.
+    // The router does not keep the daemon's protection from the OOM killer, because clients decide how much memory it uses.
+    // Lowering the score may be refused.
     let _ = std::fs::write("/proc/self/oom_score_adj", "0");
     set_limits()?;
     start_log(&dir.join(crate::LOG_NAME))?;
@@ -44,7 +45,7 @@ fn close_inherited() -> io::Result<()> {
         numbers.extend(name.to_str().and_then(|name| name.parse::<RawFd>().ok()));
     }
     for number in numbers.into_iter().filter(|number| *number > 2) {
-        // The one that listed the directory is closed already.
+        // Errors are ignored, because the descriptor that listed the directory is closed already.
         let _ = nix::unistd::close(number);
     }
     Ok(())
@@ -55,7 +56,7 @@ fn set_limits() -> io::Result<()> {
     let most = hard.max(OPEN_FILES);
     setrlimit(Resource::RLIMIT_NOFILE, most, most)
         .or_else(|_| setrlimit(Resource::RLIMIT_NOFILE, hard, hard))?;
-    // A core file would have keys.
+    // A core file would contain private keys.
     setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
     // Not even a router that an attacker controls can fill the disk through its logs.
     let size = getrlimit(Resource::RLIMIT_FSIZE)?.1.min(MAX_FILE_BYTES);

@@ -44,7 +44,7 @@ pub fn main(args: &[OsString]) -> i32 {
 fn run(dir: &Path, name: &str) -> io::Result<()> {
     let program = Program::own()?;
     let control = detach::detach(dir, name)?;
-    // It starts no thread before the first blocking work, which comes after the privileges are dropped.
+    // The runtime starts no thread before its first blocking work, which comes after the privileges are dropped.
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build()?;
     let ended = runtime.block_on(async {
@@ -68,7 +68,7 @@ fn run(dir: &Path, name: &str) -> io::Result<()> {
     ended
 }
 
-/// Takes the first connection and its first request.
+/// Accepts the daemon's first connection, and starts the router with the listeners from its first request.
 async fn set_up(control: &UnixListener, dir: &Path) -> io::Result<(Router, UnixStream)> {
     let (mut daemon, _) = control.accept().await?;
     let request = frame::receive(&mut daemon, MAX_REQUEST_BYTES).await?;
@@ -91,11 +91,11 @@ async fn answer(
 
 struct Router {
     server: Arc<Server>,
-    /// Copies for the next daemon; none while it drains.
+    /// Copies of the listening sockets, which the next daemon asks for. It is empty while the router drains.
     listeners: Vec<OwnedFd>,
     hello: Hello,
     absence_limit: Duration,
-    /// The last one that a daemon knew.
+    /// The last egress that a daemon has sent. It is used for updates that have none.
     egress: Egress,
 }
 
@@ -119,7 +119,8 @@ impl Router {
                 _ => http.push(listener),
             }
         }
-        // The seccomp filter hides the size of the host's memory.
+        // The limits are computed before the privileges are dropped, because the seccomp filter hides the size of the
+        // host's memory.
         let limits = Limits::default();
         sandbox::drop_privileges(ROUTER_UID, &dir.join(crate::EMPTY_NAME))?;
         Ok(Router {
@@ -131,7 +132,7 @@ impl Router {
         })
     }
 
-    /// Answers a daemon until it is gone. Returns `false` if it has told this router to exit.
+    /// Answers a daemon's requests until it is gone. Returns `false` if the daemon has told this router to exit.
     async fn obey(&mut self, mut daemon: UnixStream) -> bool {
         let (server, mut reports) = (Arc::clone(&self.server), false);
         let steps = async || {
@@ -178,7 +179,8 @@ impl Router {
             protocol::UPDATE => {
                 let update = wire::routing::decode_update(&request.content);
                 let mut update = update.map_err(|error| invalid(error.to_string()))?;
-                // A restarted daemon knows none until it has set up the ingress network again.
+                // A restarted daemon knows no egress until it has set up the ingress network again, so the last known one
+                // is kept.
                 if update.egress != Egress::default() {
                     self.egress = update.egress;
                 }

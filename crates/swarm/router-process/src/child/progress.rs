@@ -24,7 +24,8 @@ pub(crate) async fn report<T>(
             biased;
             result = &mut work => return result,
             now = next => if std::mem::replace(&mut last, now) != now {
-                // The work is finished even if the daemon is gone, which the answer then shows.
+                // An error is ignored, so that the work is finished even if the daemon is gone. Sending the answer then
+                // fails too.
                 let _ = frame::send(daemon, protocol::WORKING, &[], &[]).await;
             },
         }

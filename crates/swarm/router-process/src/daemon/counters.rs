@@ -20,8 +20,8 @@ impl Totals {
         }
     }
 
-    /// Adds what routers that have exited had counted, because a sum that falls looks like a reset followed by many
-    /// requests. `exited` forgets the routes that no router has any more.
+    /// Returns the sums, including what routers that have `exited` had counted. Without that a sum would fall, which looks
+    /// like a reset followed by many requests. Removes from `exited` the routes that no router has any more.
     pub(super) fn with_exited(mut self, exited: &mut Totals) -> Vec<RouteCounters> {
         exited.0.retain(|key, earlier| {
             let sum = self.0.get_mut(key);

@@ -12,7 +12,7 @@ use tokio::process::Child;
 
 /// How long a router may take to listen on its control socket. It takes milliseconds, unless systemd is busy.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-/// The bytes that are read of what a starting router prints.
+/// The most bytes that are read of a starting router's output.
 const MAX_START_OUTPUT: u64 = 4 << 10;
 
 /// Starts a router, and waits until it listens on the socket `name` in `dir`.
@@ -60,7 +60,7 @@ async fn spawn(mut command: Command, dir: &Path, name: &str) -> io::Result<Child
         (_, "") => "it exited without a message".into(),
         (_, words) => untrusted(words),
     };
-    // It may have exited already. Tokio reaps it.
+    // The router may have exited already. Tokio reaps it.
     let _ = child.start_kill();
     Err(io::Error::other(reason))
 }

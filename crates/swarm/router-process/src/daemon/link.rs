@@ -13,11 +13,12 @@ use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::time::Instant;
 
-/// A router that neither answers nor reports progress for longer hangs.
+/// A router counts as hanging if it neither answers nor reports progress for this long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The bytes of a request that add a second to that. A router reports nothing while it receives and decodes them.
+/// A request gets one second beyond [`ANSWER_TIMEOUT`] for each such number of bytes, because a router reports no progress
+/// while it receives and decodes them.
 const BYTES_PER_SECOND: usize = 1 << 20;
-/// How long reports of progress can put off an answer. A router that was taken over could send them for ever.
+/// How long reports of progress can put off an answer. A router that an attacker controls could send them for ever.
 const MAX_WORK: Duration = Duration::from_secs(600);
 
 /// A connection. It cannot be used after an error.
@@ -55,7 +56,7 @@ impl Link {
             .map(Link::new)
     }
 
-    /// The answer to a request, even if that is a refusal.
+    /// Sends a request, and returns its answer, even if that is a refusal.
     async fn exchange(
         &mut self,
         kind: u8,
@@ -120,7 +121,7 @@ impl Link {
         Listeners::received(answer.descriptors, &PORTS)
     }
 
-    /// Returns once the update is in force, with what the router cannot use.
+    /// Sends an update, and waits until it is in force. Returns the descriptions of the items that the router cannot use.
     pub(super) async fn update(&mut self, update: &RouterUpdate) -> io::Result<Vec<String>> {
         if !std::mem::replace(&mut self.has_asked, true) {
             self.exchange(protocol::REPORT_PROGRESS, &[], &[]).await?;
@@ -137,8 +138,9 @@ impl Link {
         let counters = wire::routing::decode_counters(&answer.content);
         let mut counters = counters.map_err(|_| invalid("its counters are malformed"))?;
         counters.truncate(crate::MAX_COUNTED_ROUTES);
-        for it in &mut counters {
-            (it.service, it.route) = (untrusted(&it.service), untrusted(&it.route));
+        for counted in &mut counters {
+            (counted.service, counted.route) =
+                (untrusted(&counted.service), untrusted(&counted.route));
         }
         Ok(counters)
     }

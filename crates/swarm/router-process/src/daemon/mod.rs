@@ -28,7 +28,7 @@ pub const CHECK: &str = Problem::ROUTES;
 const UPGRADE_DRAIN: Duration = Duration::from_secs(3600);
 /// The most routers that run at once. Each upgrade within [`UPGRADE_DRAIN`] adds one.
 const MAX_PROCESSES: usize = 8;
-/// How often routers are asked whether they are alive. A hang causes no event.
+/// How often routers are asked whether they are alive. They must be polled, because a hang causes no event.
 const PING_PERIOD: Duration = Duration::from_secs(2);
 /// The most characters of a text from a router. A host name with a path fits.
 const MAX_TEXT_CHARS: usize = 1300;
@@ -52,11 +52,11 @@ pub trait Source: Sync {
 pub struct Health {
     /// Whether a router should listen.
     pub is_wanted: bool,
-    /// Whether one does.
+    /// Whether a router listens.
     pub listens: bool,
-    /// Whether any is left, even if it drains.
+    /// Whether any router process is left, even one that drains.
     pub has_processes: bool,
-    /// Whether a load balancer checks the health of one.
+    /// Whether a load balancer checks the health of a router.
     pub is_checked: bool,
     /// What the operator has to know.
     pub problems: Vec<Problem>,
@@ -67,16 +67,16 @@ pub struct Health {
 /// Call [`Routers::forward`] and then [`Routers::maintain`] whenever the source changes, and whenever
 /// [`Routers::needs_attention`] completes.
 pub struct Routers {
-    /// For the control sockets. It exists only on hosts that have had a router.
+    /// The directory of the control sockets. It exists only on hosts that have had a router.
     dir: PathBuf,
     access_log: PathBuf,
     has_adopted: bool,
     is_wanted: bool,
     is_checked: bool,
-    /// Oldest first.
+    /// The router processes, oldest first.
     processes: Vec<Process>,
     listeners: Option<Listeners>,
-    /// Whether the listeners may ignore some connections, also by the order of an earlier daemon.
+    /// Whether the listeners may have a filter from [`Routers::ignore`], which an earlier daemon may also have attached.
     may_ignore: bool,
     rules: Rules,
     attempts: Attempts,
@@ -136,11 +136,12 @@ impl Routers {
             let may_start = self.attempts.take_turn();
             match wanted {
                 Some(true) if !may_start || self.processes.iter().any(is_current) => {}
-                // The exit of one that was killed comes first, because it decides the pause.
+                // A router that was just killed must exit first, because its exit decides the pause before the next start.
                 Some(true) if self.processes.iter().any(Process::has_just_failed) => {}
                 Some(true) => self.replace(source).await,
                 Some(false) => self.stop().await,
-                // No router can start without items. Clients try another host if they are refused.
+                // No router can start before the leader has sent its items. The ports are closed meanwhile, because clients
+                // that are refused try another host.
                 None if !self.listens() => self.close_ports(),
                 None => {}
             }
@@ -180,7 +181,8 @@ impl Routers {
         })
     }
 
-    /// Ignores attempts to connect to exactly these addresses. Their clients try again after a second.
+    /// Makes the router's ports ignore attempts to connect to `addresses`, and to no others. The clients try again after a
+    /// second.
     pub fn ignore(&mut self, addresses: &[IpAddr]) {
         if let Some(listeners) = &self.listeners
             && (self.may_ignore || !addresses.is_empty())
@@ -195,7 +197,7 @@ impl Routers {
 
     /// Completes when a router has exited, or something is due.
     pub fn needs_attention(&self) -> BoxFuture<'_, ()> {
-        // Until all are adopted, only the next attempt does anything.
+        // Until the routers of earlier daemons are adopted, only the time of the next attempt matters.
         let processes = self.processes.iter().filter(|_| self.has_adopted);
         let mut events = Vec::from_iter(processes.map(|it| it.needs_attention().boxed()));
         let ping_at = (!events.is_empty()).then_some(self.ping_at);
@@ -220,7 +222,7 @@ impl Routers {
         })
     }
 
-    /// The condition after the last call.
+    /// The condition of the routers after the last call of [`Routers::forward`] or [`Routers::maintain`].
     pub fn health(&self) -> Health {
         let serving = self.processes.iter().find(|it| it.listens());
         let log = self.dir.join(crate::LOG_NAME);
@@ -260,7 +262,7 @@ impl Routers {
             };
             match process.hello(absence_limit).await {
                 Some(hello) if hello.drains => process.drain(UPGRADE_DRAIN).await,
-                // The daemon died while it started this one, which has accepted nothing.
+                // An earlier daemon died while it started this router, which has accepted no connection yet.
                 Some(hello) if !hello.has_table => process.exit().await,
                 Some(hello) => {
                     process.is_current = hello.program == program;
@@ -333,7 +335,7 @@ impl Routers {
     }
 
     fn remove_socket(&self, name: &str) {
-        // The next daemon removes a socket that is left.
+        // An error is ignored, because the next daemon removes any socket that is left.
         let _ = std::fs::remove_file(self.dir.join(name));
     }
 }

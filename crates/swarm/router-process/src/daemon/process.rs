@@ -19,9 +19,10 @@ pub(super) struct Process {
     /// The name of its control socket.
     pub(super) name: String,
     pub(super) since: Instant,
-    /// `None` once it was killed or told to exit.
+    /// The control connection; `None` once this daemon has killed the process.
     link: Option<Link>,
-    /// Readable once it has exited. It is never read; Tokio's `AsyncFd` would need `unsafe`.
+    /// The process's pidfd, which becomes readable once the process has exited. It is wrapped as a pipe but never read,
+    /// because Tokio's `AsyncFd` would need `unsafe`.
     pidfd: Receiver,
     /// Present if this daemon has started it.
     pub(super) child: Option<Child>,
@@ -29,11 +30,11 @@ pub(super) struct Process {
     pub(super) is_current: bool,
     /// Whether it was the one that listened at the last [`super::Routers::renew`].
     pub(super) is_renewed: bool,
-    /// When it is killed; `None` unless it drains.
+    /// When the process will be killed; `None` unless it drains or is about to exit.
     pub(super) deadline: Option<Instant>,
     /// When and why this daemon has killed it.
     failure: Option<(Instant, io::Error)>,
-    /// What it could not use at the last update.
+    /// The descriptions of the certificates and secrets that the router could not use at the last update.
     pub(super) unusable: Vec<String>,
     /// Its counters when they were last read.
     pub(super) counters: Vec<RouteCounters>,
@@ -46,7 +47,7 @@ impl Process {
             Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(None),
             link => link?,
         };
-        // The kernel names the process, so a router cannot have another one killed.
+        // The PID comes from the kernel and not from the router, so a router cannot make the daemon kill another process.
         let pid = link.stream.peer_cred()?.pid().and_then(Pid::from_raw);
         let pid = pid.ok_or_else(|| io::Error::other("it runs in another PID namespace"))?;
         let pidfd = match pidfd_open(pid, PidfdFlags::empty()) {
@@ -73,7 +74,8 @@ impl Process {
         self.link.is_some() && self.deadline.is_none()
     }
 
-    /// Whether it was killed instead of being drained, and should exit any moment. One that hangs in the kernel may not.
+    /// Whether the process was just killed instead of being drained, and should exit any moment. This ends after
+    /// [`KILL_DELAY`], because a process that hangs in the kernel may never exit.
     pub(super) fn has_just_failed(&self) -> bool {
         let failure = self.failure.as_ref().filter(|_| self.deadline.is_none());
         failure.is_some_and(|(at, _)| at.elapsed() < KILL_DELAY)
@@ -89,13 +91,13 @@ impl Process {
     }
 
     pub(super) fn kill(&mut self, why: io::Error) {
-        // It fails only if the process has exited.
+        // The signal fails only if the process has exited.
         let _ = pidfd_send_signal(&self.pidfd, Signal::KILL);
         self.link = None;
         self.failure.get_or_insert((Instant::now(), why));
     }
 
-    /// Kills one whose start has failed. Its exit is not a crash.
+    /// Kills a router whose start has failed. Its exit does not count as a crash.
     pub(super) fn abandon(&mut self) {
         self.deadline = Some(Instant::now());
         self.kill(io::ErrorKind::Interrupted.into());
@@ -120,21 +122,21 @@ impl Process {
         }
     }
 
-    /// Tells it to finish its requests within `limit`, unless it has less time already.
+    /// Tells the router to finish its requests within `limit`, unless it has less time already.
     pub(super) async fn drain(&mut self, limit: Duration) {
         let deadline = Instant::now() + limit + KILL_DELAY;
         if self.deadline.is_some_and(|earlier| earlier <= deadline) {
             return;
         }
         self.deadline = Some(deadline);
-        // An idle router exits at once.
+        // The counters are read first, because an idle router exits as soon as it is told to drain.
         self.read_counters().await;
         let Some(link) = self.link() else { return };
         let answer = link.drain(limit).await;
         self.checked(answer);
     }
 
-    /// Tells it to exit without a drain.
+    /// Tells the router to exit without a drain.
     pub(super) async fn exit(&mut self) {
         self.deadline = Some(Instant::now() + KILL_DELAY);
         let Some(link) = self.link() else { return };

@@ -1,4 +1,5 @@
-//! The nftables rules that confine routers. A file marks them, so that a host without routes never touches nftables.
+//! The nftables rules that confine routers. A file records that they may exist, so that a host without routes never touches
+//! nftables.
 
 use network::RouterRules;
 use notation::error::with_causes;
@@ -6,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub(super) struct Rules {
-    /// Exists whenever the rules may. Both end with a reboot.
+    /// A file that exists whenever the rules may exist. A reboot removes both the file and the rules.
     mark: PathBuf,
     /// Whether the rules of this or an earlier daemon may have to be removed.
     may_exist: bool,

@@ -20,10 +20,10 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 /// A router that has run this long is restarted without a pause, and the crashes before it are no longer reported.
 const STABLE_AFTER: Duration = Duration::from_secs(60);
 
-/// The recent failures.
+/// The recent failures to start or run a router, which decide when the next attempt is made.
 pub(super) struct Attempts {
     backoff: Backoff,
-    /// Set from a failure until the next attempt.
+    /// When the next attempt is due. It is set from a failure until that attempt.
     next: Option<Instant>,
     /// Why the last attempt has failed.
     obstacle: Option<Problem>,
@@ -55,7 +55,7 @@ impl Attempts {
         (self.obstacle, self.next) = (None, None);
     }
 
-    /// Notes the unexpected end of a router that has run `since` then.
+    /// Notes the unexpected end of a router that was started or adopted at `since`.
     pub(super) fn crash(&mut self, since: Instant, cause: String) {
         tracing::error!(cause, "the router has stopped");
         let earlier = self
@@ -84,7 +84,7 @@ impl Attempts {
         self.next.is_none()
     }
 
-    /// `serving` is when the router that listens was started or adopted.
+    /// The problems to report. `serving` is when the router that listens was started or adopted, or `None` if no router listens.
     pub(super) fn problems(&self, serving: Option<Instant>, log: &Path) -> Vec<Problem> {
         let is_stable = serving.is_some_and(|since| since.elapsed() >= STABLE_AFTER);
         let crashes = self.crashes.iter().filter(|_| !is_stable);
@@ -126,7 +126,7 @@ impl Routers {
 
     /// Opens the ports, and installs the rules.
     async fn prepare(&mut self) -> Result<(), Problem> {
-        // A router can shut down the sockets that it shares.
+        // A router can shut down the sockets that it shares, so they are checked before they are used again.
         if let Some(broken) = self.listeners.take_if(|it| it.check(&PORTS).is_err()) {
             broken.close();
         }
@@ -152,14 +152,14 @@ impl Routers {
     }
 
     async fn start(&mut self, source: &dyn Source) -> io::Result<()> {
-        // Names sort by age. The scope of systemd has the same one.
+        // The name has the time, so that names sort by age. The router's systemd scope is named after it too.
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let name = format!("router-{:016x}{SOCKET_SUFFIX}", now.as_nanos());
         let mut child = launch(&self.dir, &name).await?;
         let found = Process::find(&self.dir, &name).await;
         let found = found.and_then(|it| it.ok_or_else(|| io::Error::other("it exited at once")));
         let mut process = found.inspect_err(|_| {
-            // It may have exited already.
+            // The router may have exited already.
             let _ = child.start_kill();
             self.remove_socket(&name);
         })?;
@@ -181,7 +181,7 @@ impl Routers {
         };
         let (log, limit) = (log.ok(), source.absence_limit());
         link.set_up(listeners, log.as_ref(), limit).await?;
-        // Read last, so that it has every change that was confirmed meanwhile.
+        // The complete update is read last, so that it has every change that was confirmed while the router started.
         let all = source.all();
         let all = all.ok_or_else(|| io::Error::other("it is no longer wanted"))?;
         process.unusable = link.update(&all).await?;

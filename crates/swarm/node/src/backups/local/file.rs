@@ -28,7 +28,7 @@ struct Version {
 #[derive(Serialize, Deserialize)]
 struct Checked {
     format: u32,
-    /// CRC-32C of the content's text. With a changed key, new backups would not open with the passphrase.
+    /// CRC-32C of the content's text. A damaged key must be noticed, because the passphrase could not open backups made with it.
     sum: u32,
     content: Box<RawValue>,
 }
@@ -79,7 +79,7 @@ struct StoredVolume {
 
 #[derive(Default, Serialize, Deserialize)]
 struct StoredChecks {
-    /// The one that the results are about.
+    /// The command of the checks that these results are about.
     command: String,
     since: Option<i64>,
     passed: Option<i64>,
@@ -114,7 +114,7 @@ struct StoredFailure {
 impl StoredVolume {
     fn of(entry: &Entry) -> StoredVolume {
         let backups = entry.backups.clone();
-        // The next daemon begins a run again that this one does not end.
+        // A backup in progress is stored as a request, so that the next daemon begins it again if this daemon does not finish it.
         let requested = backups
             .run
             .filter(|_| !entry.backups.is_checking())
@@ -126,35 +126,35 @@ impl StoredVolume {
             damage: backups.damage,
             checks: Some(backups.checks)
                 .filter(|it| *it != Checks::default())
-                .map(|it| StoredChecks {
+                .map(|checks| StoredChecks {
                     command: backups.policy.check.command,
-                    since: nanos(it.since),
-                    passed: nanos(it.passed),
-                    restored: nanos(it.restored),
-                    passes: it.passes,
-                    attempts: it.attempts,
-                    attempted: nanos(it.attempted),
-                    error: it
+                    since: nanos(checks.since),
+                    passed: nanos(checks.passed),
+                    restored: nanos(checks.restored),
+                    passes: checks.passes,
+                    attempts: checks.attempts,
+                    attempted: nanos(checks.attempted),
+                    error: checks
                         .error
                         .map(|why| write_error(&why.into()))
                         .unwrap_or_default(),
                 }),
             scheduled_since: backups.scheduled_since.map(|it| it.0),
             requested: requested.map(|it| it.0),
-            last_good: backups.last_good.map(|it| StoredSaved {
-                run: it.run.to_string(),
-                id: it.id,
-                at: it.at.0,
-                bytes: it.bytes,
-                added: it.added,
-                pause: it.pause,
-                shrunk_from: it.shrunk_from,
+            last_good: backups.last_good.map(|saved| StoredSaved {
+                run: saved.run.to_string(),
+                id: saved.id,
+                at: saved.at.0,
+                bytes: saved.bytes,
+                added: saved.added,
+                pause: saved.pause,
+                shrunk_from: saved.shrunk_from,
             }),
-            failure: backups.failure.map(|it| StoredFailure {
-                run: it.run.to_string(),
-                at: it.at.0,
-                count: it.count,
-                error: write_error(&it.error),
+            failure: backups.failure.map(|failure| StoredFailure {
+                run: failure.run.to_string(),
+                at: failure.at.0,
+                count: failure.count,
+                error: write_error(&failure.error),
             }),
         }
     }
@@ -174,20 +174,20 @@ impl StoredVolume {
             },
             scheduled_since: self.scheduled_since.map(Timestamp),
             requested: self.requested.map(Timestamp),
-            last_good: self.last_good.map(|it| Saved {
-                run: it.run.into(),
-                id: it.id,
-                at: Timestamp(it.at),
-                bytes: it.bytes,
-                added: it.added,
-                pause: it.pause,
-                shrunk_from: it.shrunk_from,
+            last_good: self.last_good.map(|saved| Saved {
+                run: saved.run.into(),
+                id: saved.id,
+                at: Timestamp(saved.at),
+                bytes: saved.bytes,
+                added: saved.added,
+                pause: saved.pause,
+                shrunk_from: saved.shrunk_from,
             }),
-            failure: self.failure.map(|it| Failure {
-                run: it.run.into(),
-                at: Timestamp(it.at),
-                count: it.count,
-                error: read_error(it.error),
+            failure: self.failure.map(|failure| Failure {
+                run: failure.run.into(),
+                at: Timestamp(failure.at),
+                count: failure.count,
+                error: read_error(failure.error),
             }),
             damage: self.damage,
             ..ClaimBackups::default()
@@ -200,16 +200,17 @@ impl StoredVolume {
     }
 }
 
-/// Without a destination it is always the same, so a host that never had one writes no file.
+/// Returns the file's content. All states without a destination give the same bytes, so a host that never had a destination
+/// writes no file.
 pub(super) fn encode(state: &State) -> Vec<u8> {
     let volumes = state.volumes.iter().filter(|_| state.destination.is_some());
     let content = Content {
-        target: state.destination.as_ref().map(|it| StoredTarget {
-            destination: it.location.destination.clone(),
-            s3: it.location.s3.clone().map(StoredS3),
-            salt: STANDARD.encode(&it.salt),
-            key: STANDARD.encode(&it.key.0),
-            wrapping_key: STANDARD.encode(&it.wrapping_key.0),
+        target: state.destination.as_ref().map(|destination| StoredTarget {
+            destination: destination.location.destination.clone(),
+            s3: destination.location.s3.clone().map(StoredS3),
+            salt: STANDARD.encode(&destination.salt),
+            key: STANDARD.encode(&destination.key.0),
+            wrapping_key: STANDARD.encode(&destination.wrapping_key.0),
         }),
         volumes: (volumes.map(|(name, it)| (name.clone(), StoredVolume::of(it)))).collect(),
     };
@@ -222,7 +223,7 @@ pub(super) fn encode(state: &State) -> Vec<u8> {
     serde_json::to_vec(&checked).expect("the content is JSON")
 }
 
-/// `None` if it is damaged. The parser's message is not passed on, because it may quote a key.
+/// Parses the file's content, or returns `None` if it is damaged. The parser's message is dropped, because it may quote a key.
 fn decode(text: &str) -> Option<State> {
     let Checked {
         format,
@@ -234,15 +235,15 @@ fn decode(text: &str) -> Option<State> {
     }
     let Content { target, volumes } = serde_json::from_str(content.get()).ok()?;
     let mut state = State::default();
-    if let Some(it) = target {
+    if let Some(stored) = target {
         state.destination = Some(Destination {
             location: Location {
-                destination: it.destination,
-                s3: it.s3.map(|it| it.0),
+                destination: stored.destination,
+                s3: stored.s3.map(|s3| s3.0),
             },
-            salt: STANDARD.decode(it.salt).ok()?,
-            key: KeyBytes(STANDARD.decode(it.key).ok()?),
-            wrapping_key: KeyBytes(STANDARD.decode(it.wrapping_key).ok()?),
+            salt: STANDARD.decode(stored.salt).ok()?,
+            key: KeyBytes(STANDARD.decode(stored.key).ok()?),
+            wrapping_key: KeyBytes(STANDARD.decode(stored.wrapping_key).ok()?),
             paused: false,
         });
     }
@@ -273,7 +274,7 @@ pub(super) fn read(path: &Path) -> Result<State, Problem> {
     decode(&text).ok_or_else(|| unusable("is damaged", start_over))
 }
 
-/// Replaces the file, unless `written` says that it has this content.
+/// Replaces the file with `content`, unless `written`, the content of the last successful write, is the same.
 pub(super) fn write(path: &Path, content: Vec<u8>, written: &mut Vec<u8>) -> Result<(), Problem> {
     if content != *written {
         // A replacement that fails may still have happened.

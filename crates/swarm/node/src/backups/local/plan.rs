@@ -17,14 +17,15 @@ pub(super) fn problem(problem: String, remedy: impl Into<String>) -> Problem {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Covered {
     pub(super) policy: Policy,
-    /// The volumes of the same container, this one included. They get the same point in time.
+    /// The volumes of the same container, this one included. They are backed up from one snapshot.
     pub(super) group: BTreeSet<String>,
 }
 
 /// What this host has, and what its labels ask for.
 #[derive(Clone, Debug, Default)]
 pub(super) struct BackupPlan {
-    /// The creation times of the volumes whose files are in the data root, except labelled ones that have a claim.
+    /// The creation time of each volume whose files are in the data root. Volumes that a container's labels cover, but that
+    /// the swarm has claimed, are left out.
     pub(super) volumes: BTreeMap<String, u64>,
     pub(super) covered: BTreeMap<String, Covered>,
     /// The labels that do not have the effect that they ask for.
@@ -48,7 +49,7 @@ impl BackupPlan {
         };
         containers.sort_by_key(|it| it.created_at);
         for container in containers.iter().filter(|it| !it.config.managed) {
-            // Not the image's labels: its author must not choose when backups are deleted.
+            // Only the container's own labels count, because the author of its image must not choose when backups are deleted.
             match model::VolumeLabels::of(&container.config.labels).backups {
                 Ok(None) => {}
                 Ok(Some(policy)) => plan.add(container, &policy, is_claimed),
@@ -94,7 +95,8 @@ impl BackupPlan {
                 group: group.clone(),
             };
             if let Some(older) = self.covered.get(name).filter(|it| it.policy != *policy) {
-                // Neither container may cost the other one a backup that it asks for.
+                // Two containers ask for different policies. The volume gets the shorter interval and keeps all its
+                // backups, so that neither container loses a backup that it asks for.
                 let intervals = [older.policy.every, policy.every];
                 covered.policy.every = intervals.into_iter().flatten().min();
                 covered.policy.retention = Retention::default();

@@ -15,14 +15,14 @@ use model::{BackupRunId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How long the failure of a volume without a schedule is a problem. No later run would end that.
+/// How long a failed backup is shown as a problem if its volume has no schedule. No later run would clear that problem.
 pub(super) const FAILURE_SHOWN: Duration = Duration::from_secs(24 * 3600);
 const SET_DESTINATION: &str = "set one with 'starling backup set'";
 
 /// The backups of one volume.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Entry {
-    /// Of the volume. A later one of the same name does not inherit the results.
+    /// When the volume was created. A later volume of the same name has another time, and so does not inherit these results.
     pub(super) created_at: u64,
     pub(super) backups: ClaimBackups,
 }
@@ -33,10 +33,17 @@ pub(super) struct State {
     /// The volumes that have a policy, a request or a result.
     pub(super) volumes: BTreeMap<String, Entry>,
     pub(super) plan: BackupPlan,
-    /// Why the file cannot be used. There is no destination then, and so nothing that would be written to the file.
+    /// Why the file of the state cannot be used. The state then has no destination, so the file is never overwritten.
     pub(super) unreadable: Option<Problem>,
     /// Why the file lacks the latest results.
     pub(super) unsaved: Option<Problem>,
+}
+
+/// A volume's next backup or check. These are ordered by their time, and then by the volume's name.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Due<'a> {
+    at: Timestamp,
+    volume: &'a String,
 }
 
 fn new_run(id: &BackupRunId, phase: Phase, stops: bool, now: Timestamp) -> Run {
@@ -79,7 +86,7 @@ impl State {
         });
     }
 
-    /// The backups of a volume that the plan has.
+    /// Returns the backups of a volume, and creates its entry if needed. Returns `None` if the plan lacks the volume.
     fn entry(&mut self, name: &str) -> Option<&mut ClaimBackups> {
         let new = Entry {
             created_at: *self.plan.volumes.get(name)?,
@@ -197,21 +204,26 @@ impl State {
         runs.map(|it| it.since + STALL_LIMIT).max()
     }
 
-    /// The volume whose run is next, and when. Nothing is due without a destination.
-    fn next_run(&self, now: Timestamp) -> Option<(Timestamp, &String)> {
-        let due = self.volumes.iter();
-        (due.filter_map(|(name, it)| Some((it.backups.next_run(now)?, name)))).min()
+    /// The volume whose backup is due next, and when. Nothing is due without a destination.
+    fn next_run(&self, now: Timestamp) -> Option<Due<'_>> {
+        let due = self.volumes.iter().filter_map(|(volume, entry)| {
+            let at = entry.backups.next_run(now)?;
+            Some(Due { at, volume })
+        });
+        due.min()
     }
 
-    /// The same for checks.
-    fn next_check(&self, now: Timestamp) -> Option<(Timestamp, &String)> {
-        self.volumes
-            .iter()
-            .filter_map(|(name, it)| Some((it.backups.next_check(now)?, name)))
-            .min()
+    /// The volume whose check is due next, and when.
+    fn next_check(&self, now: Timestamp) -> Option<Due<'_>> {
+        let due = self.volumes.iter().filter_map(|(volume, entry)| {
+            let at = entry.backups.next_check(now)?;
+            Some(Due { at, volume })
+        });
+        due.min()
     }
 
-    /// When something is to be done, unless an event comes first.
+    /// When the schedule must be advanced again, unless an event comes first: at the deadline of the run in progress, or
+    /// else when the next backup or check is due.
     pub(super) fn next_time(&self, now: Timestamp) -> Option<Timestamp> {
         self.deadline().or_else(|| {
             Some(
@@ -219,7 +231,7 @@ impl State {
                     .into_iter()
                     .chain(self.next_check(now))
                     .min()?
-                    .0,
+                    .at,
             )
         })
     }
@@ -239,14 +251,15 @@ impl State {
         }
     }
 
-    /// Begins the run that has been due longest, unless one goes on. Returns its volumes with their creation times.
+    /// Begins the backup that has been due longest, unless a run is in progress. Returns the volumes of the new run with
+    /// their creation times, and the options for their snapshot.
     pub(super) fn begin(
         &mut self,
         id: &BackupRunId,
         now: Timestamp,
     ) -> Option<(BTreeMap<String, u64>, SnapshotOptions)> {
-        let is_due = |(at, _): &(Timestamp, &String)| *at <= now && self.deadline().is_none();
-        let first = self.next_run(now).filter(is_due)?.1.clone();
+        let is_due = |due: &Due<'_>| due.at <= now && self.deadline().is_none();
+        let first = self.next_run(now).filter(is_due)?.volume.clone();
         let covered = self.plan.covered.get(&first).cloned().unwrap_or_default();
         let (mut volumes, snapshot) = (BTreeMap::new(), covered.policy.snapshot);
         for (name, entry) in &mut self.volumes {
@@ -265,12 +278,12 @@ impl State {
         id: &BackupRunId,
         now: Timestamp,
     ) -> Option<(Vec<CheckedVolume>, CheckPolicy)> {
-        let (at, first) = self.next_check(now).map(|(at, name)| (at, name.clone()))?;
+        let (at, first) = self.next_check(now).map(|it| (it.at, it.volume.clone()))?;
         let is_busy = self
             .volumes
             .values()
             .any(|it| it.backups.requested.is_some() || it.backups.run.is_some());
-        if at > now || is_busy || self.next_run(now).is_some_and(|(backup, _)| backup < at) {
+        if at > now || is_busy || self.next_run(now).is_some_and(|backup| backup.at < at) {
             return None;
         }
         let (covered, mut volumes) = (
@@ -344,13 +357,15 @@ impl State {
         }
         let is_shown = |it: &&Failure| is_scheduled || now.since(it.at) < FAILURE_SHOWN;
         let text = match backups.failure.as_ref().filter(is_shown) {
-            Some(it) if backups.last_good.iter().any(|good| good.run == it.run) => format!(
-                "older backups of the volume {name} are damaged or could not be deleted ({})",
-                it.error
-            ),
-            Some(it) => format!(
+            Some(failure) if backups.last_good.iter().any(|good| good.run == failure.run) => {
+                format!(
+                    "older backups of the volume {name} are damaged or could not be deleted ({})",
+                    failure.error
+                )
+            }
+            Some(failure) => format!(
                 "the last backup of the volume {name} has failed ({})",
-                it.error
+                failure.error
             ),
             None if backups.is_overdue(now) => {
                 format!("the backup of the volume {name} is overdue")
