@@ -8,12 +8,12 @@ use std::time::Duration;
 
 /// The maximum floating addresses of a swarm. They are part of the cluster object, which every move copies.
 pub const MAX_ADDRESSES: usize = 64;
-/// /// The most routed services whose tasks a holder tries to reach. Each costs a connection every few seconds.
+/// The most routed services whose tasks a holder tries to reach. Each costs a connection every few seconds.
 pub const MAX_CHECKED_SERVICES: usize = 16;
-/// /// How long a planned move waits for the requests that are running when it begins. The former holder still accepts
+/// How long a planned move waits for the requests that are running when it begins. The former holder still accepts
 /// new connections in this time.
 pub const FINISH_LIMIT: Duration = Duration::from_secs(10);
-/// /// How long a planned move waits after [`FINISH_LIMIT`] for the requests that began later. New connections wait
+/// How long a planned move waits after [`FINISH_LIMIT`] for the requests that began later. New connections wait
 /// meanwhile, so this is below the 3 s after which a client repeats its SYN.
 pub const PAUSE_LIMIT: Duration = Duration::from_millis(2500);
 
@@ -63,7 +63,7 @@ pub struct FloatingAddress {
     pub reason: String,
     /// Whether its holder is known not to serve it, and no node would do better. The reason says why.
     pub is_unserved: bool,
-    /// /// The earlier holders, oldest first, beginning with the last one that the provider has confirmed. They all keep
+    /// The earlier holders, oldest first, beginning with the last one that the provider has confirmed. They all keep
     /// the address, because clients may still be sent to any of them.
     pub former_holders: Vec<NodeId>,
 }
@@ -89,7 +89,7 @@ impl FloatingAddress {
     }
 }
 
-/// /// The template without the constraint and the variables of [`FloatingAddress::job_on`]; `None` if it lacks the
+/// The template without the constraint and the variables of [`FloatingAddress::job_on`]; `None` if it lacks the
 /// variables. Managers of 0.4.0 store these additions in the job's spec.
 pub fn without_holder(template: &TaskSpec) -> Option<TaskSpec> {
     let env = &template.container.env;
@@ -154,9 +154,9 @@ pub struct CheckedAddress {
 /// Which of the first [`MAX_CHECKED_SERVICES`] routed services a node's router could not forward to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TaskChecks {
-    /// /// The services of which no task has answered for some seconds.
+    /// The services of which no task has answered for some seconds.
     pub unreached: Vec<ServiceId>,
-    /// /// The services of which, at least once recently, no task has answered. This includes all of `unreached`.
+    /// The services of which, at least once recently, no task has answered. This includes all of `unreached`.
     pub missed: Vec<ServiceId>,
 }
 

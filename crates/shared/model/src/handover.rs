@@ -19,16 +19,16 @@ pub struct Handover {
     pub ceded: Vec<String>,
     /// The former routes that its tasks can still serve.
     pub lent: Vec<LentRoute>,
-    /// /// The service's own routes that a former owner still serves. The store derives this list.
+    /// The service's own routes that a former owner still serves. The store derives this list.
     pub awaited: Vec<String>,
 }
 
 /// A route that a former owner can still serve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LentRoute {
-    /// /// The route. The store keeps its options [in line](Route::under) with the owner's route.
+    /// The route. The store keeps its options [in line](Route::under) with the owner's route.
     pub route: Route,
-    /// /// Whether the lender gets the route's requests. If not, its port still stays open, for routers that lag behind
+    /// Whether the lender gets the route's requests. If not, its port still stays open, for routers that lag behind
     /// and in case the owner fails.
     pub is_serving: bool,
 }
@@ -60,7 +60,7 @@ impl Route {
         self.host == other.host && self.path == other.path
     }
 
-    /// /// The `owner`'s route, but leading to the tasks of this lent route. If the owner's route has no login or no
+    /// The `owner`'s route, but leading to the tasks of this lent route. If the owner's route has no login or no
     /// `allow` list, this route keeps its own, because its tasks may rely on them.
     #[must_use]
     pub fn under(&self, owner: &Route) -> Route {
@@ -111,7 +111,7 @@ impl Service {
 }
 
 impl ServiceSpec {
-    /// /// Whether this spec's tasks must end before those of `next` start. That is so if both need the same port of the
+    /// Whether this spec's tasks must end before those of `next` start. That is so if both need the same port of the
     /// host, or write to the same volume and this spec never has two writers on it.
     pub fn excludes(&self, next: &ServiceSpec) -> bool {
         let host_ports = |spec: &ServiceSpec| {

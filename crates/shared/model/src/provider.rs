@@ -5,9 +5,9 @@ use crate::{Node, NodeId, Timestamp};
 use std::fmt;
 use std::time::Duration;
 
-/// /// The most providers of a swarm. They are part of the cluster object.
+/// The most providers of a swarm. They are part of the cluster object.
 pub const MAX_PROVIDERS: usize = 8;
-/// /// The most nodes that are looked up at one provider. The results are part of the cluster object too.
+/// The most nodes that are looked up at one provider. The results are part of the cluster object too.
 pub const MAX_SERVERS: usize = 64;
 /// The label with a node's name at its provider, if that is not its host name.
 pub const SERVER_LABEL: &str = "starling.server";
@@ -72,7 +72,7 @@ pub struct Provider {
     pub spec: ProviderSpec,
     /// The latest call about each address and name. Written by the leader.
     pub calls: Vec<Call>,
-    /// /// The provider's answers about the nodes that may hold its addresses. Written by the leader.
+    /// The provider's answers about the nodes that may hold its addresses. Written by the leader.
     pub servers: Vec<Server>,
 }
 
@@ -99,7 +99,7 @@ pub struct Server {
     pub asked: String,
     /// The name of its server; empty if the provider does not know it.
     pub found: String,
-    /// /// Why the provider does not know the node, if `found` is empty.
+    /// Why the provider does not know the node, if `found` is empty.
     pub reason: String,
 }
 
@@ -115,7 +115,7 @@ pub struct Finding {
 }
 
 impl Provider {
-    /// /// The provider's answer about the node, unless the node's [`server_name`] has changed since.
+    /// The provider's answer about the node, unless the node's [`server_name`] has changed since.
     pub fn server(&self, node: &Node) -> Option<&Server> {
         let mut all = self.servers.iter();
         all.find(|it| it.node == node.id && it.asked == server_name(node))
@@ -142,7 +142,7 @@ pub enum Purpose {
     Record,
     /// A name has the value as its TXT record.
     Challenge,
-    /// /// The name no longer has the value as a TXT record.
+    /// The name no longer has the value as a TXT record.
     Cleanup,
     /// The zone that the value names can be read.
     Zone,
@@ -177,7 +177,7 @@ impl fmt::Display for Goal {
 pub struct Call {
     /// The goal.
     pub goal: Goal,
-    /// /// When the provider first showed that the goal is reached.
+    /// When the provider first showed that the goal is reached.
     pub confirmed_at: Option<Timestamp>,
     /// Present if the last attempt failed.
     pub failure: Option<Failure>,

@@ -7,7 +7,7 @@ use crate::node::DrainConfig;
 use crate::{Availability, MoveId, NodeId, ServiceId, Timestamp};
 use std::time::Duration;
 
-/// /// The most hosts of one run. Each step writes the whole list to the log, and at five minutes each, this many take
+/// The most hosts of one run. Each step writes the whole list to the log, and at five minutes each, this many take
 /// over three days.
 pub const MAX_HOSTS: usize = 1_000;
 /// How long a step may wait by default. It outlasts the reboot of a server with slow firmware.
@@ -63,7 +63,7 @@ pub struct Run {
     pub began_at: Timestamp,
     /// The hosts that are back in service.
     pub done: Vec<Host>,
-    /// /// The hosts that are not done yet, in order. The fields below concern the first of them.
+    /// The hosts that are not done yet, in order. The fields below concern the first of them.
     pub queue: Vec<Host>,
     /// How far it is.
     pub step: Step,
@@ -73,13 +73,13 @@ pub struct Run {
     pub reason: String,
     /// The move that it waits for.
     pub moving: Option<MoveId>,
-    /// /// The host's settings from before the drain, until they are restored.
+    /// The host's settings from before the drain, until they are restored.
     pub before: Option<Undrained>,
     /// The services that were healthy and had a task on the host.
     pub services: Vec<ServiceId>,
-    /// /// The host's boot ID before the reboot. Another ID shows that the host has rebooted.
+    /// The host's boot ID before the reboot. Another ID shows that the host has rebooted.
     pub boot_id: String,
-    /// /// The other nodes that were asking for a reboot when the window began this host's turn.
+    /// The other nodes that were asking for a reboot when the window began this host's turn.
     pub asking: Vec<NodeId>,
 }
 
@@ -159,7 +159,7 @@ impl Reboots {
         Some((run, run.queue.first()?))
     }
 
-    /// /// Prepares the state from a backup for a restored swarm. A run that was under way is canceled, so that it only
+    /// Prepares the state from a backup for a restored swarm. A run that was under way is canceled, so that it only
     /// undoes its drain. A clone loses the window.
     pub fn restore(&mut self, is_clone: bool) {
         self.window.take_if(|_| is_clone);
@@ -229,13 +229,13 @@ pub struct HostStatus {
     pub is_allowed: bool,
     /// Whether it asks for a reboot.
     pub is_needed: bool,
-    /// /// Since when the host asks for a reboot. Nodes up to 0.5.0 do not report this.
+    /// Since when the host asks for a reboot. Nodes up to 0.5.0 do not report this.
     pub needed_since: Option<Timestamp>,
     /// Whether its configuration names a source of the unlock key.
     pub unlocks_itself: bool,
     /// Whether it has a floating address, perhaps only until its requests have finished.
     pub has_address: bool,
-    /// /// The ID of the last run for which this daemon has started the reboot command.
+    /// The ID of the last run for which this daemon has started the reboot command.
     pub obeyed: String,
     /// Why that command has failed, if it has.
     pub error: String,

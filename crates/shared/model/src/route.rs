@@ -243,10 +243,10 @@ pub fn stays_when_unhealthy(service: &Labels, container: &Labels) -> bool {
         .is_some_and(|value| value == UNREADY)
 }
 
-/// /// The routes by which a task is checked before it counts as running, given the labels of its service. There is one
+/// The routes by which a task is checked before it counts as running, given the labels of its service. There is one
 /// for each distinct upstream and `ready` path, and one for each upstream that has no such path.
 pub fn to_check(labels: &Labels) -> Vec<Route> {
-    // // Versions without routes accepted any value for these labels, so an invalid one counts as no route.
+    // Versions without routes accepted any value for these labels, so an invalid one counts as no route.
     let mut routes = of_labels(labels).unwrap_or_default();
     routes.sort_by_key(|it| (it.ready.is_none(), it.ready_seconds.is_none()));
     let mut seen = BTreeSet::new();

@@ -279,31 +279,31 @@ pub struct RouterStatus {
     pub refused: Vec<IpAddr>,
     /// The keys of up to [`MAX_FAILING_ROUTES`] routes that keep answering with a status of 5xx.
     pub failing_routes: Vec<String>,
-    /// /// The addresses whose device is down or has no carrier. An address stays here after it has moved, until the
+    /// The addresses whose device is down or has no carrier. An address stays here after it has moved, until the
     /// device works again.
     pub unplugged: Vec<IpAddr>,
-    /// /// The addresses with [`HeldAddress::finishes`] that can move now.
+    /// The addresses with [`HeldAddress::finishes`] that can move now.
     pub finished: Vec<IpAddr>,
-    /// /// The outcomes for the addresses with [`HeldAddress::only_probes`].
+    /// The outcomes for the addresses with [`HeldAddress::only_probes`].
     pub probed: Vec<ProbedAddress>,
-    /// /// The outcomes for the addresses with [`HeldAddress::only_checks`].
+    /// The outcomes for the addresses with [`HeldAddress::only_checks`].
     pub checked: Vec<CheckedAddress>,
-    /// /// Which routed services the node cannot reach. Present while it holds or checks an address, and runs a router.
+    /// Which routed services the node cannot reach. Present while it holds or checks an address, and runs a router.
     pub tasks: Option<TaskChecks>,
-    /// /// The stage of encryption that all of the node's networks have reached.
+    /// The stage of encryption that all of the node's networks have reached.
     pub encryption: Encryption,
     /// As in [`crate::encryption::Reach`], at that stage.
     pub spare_works: bool,
     /// Up to [`MAX_SILENT`] nodes that do not answer through the tunnels.
     pub silent: Vec<NodeId>,
-    /// /// Up to [`MAX_SILENT`] nodes that answer through the tunnels in use, but not through the spare ones.
+    /// Up to [`MAX_SILENT`] nodes that answer through the tunnels in use, but not through the spare ones.
     pub blocked: Vec<NodeId>,
 }
 
-/// /// The most failing routes that one node reports. The leader keeps them for every node.
+/// The most failing routes that one node reports. The leader keeps them for every node.
 pub const MAX_FAILING_ROUTES: usize = 64;
 
-/// /// The most silent nodes that one node reports. If more do not answer it, those nodes report it as silent in turn.
+/// The most silent nodes that one node reports. If more do not answer it, those nodes report it as silent in turn.
 pub const MAX_SILENT: usize = 64;
 
 /// What a daemon tells its router.

@@ -36,7 +36,7 @@ pub struct SiteCertificate {
 }
 
 impl SiteCertificate {
-    /// /// The entries of `history` with their directories. An entry without a recorded directory gets that of the
+    /// The entries of `history` with their directories. An entry without a recorded directory gets that of the
     /// present certificate, or an empty one if there is no certificate.
     pub fn counted(&self) -> impl DoubleEndedIterator<Item = (Timestamp, &str)> {
         let present = self.issued.as_ref().map_or("", |it| &it.directory);
@@ -46,7 +46,7 @@ impl SiteCertificate {
         })
     }
 
-    /// /// The object with all times that are in the future set to `now`, which ends the waits that a clock that was
+    /// The object with all times that are in the future set to `now`, which ends the waits that a clock that was
     /// ahead has caused. Returns `None` if no time is in the future.
     pub fn with_clamped_times(&self, now: Timestamp) -> Option<SiteCertificate> {
         let begun = self.order.iter().map(|it| &it.begun_at);

@@ -28,7 +28,7 @@ fn can_serve(view: &Store, service: &Service, route: &Route) -> bool {
 /// How far the owner of a route is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Owner {
-    /// /// The route has no owner, or the owner's route is not in force, or the owner has no ready task.
+    /// The route has no owner, or the owner's route is not in force, or the owner has no ready task.
     Unable,
     /// Some of its ready tasks are still to be replaced, and may not know the route.
     Updating,
@@ -83,7 +83,7 @@ fn server<'a>(view: &Store, owner: Owner, lenders: &[Lender<'a>]) -> Option<&'a 
     chosen.map(|it| &it.service.id)
 }
 
-/// /// The handovers of a stack that must change, with their services. With `may_end`, a lender drops a route that has
+/// The handovers of a stack that must change, with their services. With `may_end`, a lender drops a route that has
 /// passed to its owner.
 pub(crate) fn advance<'a>(
     view: &'a Store,
@@ -116,7 +116,7 @@ pub(crate) fn advance<'a>(
             changed.push((&**service, next));
         }
     }
-    // // A lender that begins to serve comes first, because the store then stops the former lender in the same change.
+    // A lender that begins to serve comes first, because the store then stops the former lender in the same change.
     changed.sort_by_key(|(old, new)| {
         new.serving()
             .all(|it| old.handover.serving().any(|was| was == it))

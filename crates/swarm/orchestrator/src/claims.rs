@@ -49,7 +49,7 @@ pub(crate) fn keep(plan: &mut ServicePlan<'_>) {
     plan.decision.changes.extend(changes);
 }
 
-/// /// Whether the slot's next task starts without the back-off, because the earlier failures, such as those on a dead disk, say
+/// Whether the slot's next task starts without the back-off, because the earlier failures, such as those on a dead disk, say
 /// nothing about it. That is so if the volume of the last task that ended is now on another node, by a failover, a move or a
 /// restore. It is also so if the volume's node rejected that task and has since been away and returned, as for a new disk.
 pub(crate) fn skips_back_off(view: &Store, members: &[Member]) -> bool {

@@ -26,7 +26,7 @@ fn unserved(view: &Store, address: &FloatingAddress) -> Option<Problem> {
     Some(Kind::AddressUnserved.error(&ip.to_string(), text, remedy))
 }
 
-/// /// The problem of an address whose job does not complete. A job that is retried forever never counts as failed, but
+/// The problem of an address whose job does not complete. A job that is retried forever never counts as failed, but
 /// the provider still sends the traffic elsewhere.
 fn of_job(view: &Store, address: &FloatingAddress) -> Option<Problem> {
     let name = Some(&address.spec.on_move).filter(|it| !it.is_empty())?;

@@ -15,7 +15,7 @@ pub(crate) fn of_swarm(view: &Store, facts: &Facts) -> Vec<Problem> {
             hosts.entry(key).or_default().extend(node);
         }
     }
-    // // A route without ready tasks is skipped: it has a problem of its own, or its service is meant to have none.
+    // A route without ready tasks is skipped: it has a problem of its own, or its service is meant to have none.
     let routes = facts.routes.iter();
     let routes = routes.filter(|it| !hosts.is_empty() && (it.ready > 0 || !it.route.forwards()));
     let problems = routes.filter_map(|status| {

@@ -161,7 +161,7 @@ impl Routing<'_> {
             };
             let severity = match (is_valid, status.source) {
                 (false, _) => Severity::Error,
-                // // The certificate of the swarm's own CA is not trusted by browsers, or is not valid yet and is being replaced.
+                // The certificate of the swarm's own CA is not trusted by browsers, or is not valid yet and is being replaced.
                 (true, CertificateSource::Internal) => Severity::Note,
                 (true, _) if status.ends_soon => Severity::Error,
                 (true, _) => Severity::Warning,
@@ -176,7 +176,7 @@ impl Routing<'_> {
     }
 
     fn of_addresses(&self) -> Vec<Problem> {
-        // // A clone holds no address, which is already reported as a problem of the swarm.
+        // A clone holds no address, which is already reported as a problem of the swarm.
         let addresses = self.state.addresses.iter();
         let unheld = addresses.filter(|it| it.holder.is_none() && !self.state.suspended);
         let remedy = "it needs a ready, active node of version 0.4 or later that meets its constraints and has its interface";

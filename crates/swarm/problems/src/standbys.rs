@@ -9,10 +9,10 @@ use notation::units::human_duration;
 use std::time::Duration;
 use store::Store;
 
-/// /// How long a failover is a warning instead of a note, so that the team is told of the lost writes.
+/// How long a failover is a warning instead of a note, so that the team is told of the lost writes.
 const FAILOVER_WARNING: Duration = Duration::from_secs(3600);
 
-/// /// The problems of a claim's standbys. `is_lost` tells whether the volume's host is down or removed.
+/// The problems of a claim's standbys. `is_lost` tells whether the volume's host is down or removed.
 pub(crate) fn of_claim(
     claim: &Claim,
     heard: Option<&Status>,
@@ -60,7 +60,7 @@ pub(crate) fn of_claim(
             .iter()
             .all(|it| !it.is_in_step || !it.error.is_empty())
     {
-        // // With `alone=wait`, the last standby stays in step even while it fails, because nothing is committed without it.
+        // With `alone=wait`, the last standby stays in step even while it fails, because nothing is committed without it.
         let text =
             format!("each standby of {volume} that is in step is failing, so its writers may wait");
         all.push(Kind::StandbyNotInStep.error(
@@ -126,7 +126,7 @@ fn of_copy(volume: &str, copy: &CopyStatus) -> Option<Problem> {
     ))
 }
 
-/// /// The problem of a volume that asks for `sync` but still gets rounds, because a task uses it without a server.
+/// The problem of a volume that asks for `sync` but still gets rounds, because a task uses it without a server.
 pub(crate) fn of_deferred_sync(view: &Store, claim: &Claim) -> Option<Problem> {
     let state = claim.standbys.as_ref()?;
     if state.policy.is_sync || state.members.is_empty() {
@@ -165,7 +165,7 @@ fn of_earlier_copies(claim: &Claim) -> Option<Problem> {
         .then(|| Kind::VolumeFailedOver.note(&format!("{volume}/earlier"), text, remedy))
 }
 
-/// /// The problem that reports the last failover. It lasts as long as the former primary's copy, which has any lost writes.
+/// The problem that reports the last failover. It lasts as long as the former primary's copy, which has any lost writes.
 fn of_failover(claim: &Claim, now: Timestamp) -> Option<Problem> {
     let failover = claim.standbys.as_ref()?.failover.as_ref()?;
     let old = claim.retired.iter().find(|old| old.id == failover.id)?;

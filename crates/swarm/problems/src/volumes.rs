@@ -201,7 +201,7 @@ pub(crate) fn stranded(view: &Store, claim: &Claim, now: Timestamp) -> Option<Pr
     ))
 }
 
-/// /// Whether anything will try a failed backup again. If not, the failure is not reported: the removal of a service
+/// Whether anything will try a failed backup again. If not, the failure is not reported: the removal of a service
 /// also fails a backup in progress, and nothing would clear that.
 fn awaits_backups(view: &Store, claim: &Claim) -> bool {
     let is_used = view.service_by_name(&claim.service).is_some()
@@ -210,7 +210,7 @@ fn awaits_backups(view: &Store, claim: &Claim) -> bool {
         || (is_used && !view.has_disposable_data(claim))
 }
 
-/// /// The problems of a claim's backups. They are only warnings, because a missing backup breaks no service.
+/// The problems of a claim's backups. They are only warnings, because a missing backup breaks no service.
 fn of_backups(view: &Store, claim: &Claim, now: Timestamp) -> Vec<Problem> {
     let (volume, mut all) = (&claim.volume, Vec::new());
     let Some(backups) = &claim.backups else {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use store::{MAX_EMPTY_SLOTS, Store, templated_volumes};
 
-/// /// A slot of a service that mounts local volumes. It need not have a task: the service may be stopped or scheduled.
+/// A slot of a service that mounts local volumes. It need not have a task: the service may be stopped or scheduled.
 /// If the names of the volumes have no templates, one `Mounter` stands for all slots that are alike.
 pub struct Mounter<'a> {
     /// The service.
@@ -18,15 +18,15 @@ pub struct Mounter<'a> {
     pub spec: &'a ServiceSpec,
     /// The names of its local volumes.
     pub volumes: BTreeSet<String>,
-    /// /// The volumes that the slot may write to.
+    /// The volumes that the slot may write to.
     pub written: BTreeSet<String>,
-    /// /// What the service's labels ask for, without what a deployer may not ask.
+    /// What the service's labels ask for, without what a deployer may not ask.
     pub protection: Protection,
     /// Whether it has a task on some node, whose reservations move with it.
     is_placed: bool,
     /// The slots that it stands for.
     slots: u64,
-    /// /// What a task of the slot needs from a node. All slots of a spec share it.
+    /// What a task of the slot needs from a node. All slots of a spec share it.
     demand: Arc<Demand<'a>>,
 }
 
@@ -144,7 +144,7 @@ pub fn incoming_volumes(view: &Store, node: &NodeId) -> BTreeSet<String> {
     incoming.map(|claim| claim.volume.clone()).collect()
 }
 
-/// /// Tests whether `node` could run all of `mounters` together. For the first one that does not fit, returns the result
+/// Tests whether `node` could run all of `mounters` together. For the first one that does not fit, returns the result
 /// of `refused`.
 fn try_node<'m, E>(
     view: &Store,
@@ -155,7 +155,7 @@ fn try_node<'m, E>(
     let mut reserved = view.node_usage(&node.id).reserved;
     let mut generic = view.generic_use(&node.id).cloned().unwrap_or_default();
     let (mut added, mut added_ports) = (BTreeMap::new(), BTreeSet::new());
-    // // Slots without a task reserve nothing, so it is enough to test one of them.
+    // Slots without a task reserve nothing, so it is enough to test one of them.
     let slots = |it: &'m Mounter<'m>| (0..if it.is_placed { it.slots } else { 1 }).map(move |_| it);
     for mounter in mounters.flat_map(slots) {
         let (service, demand) = (&mounter.service.id, &mounter.demand);

@@ -1,6 +1,6 @@
 //! What the labels of services ask for their volumes. Backups and standbys read labels only through this module.
 //!
-//! //! A deployer's labels affect only the volumes that its stack owns. Volumes that share a writer are backed up and
+//! A deployer's labels affect only the volumes that its stack owns. Volumes that share a writer are backed up and
 //! fail over together. So a deployer's service does not tie another stack's volume to its own, and its labels are ignored
 //! if someone else's service does.
 
@@ -41,7 +41,7 @@ impl Mounter<'_> {
         self.written.difference(&self.protection.foreign).collect()
     }
 
-    /// /// The volumes that get the slot's policy for standbys, and fail over together. With the label for standbys, that
+    /// The volumes that get the slot's policy for standbys, and fail over together. With the label for standbys, that
     /// includes those that it only reads, because it needs them after a failover. Without the label, only the written
     /// ones count, so that a job that reads several databases does not tie them together.
     pub fn failing_over_together(&self) -> Vec<&String> {
@@ -52,7 +52,7 @@ impl Mounter<'_> {
     }
 }
 
-/// /// The stack to which a service's labels are confined, if any. While older managers remain, a deployer's service is
+/// The stack to which a service's labels are confined, if any. While older managers remain, a deployer's service is
 /// marked only in its template, and only if that has a named volume. So a service without a named volume is always
 /// confined to its stack, because its earlier tasks may still have one.
 fn deployers_stack(spec: &ServiceSpec) -> Option<&str> {
@@ -76,7 +76,7 @@ struct ForeignVolumes {
     of_standby: Option<String>,
 }
 
-/// /// Removes from each deployer's [`Protection`] whatever would affect a volume that its stack does not own.
+/// Removes from each deployer's [`Protection`] whatever would affect a volume that its stack does not own.
 pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
     let is_foreign = |stack: &str, volume: &str| {
         view.claim(volume)
@@ -101,7 +101,7 @@ pub(crate) fn confine(view: &Store, mounters: &mut [Mounter<'_>]) {
     }
     let backups = VolumeGroups::of(mounters.iter().map(Mounter::backed_up_together));
     let standbys = VolumeGroups::of(mounters.iter().map(Mounter::failing_over_together));
-    // // The results are cached by group, because all slots of a service may be in the same one.
+    // The results are cached by group, because all slots of a service may be in the same one.
     let (mut of_backups, mut of_standbys) = (Reached::new(), Reached::new());
     let mut verdicts = Vec::new();
     for (at, stack) in labelled {
@@ -147,7 +147,7 @@ pub struct VolumeGroups<'a> {
 }
 
 impl<'a> VolumeGroups<'a> {
-    /// /// Builds the groups. Each item of `ties` has the volumes of one slot.
+    /// Builds the groups. Each item of `ties` has the volumes of one slot.
     pub fn of(ties: impl Iterator<Item = Vec<&'a String>>) -> VolumeGroups<'a> {
         let (mut groups, mut positions) = (Vec::<Vec<&String>>::new(), BTreeMap::new());
         for tied in ties {

@@ -1,6 +1,6 @@
 //! The limit of volumes with synchronous standbys on one node.
 //!
-//! //! The limit holds back only what is new: a first claim, a new label, and a group's first standbys. So it never stops
+//! The limit holds back only what is new: a first claim, a new label, and a group's first standbys. So it never stops
 //! a failover or a service that has run before, and a node may exceed it.
 
 use model::volume::standby::Policy;
@@ -8,7 +8,7 @@ use model::{Claim, Node, NodeId, ServiceSpec};
 use std::collections::BTreeMap;
 use store::Store;
 
-/// /// The most synchronous volumes of which one node is the primary or a standby. Each takes up to 31 threads there,
+/// The most synchronous volumes of which one node is the primary or a standby. Each takes up to 31 threads there,
 /// which count against no container's limits.
 pub const MAX_SYNC_VOLUMES: usize = 64;
 

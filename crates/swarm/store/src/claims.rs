@@ -24,7 +24,7 @@ impl Tables {
         }
         let node = self.nodes.get(&claim.node);
         let node = node.filter(|node| node.status.state != NodeState::Down)?;
-        // // The claim's tasks have stopped for a backup, but are about to start again.
+        // The claim's tasks have stopped for a backup, but are about to start again.
         if claim.is_paused() {
             return Some(format!(
                 "the tasks of volume {} are stopped for a backup: try again in a moment",

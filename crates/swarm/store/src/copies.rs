@@ -81,7 +81,7 @@ impl Tables {
             }
             let is_claimed = (self.claims.get(&copy.name))
                 .is_some_and(|claim| claim.node == node.id && claim.mark.as_str() == copy.mark);
-            // // Only a node's first report can reveal a claim that the swarm does not know, so later reports make no
+            // Only a node's first report can reveal a claim that the swarm does not know, so later reports make no
             // copy unsettled. An unsettled copy stays so when it is retired under another name.
             let may_be_newer = (is_first && (is_restored || !copy.is_settled))
                 || unsettled.contains(&(&reported.volume, &reported.mark));
@@ -108,7 +108,7 @@ impl Store {
         self.tables.is_in_doubt(volume)
     }
 
-    /// /// The names of all volumes that have unsettled copies.
+    /// The names of all volumes that have unsettled copies.
     pub fn volumes_in_doubt(&self) -> impl Iterator<Item = &str> {
         let volumes = self.tables.indexes.unsettled.keys().map(String::as_str);
         volumes.filter(|_| self.claims_are_on())

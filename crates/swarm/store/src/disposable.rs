@@ -38,7 +38,7 @@ impl Store {
         (self.cluster()).is_some_and(|it| it.users.disposable.contains_key(name))
     }
 
-    /// /// Whether only a disposable stack has data in the volume. The data may be from before the stack became
+    /// Whether only a disposable stack has data in the volume. The data may be from before the stack became
     /// disposable, so this is not enough to delete the volume.
     pub fn has_disposable_data(&self, claim: &Claim) -> bool {
         let Some(users) = self.cluster().map(|it| &it.users) else {
@@ -81,7 +81,7 @@ impl Store {
         })
     }
 
-    /// /// The volume of a removed stack that still has this name. A new task must wait for its deletion, or it would get
+    /// The volume of a removed stack that still has this name. A new task must wait for its deletion, or it would get
     /// the old data.
     pub fn awaited_deletion(&self, volume: &str) -> Option<DueVolume<'_>> {
         (self.due_named(volume))

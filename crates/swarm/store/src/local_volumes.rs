@@ -12,25 +12,25 @@ use model::{Service, ServiceId, Task, TaskId, TaskSpec};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// /// A task's expanded list is cached only if it has at most this many mounts for each template. The limit on templated
+/// A task's expanded list is cached only if it has at most this many mounts for each template. The limit on templated
 /// volumes times tasks then bounds the cache. Any other list costs little more to expand than to copy.
 const MOUNTS_PER_TEMPLATE: usize = 8;
-/// /// If the tasks of a spec share a list of more mounts than this, its claims are looked up once for all of them.
+/// If the tasks of a spec share a list of more mounts than this, its claims are looked up once for all of them.
 const LONG_LIST: usize = 16;
-/// /// The most slots of one service that are examined although they have no task. A job may have a million.
+/// The most slots of one service that are examined although they have no task. A job may have a million.
 pub const MAX_EMPTY_SLOTS: u64 = 1_000;
 
 type Volumes = Arc<[LocalVolume]>;
 
-/// /// The cache of expanded lists of volumes. Copies of the store share the lists.
+/// The cache of expanded lists of volumes. Copies of the store share the lists.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Expansions {
     tasks: BTreeMap<TaskId, Arc<OnceLock<Volumes>>>,
-    /// /// The lists of each service's slots, indexed by the number of the slot.
+    /// The lists of each service's slots, indexed by the number of the slot.
     slots: BTreeMap<ServiceId, Arc<[OnceLock<Volumes>]>>,
     /// The specs of stored tasks that have mounts, by their [`address`].
     specs: BTreeMap<usize, OfSpec>,
-    /// /// The names of the claimed volumes of each spec whose shared list is longer than [`LONG_LIST`], by its [`address`].
+    /// The names of the claimed volumes of each spec whose shared list is longer than [`LONG_LIST`], by its [`address`].
     claimed: BTreeMap<usize, OnceLock<Arc<[String]>>>,
 }
 
@@ -43,7 +43,7 @@ struct OfSpec {
     shared: OnceLock<Volumes>,
 }
 
-/// /// The memory address of the task's spec, as a key. No other spec can have that address while the task is stored.
+/// The memory address of the task's spec, as a key. No other spec can have that address while the task is stored.
 fn address(task: &Task) -> usize {
     Arc::as_ptr(&task.spec).addr()
 }
@@ -66,7 +66,7 @@ fn is_kept(spec: &TaskSpec, templated: usize) -> bool {
     (1..=templated * MOUNTS_PER_TEMPLATE).contains(&spec.container.mounts.len())
 }
 
-/// /// Whether both tasks have the same inputs for templates. It compares pointers, so it may say no for equal tasks.
+/// Whether both tasks have the same inputs for templates. It compares pointers, so it may say no for equal tasks.
 pub(crate) fn is_alike(a: &Task, b: &Task) -> bool {
     Arc::ptr_eq(&a.spec, &b.spec)
         && Arc::ptr_eq(&a.service_labels, &b.service_labels)
@@ -104,7 +104,7 @@ impl Expansions {
         }
     }
 
-    /// /// Clears the cached names of claimed volumes. Called when a claim is created or given up.
+    /// Clears the cached names of claimed volumes. Called when a claim is created or given up.
     pub(crate) fn forget_claims(&mut self) {
         self.claimed.values_mut().for_each(|it| drop(it.take()));
     }
@@ -129,7 +129,7 @@ impl Expansions {
 }
 
 impl Tables {
-    /// /// The list that the task shares with all tasks of its spec. There is none if the spec has templates, or for a
+    /// The list that the task shares with all tasks of its spec. There is none if the spec has templates, or for a
     /// global task.
     fn shared_list(&self, task: &Task) -> Option<&OnceLock<Volumes>> {
         let of_spec = self.indexes.expansions.specs.get(&address(task))?;
@@ -140,7 +140,7 @@ impl Tables {
         self.shared_list(task).is_some()
     }
 
-    /// /// The names of the task's volumes that have claims; `None` if these are not cached for its spec.
+    /// The names of the task's volumes that have claims; `None` if these are not cached for its spec.
     pub(crate) fn claimed_volumes(&self, task: &Task) -> Option<&[String]> {
         let claimed = self.indexes.expansions.claimed.get(&address(task));
         let names = claimed.filter(|_| task.slot > 0)?.get_or_init(|| {

@@ -46,7 +46,7 @@ impl Indexes {
 }
 
 impl Store {
-    /// /// The nodes that have reported data under this name in a volume that never had a claim. Copies that earlier
+    /// The nodes that have reported data under this name in a volume that never had a claim. Copies that earlier
     /// claims have left do not count, because `volume release` has given them up.
     pub fn hosts_with_data<'a>(&'a self, volume: &str) -> impl Iterator<Item = &'a Node> {
         let ids = self.tables.indexes.data.get(volume).into_iter().flatten();
@@ -62,7 +62,7 @@ impl Store {
     ) -> impl Iterator<Item = &'a Node> {
         let of_tasks = self.tasks_of_service(service).filter_map(|task| {
             let node: &Node = self.node(task.placed_on()?)?;
-            // // Tasks that have ended count only if their node reports no volumes. A report also shows that a volume was
+            // Tasks that have ended count only if their node reports no volumes. A report also shows that a volume was
             // removed.
             let has_run = task.running_at.is_some() || task.status.had_process();
             let counts = task.holds_resources() || (has_run && node.copies.named.is_none());

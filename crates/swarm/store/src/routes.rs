@@ -29,7 +29,7 @@ fn held(service: &Service) -> impl Iterator<Item = &Route> {
     own.chain(lent)
 }
 
-/// /// The routes of `service` that `spec` cannot have. A route that `service` only lends or has ceded is free for a spec
+/// The routes of `service` that `spec` cannot have. A route that `service` only lends or has ceded is free for a spec
 /// of the same stack.
 fn taken<'a>(
     service: &'a Service,
@@ -114,7 +114,7 @@ impl Store {
         ids.into_iter().flatten().filter_map(|id| self.service(id))
     }
 
-    /// /// Whether routers are to reach this task. For a task of an earlier spec, the service's present routes decide.
+    /// Whether routers are to reach this task. For a task of an earlier spec, the service's present routes decide.
     pub fn is_routed(&self, task: &Task) -> bool {
         self.service(&task.service).is_some_and(|service| {
             match service.spec_for_tasks(task.spec_version) {
@@ -141,7 +141,7 @@ impl Store {
         self.tables.site_certificates.get(host)
     }
 
-    /// /// The certificates of all host names, with the progress of getting them, sorted by host name.
+    /// The certificates of all host names, with the progress of getting them, sorted by host name.
     pub fn site_certificates(&self) -> impl ExactSizeIterator<Item = &Arc<SiteCertificate>> {
         self.tables.site_certificates.values()
     }
@@ -157,7 +157,7 @@ impl Store {
     }
 }
 
-/// /// Describes a conflicting service without its name, because the store does not know which services the caller may see.
+/// Describes a conflicting service without its name, because the store does not know which services the caller may see.
 fn unnamed(_: &Service) -> String {
     "another service".into()
 }
@@ -282,7 +282,7 @@ impl Tables {
         conflict.map_or(Ok(()), |why| Err(Refusal::NotNow(why)))
     }
 
-    /// /// The spec for an automatic rollback of `old` to `spec`, adjusted so that it is not refused, because no user is
+    /// The spec for an automatic rollback of `old` to `spec`, adjusted so that it is not refused, because no user is
     /// there to correct it. If the routes of `spec` are no longer possible, the current ones stay. Published ports that
     /// the routers have taken are dropped.
     pub(crate) fn possible_rollback(

@@ -1,6 +1,6 @@
 //! Which tasks of a node use each local volume.
 //!
-//! //! The leader asks this for every claim, and a node may have thousands of claims and of tasks. So the first lookup
+//! The leader asks this for every claim, and a node may have thousands of claims and of tasks. So the first lookup
 //! visits all tasks of the node, and the result is cached until a task with mounts comes or goes.
 
 use crate::indexes::Indexes;
@@ -10,11 +10,11 @@ use model::{Claim, Task, TaskId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-/// /// The cached users of one node's volumes. Copies of the store share the cache.
+/// The cached users of one node's volumes. Copies of the store share the cache.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VolumeUsers(Arc<OnceLock<Groups>>);
 
-/// /// The cache is not part of the state, so it makes no difference in comparisons.
+/// The cache is not part of the state, so it makes no difference in comparisons.
 impl PartialEq for VolumeUsers {
     fn eq(&self, _: &VolumeUsers) -> bool {
         true

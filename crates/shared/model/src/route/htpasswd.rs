@@ -6,7 +6,7 @@ use super::BCRYPT_COSTS;
 const BCRYPT_CHARS: usize = 53;
 /// The start of a hash of `htpasswd -m`.
 pub const APR1: &str = "$apr1$";
-/// /// The maximum characters of the salt of an [`APR1`] hash, and the characters of its digest.
+/// The maximum characters of the salt of an [`APR1`] hash, and the characters of its digest.
 const APR1_SALT_CHARS: usize = 8;
 const APR1_CHARS: usize = 22;
 

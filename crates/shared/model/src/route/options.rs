@@ -50,7 +50,7 @@ pub struct ForwardAuth {
     pub port: u16,
     /// What it is asked for, with any query.
     pub path: String,
-    /// /// The headers of the server's answer that are passed to tasks, in lower case. A client's own headers of these
+    /// The headers of the server's answer that are passed to tasks, in lower case. A client's own headers of these
     /// names are removed.
     pub headers: Vec<String>,
 }

@@ -178,7 +178,7 @@ fn read_url(route: &mut Route, url: &str) -> Result<(), String> {
     route.host = super::normal_host(host);
     route.path = match path {
         "" | "/" => "/",
-        // // The path is kept as it is, so that validation refuses it.
+        // The path is kept as it is, so that validation refuses it.
         _ if path.contains("//") => path,
         _ => path.strip_suffix('/').unwrap_or(path),
     }

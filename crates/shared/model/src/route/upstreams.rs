@@ -31,7 +31,7 @@ impl Route {
         self.redirect.is_none()
     }
 
-    /// /// Whether this route's tasks would get the requests of `other` if `other` were removed.
+    /// Whether this route's tasks would get the requests of `other` if `other` were removed.
     fn covers(&self, other: &Route) -> bool {
         let domain = other.host.split_once('.').map(|(_, domain)| domain);
         let has_host = self.host == other.host
@@ -66,7 +66,7 @@ impl Route {
         let same = forwarding().find(|it| it.is_at(self));
         match same.or_else(|| forwarding().find(|it| it.upstream() == self.upstream())) {
             Some(it) if it.upstream() == self.upstream() => it.upstream(),
-            // // The task has another upstream for this route. It is used only if this route keeps the restrictions of
+            // The task has another upstream for this route. It is used only if this route keeps the restrictions of
             // the task's own.
             Some(it) if self.forwards() && !self.is_laxer_than(it) => it.upstream(),
             _ => Upstream::default(),
@@ -74,7 +74,7 @@ impl Route {
     }
 }
 
-/// /// The routes in force while an update waits, so that tasks with the routes `serving` still run in place of those
+/// The routes in force while an update waits, so that tasks with the routes `serving` still run in place of those
 /// with `wanted`. Removed routes and new restrictions apply at once. A changed upstream and a lifted restriction wait,
 /// because they need the new code.
 pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
@@ -102,7 +102,7 @@ pub fn while_waiting(wanted: &[Route], serving: &[Route]) -> Vec<Route> {
         Some(route)
     };
     let mut routes = Vec::from_iter(wanted.iter().filter_map(in_force));
-    // // The requests of a removed route go to the route that covers it. If that one has fewer restrictions, the removed
+    // The requests of a removed route go to the route that covers it. If that one has fewer restrictions, the removed
     // route stays.
     let is_exposed = |old: &&Route| {
         routes.iter().all(|it| !it.is_at(old))
@@ -124,7 +124,7 @@ fn add_former(routes: &mut Vec<Route>, former: Vec<&Route>) {
     routes.sort_by_cached_key(Route::label);
 }
 
-/// /// Whether two templates differ at most in their placement, so that a task of one may keep running under the other.
+/// Whether two templates differ at most in their placement, so that a task of one may keep running under the other.
 fn runs_like(a: &TaskSpec, b: &TaskSpec) -> bool {
     let placed_like_a = || TaskSpec {
         placement: a.placement.clone(),
@@ -159,7 +159,7 @@ impl ServiceSpec {
         self.routes.iter().any(|it| it.port == port) || published.any(|it| it.target == port)
     }
 
-    /// /// This spec with its routes fitted to the code of `old`, for a rollback to the template of `old`. The routes
+    /// This spec with its routes fitted to the code of `old`, for a rollback to the template of `old`. The routes
     /// keep their restrictions. If `old` had routes, a route to a port on which `old` did not listen is left out, because
     /// no task would become ready. If no route to the tasks remains, the spec gets the routes of `old`.
     #[must_use]
@@ -173,7 +173,7 @@ impl ServiceSpec {
                 }
                 Some(same) => Some(route.with_upstream_of(same)),
                 None => (!old.is_routed() || old.listens_on(route.port)).then(|| Route {
-                    // // The old code may not have the path for readiness.
+                    // The old code may not have the path for readiness.
                     ready: None,
                     ..route.clone()
                 }),
@@ -196,7 +196,7 @@ impl ServiceSpec {
         self.with_routes(routes)
     }
 
-    /// /// Whether this spec needs a port, a protocol or a check of readiness for which the tasks of `old` were not started.
+    /// Whether this spec needs a port, a protocol or a check of readiness for which the tasks of `old` were not started.
     pub(crate) fn changes_upstreams(&self, old: &ServiceSpec) -> bool {
         let is_new = |route: &Route| {
             let former = || old.routes.iter().filter(|it| it.forwards());
@@ -223,7 +223,7 @@ impl Service {
         self.after_handover(self.routes_of_specs())
     }
 
-    /// /// The routes that would be in force without [handovers](crate::handover); see [`while_waiting`].
+    /// The routes that would be in force without [handovers](crate::handover); see [`while_waiting`].
     pub fn routes_of_specs(&self) -> Cow<'_, [Route]> {
         match &self.serving_spec().routes {
             same if *same == self.spec.routes => Cow::Borrowed(same),
@@ -231,7 +231,7 @@ impl Service {
         }
     }
 
-    /// /// For each route in force, the stored route from which it has its HTTPS and certificate options.
+    /// For each route in force, the stored route from which it has its HTTPS and certificate options.
     pub fn certified_routes(&self) -> Vec<&Route> {
         let origin = |route: &Route| {
             let own = self.specs_in_use().flat_map(|it| &it.routes);
@@ -251,7 +251,7 @@ impl Service {
         all.find(|it| runs_like(&it.task, template)).map(|it| &**it)
     }
 
-    /// /// The routes of the spec that a task was created from; `None` if the task has the template of the serving spec.
+    /// The routes of the spec that a task was created from; `None` if the task has the template of the serving spec.
     pub fn own_routes(&self, task: &Task) -> Option<Cow<'_, [Route]>> {
         let serving = self.serving_spec();
         if std::sync::Arc::ptr_eq(&serving.task, &task.spec) || runs_like(&serving.task, &task.spec)

@@ -18,7 +18,7 @@ const MAX_HEADER_BYTES: usize = 8 << 10;
 const MAX_EXACT_REDIRECTS: usize = 32;
 /// The maximum `rate` and `burst`, which is more than a router serves in a second.
 const MAX_RATE: u32 = 1_000_000;
-/// /// The router writes these headers into each request, so `auth-header` cannot pass them on from a server for authentication.
+/// The router writes these headers into each request, so `auth-header` cannot pass them on from a server for authentication.
 const ROUTER_HEADERS: [&str; 6] = [
     "host",
     "x-forwarded-for",
@@ -168,7 +168,7 @@ pub(super) fn host(host: &str) -> Result<(), String> {
     )
 }
 
-/// /// Validates a route's path. Servers disagree on what the refused paths mean, so with one of them a request could
+/// Validates a route's path. Servers disagree on what the refused paths mean, so with one of them a request could
 /// pass one route's checks and reach another route's files.
 fn path(path: &str) -> Result<(), String> {
     ensure(

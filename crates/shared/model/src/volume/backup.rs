@@ -28,7 +28,7 @@ use std::time::Duration;
 
 /// The label of a service or a standalone container that schedules backups of its volumes.
 pub const BACKUP_LABEL: &str = "starling.backup";
-/// /// The label that says how writers are paused or stopped during a snapshot: `mode=freeze|stop` and `max-pause=DURATION`.
+/// The label that says how writers are paused or stopped during a snapshot: `mode=freeze|stop` and `max-pause=DURATION`.
 pub const SNAPSHOT_LABEL: &str = "starling.snapshot";
 /// The label with a shell command that runs in the task before each snapshot, such as a dump.
 pub const BEFORE_LABEL: &str = "starling.snapshot.before";
@@ -50,7 +50,7 @@ pub struct SnapshotOptions {
     pub max_pause: Duration,
     /// A shell command that must succeed in a writer first; empty for none.
     pub before: String,
-    /// /// The ID of the service whose label sets `before`. The command runs only in that service's containers. Empty if
+    /// The ID of the service whose label sets `before`. The command runs only in that service's containers. Empty if
     /// the label is a standalone container's.
     pub before_service: String,
 }
@@ -60,7 +60,7 @@ pub struct SnapshotOptions {
 pub struct Retention {
     /// The number of newest backups.
     pub last: u32,
-    /// /// For this many of the latest hours (UTC) that have backups, the newest backup of each stays.
+    /// For this many of the latest hours (UTC) that have backups, the newest backup of each stays.
     pub hourly: u32,
     /// The same for days.
     pub daily: u32,
@@ -70,7 +70,7 @@ pub struct Retention {
     pub monthly: u32,
     /// The same for years.
     pub yearly: u32,
-    /// /// All backups stay that are at most this much older than the newest one.
+    /// All backups stay that are at most this much older than the newest one.
     pub within: Duration,
     /// See [`Retention::allowed_shrink`]; 0 for the default.
     pub max_shrink: u32,
@@ -117,13 +117,13 @@ pub struct Destination {
     pub salt: Vec<u8>,
     /// The result of scrypt for the first passphrase. Only managers have it.
     pub key: KeyBytes,
-    /// /// The result of scrypt for the present passphrase; empty if the passphrase was never changed.
+    /// The result of scrypt for the present passphrase; empty if the passphrase was never changed.
     pub wrapping_key: KeyBytes,
     /// Nothing is written or pruned. Set in a clone, which must leave the original's repositories alone.
     pub paused: bool,
 }
 
-/// /// What a node needs to open one repository. These keys open no other repository.
+/// What a node needs to open one repository. These keys open no other repository.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Access {
     /// The parent of the repositories.
@@ -136,7 +136,7 @@ pub struct Access {
     pub key_file: Vec<u8>,
 }
 
-/// /// The part of the cluster object that concerns backups of volumes. It is outside the spec, so `swarm update` cannot
+/// The part of the cluster object that concerns backups of volumes. It is outside the spec, so `swarm update` cannot
 /// reset it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VolumeBackups {
@@ -163,7 +163,7 @@ pub struct ClaimBackups {
     pub last_good: Option<Saved>,
     /// Why the last run failed, or could not prune; absent if it succeeded.
     pub failure: Option<Failure>,
-    /// /// The damage that a check has found. Only a repair or a check of all data clears it, and nothing is pruned until then.
+    /// The damage that a check has found. Only a repair or a check of all data clears it, and nothing is pruned until then.
     pub damage: Option<String>,
     /// Its scheduled checks.
     pub checks: Checks,
@@ -174,9 +174,9 @@ pub struct ClaimBackups {
 pub struct Wait {
     /// The volume of the request.
     pub volume: String,
-    /// /// The reason for the user. It names no other volume, so a deployer may read it.
+    /// The reason for the user. It names no other volume, so a deployer may read it.
     pub reason: String,
-    /// /// Other volumes whose operations the request waits for. The list may be incomplete.
+    /// Other volumes whose operations the request waits for. The list may be incomplete.
     pub behind: Vec<String>,
 }
 
@@ -185,11 +185,11 @@ pub struct Wait {
 pub struct Run {
     /// Its ID.
     pub id: BackupRunId,
-    /// /// The node that had the claim when the run began. No other node gets the order or may report on it.
+    /// The node that had the claim when the run began. No other node gets the order or may report on it.
     pub node: NodeId,
     /// When it began.
     pub began: Timestamp,
-    /// /// Whether the run stops the tasks, which it does if it began in [`Phase::Preparing`]. A later change of the
+    /// Whether the run stops the tasks, which it does if it began in [`Phase::Preparing`]. A later change of the
     /// policy does not alter that.
     pub stops: bool,
     /// How far it is.
@@ -243,7 +243,7 @@ pub struct Saved {
     pub added: u64,
     /// How long the writers were paused.
     pub pause: Duration,
-    /// /// The ID of the last large backup, if the volume has suddenly shrunk since. That backup is held until an
+    /// The ID of the last large backup, if the volume has suddenly shrunk since. That backup is held until an
     /// operator has reviewed it.
     pub shrunk_from: Option<String>,
 }
@@ -280,9 +280,9 @@ pub enum VolumeBackupChange {
         /// The new value of [`ClaimBackups::damage`].
         damage: Option<String>,
     },
-    /// /// Asks for a check of this claimed volume now. It is the same check that the schedule would make.
+    /// Asks for a check of this claimed volume now. It is the same check that the schedule would make.
     RequestCheck(String),
-    /// /// Clears [`Saved::shrunk_from`] if it names this backup. Sent when an operator has held or deleted the backup,
+    /// Clears [`Saved::shrunk_from`] if it names this backup. Sent when an operator has held or deleted the backup,
     /// or has lifted its hold.
     Reviewed {
         /// The volume.
@@ -360,7 +360,7 @@ pub enum Order {
         snapshot: SnapshotOptions,
         /// Whether the snapshot may be taken now: false until tasks that must stop have stopped.
         may_snapshot: bool,
-        /// /// Whether the node may skip the backup if no volume has changed since its last one.
+        /// Whether the node may skip the backup if no volume has changed since its last one.
         may_skip: bool,
     },
     /// Check the repositories of these volumes. With a command, also restore them, and run that on the copies.
@@ -369,10 +369,10 @@ pub enum Order {
         id: BackupRunId,
         /// The volumes whose run has not ended.
         volumes: Vec<CheckedVolume>,
-        /// /// The policy of the check, with the command and the service in whose image it runs.
+        /// The policy of the check, with the command and the service in whose image it runs.
         policy: CheckPolicy,
     },
-    /// /// Store each of these images that the repository lacks, and prune all other images once they are old.
+    /// Store each of these images that the repository lacks, and prune all other images once they are old.
     Images {
         /// Names the attempt.
         id: BackupRunId,

@@ -5,11 +5,11 @@
 //! assignment to another node, and only a client's request gives up the claim. A node may create the volume only until
 //! it has reported that a task was prepared with it.
 //!
-//! //! A claim changes its node only by a move, a [failover](crate::volume::standby), an operator's request, or when a
+//! A claim changes its node only by a move, a [failover](crate::volume::standby), an operator's request, or when a
 //! restored swarm stops waiting for its nodes. In that last case, no task has started on an older copy yet, so the volume
 //! does not have two histories.
 //!
-//! //! The limits of new specs do not apply to the log, so applying it expands volume names with `Budget::for_claims`.
+//! The limits of new specs do not apply to the log, so applying it expands volume names with `Budget::for_claims`.
 //! The result differs from that of 0.3.0 in one case: a name that needs more than 1,000,000 steps, 64 MiB of values, 16
 //! MiB of results or 100 levels refers to no claim.
 
@@ -40,17 +40,17 @@ pub struct Claim {
     pub service: String,
     /// The mark that the volume on that node must have.
     pub mark: Mark,
-    /// /// The marks of the copies that the volume succeeds; see [`crate::volume::copies`]. The store completes the list
+    /// The marks of the copies that the volume succeeds; see [`crate::volume::copies`]. The store completes the list
     /// whenever the claim gets a new mark.
     pub follows: Vec<String>,
-    /// /// The marks in `follows` whose copies were given up before the volume was created again. Written by the store.
+    /// The marks in `follows` whose copies were given up before the volume was created again. Written by the store.
     pub unrelated: Vec<String>,
-    /// /// The first mark of the volume's data, which identifies its backups after that mark has dropped out of
+    /// The first mark of the volume's data, which identifies its backups after that mark has dropped out of
     /// `follows`. Absent until the claim gets its second mark.
     pub origin: Option<String>,
     /// Written by the orchestrator.
     pub state: ClaimState,
-    /// /// Its current or last move. Written by the steps of moves, like `retired` and `discarded`.
+    /// Its current or last move. Written by the steps of moves, like `retired` and `discarded`.
     pub moved: Option<Box<Move>>,
     /// The copies that former nodes keep, until an operator removes them.
     pub retired: Vec<Leftover>,
@@ -128,14 +128,14 @@ impl LocalVolume {
     /// Whether a task of `service` claims this volume. Other tasks only follow an existing claim.
     pub fn is_claimed_by(&self, service: &ServiceSpec) -> bool {
         let shares = service.asks_for_protection() && service.needs_several_hosts().is_none();
-        // // A template can yield an invalid name. The node would reject the task, and the claim would stay behind.
+        // A template can yield an invalid name. The node would reject the task, and the claim would stay behind.
         self.writable
             && !service.is_one_off_job()
             && (!self.is_shared_in(service) || shares)
             && crate::validate::is_volume_name(&self.name)
     }
 
-    /// /// Whether several slots of `service` mount this volume. Without a claim, each host then has its own volume of that name.
+    /// Whether several slots of `service` mount this volume. Without a claim, each host then has its own volume of that name.
     pub fn is_shared_in(&self, service: &ServiceSpec) -> bool {
         let single = match service.mode {
             Mode::Replicated { .. } => service.replicas() == 1,
@@ -200,11 +200,11 @@ type Owner<'a> = (&'a ServiceId, &'a str, &'a Labels);
 
 fn local_volumes(mounts: &[Mount], owner: Owner<'_>, slot: u64) -> Vec<LocalVolume> {
     let mut volumes: Vec<LocalVolume> = Vec::new();
-    // // A volume that exceeds this budget is left out. That is safe, because the node's budget is smaller, so it rejects
+    // A volume that exceeds this budget is left out. That is safe, because the node's budget is smaller, so it rejects
     // the task.
     let (budget, of_next) = (Budget::for_claims(), Budget::for_claims());
     let mut positions: BTreeMap<String, usize> = BTreeMap::new();
-    // // A template's context copies the labels. So it is built only if a mount has a template, and once for all mounts.
+    // A template's context copies the labels. So it is built only if a mount has a template, and once for all mounts.
     let [own, next] = [slot, slot + 1].map(|slot| LazyCell::new(move || context(owner, slot)));
     for mount in mounts.iter().filter(|mount| slot > 0 && is_local(mount)) {
         let Some(name) = expand(&mount.source, &own, &budget) else {
@@ -309,12 +309,12 @@ pub struct Mounted<'a> {
     names: BTreeSet<&'a str>,
     /// What precedes the first action of each template.
     prefixes: BTreeSet<&'a str>,
-    /// /// The names of the services with a template that begins with an action, and so could yield any name.
+    /// The names of the services with a template that begins with an action, and so could yield any name.
     services: BTreeSet<&'a str>,
 }
 
 impl<'a> Mounted<'a> {
-    /// /// The volumes that these services may mount. Stopped services count too.
+    /// The volumes that these services may mount. Stopped services count too.
     pub fn by(services: impl Iterator<Item = &'a Service>) -> Mounted<'a> {
         let mut all = Mounted::default();
         for spec in services.flat_map(Service::specs_in_use) {
@@ -331,7 +331,7 @@ impl<'a> Mounted<'a> {
         all
     }
 
-    /// /// Whether one of the services may mount the claim's volume.
+    /// Whether one of the services may mount the claim's volume.
     pub fn has(&self, claim: &Claim) -> bool {
         let volume = claim.volume.as_str();
         let mut starts = (1..=volume.len()).filter_map(|end| volume.get(..end));

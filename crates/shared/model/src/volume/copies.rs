@@ -11,7 +11,7 @@
 //! and the store assigns no task with the volume of an unsettled copy until `leader::volumes::copies` or an operator has settled
 //! it.
 //!
-//! //! A standby copy is reported under the name that it gets when it is retired. Its mark is that of its source with a
+//! A standby copy is reported under the name that it gets when it is retired. Its mark is that of its source with a
 //! suffix. In the order of copies, it is older than its source, and newer than every copy that the source succeeds.
 //!
 //! For example, with each copy written as its mark and then its chain:
@@ -37,12 +37,12 @@ use std::sync::Arc;
 pub const RETIRED_LABEL: &str = "starling.retired";
 /// The label of a retired copy that was damaged, which says how.
 pub const DAMAGED_LABEL: &str = "starling.damaged";
-/// /// The most copies that are recorded for one node. Its report then stays well below the largest log entry.
+/// The most copies that are recorded for one node. Its report then stays well below the largest log entry.
 pub const MAX_COPIES: usize = 1_000;
-/// /// The most earlier marks that a copy records. A copy that is further behind counts as unrelated, so an operator has
+/// The most earlier marks that a copy records. A copy that is further behind counts as unrelated, so an operator has
 /// to choose.
 pub const MAX_CHAIN: usize = 16;
-/// /// The maximum bytes of a mark: twice those of the longest ID.
+/// The maximum bytes of a mark: twice those of the longest ID.
 const MAX_MARK: usize = 64;
 /// The end of a standby copy's mark. No ID has a dot.
 const OF_STANDBY: &str = ".standby";
@@ -71,7 +71,7 @@ pub struct VolumeCopy {
     pub follows: Vec<String>,
     /// Absent until the node has measured it.
     pub usage: Option<Usage>,
-    /// /// Whether the swarm has decided about the copy. Written by the store. In a node's report it has another meaning: the
+    /// Whether the swarm has decided about the copy. Written by the store. In a node's report it has another meaning: the
     /// copy has no chain on disk, because a swarm of 0.3.0 wrote it, and that version kept no record of its decisions.
     pub is_settled: bool,
 }
@@ -88,7 +88,7 @@ pub struct Usage {
 impl VolumeCopy {
     /// The copy that a claim stands for.
     pub fn of(claim: &Claim) -> VolumeCopy {
-        // // A move from before the log format had chains has left its former mark only in the list of retired copies.
+        // A move from before the log format had chains has left its former mark only in the list of retired copies.
         let retired = claim.retired.iter().rev().map(|it| &it.mark);
         VolumeCopy {
             name: claim.volume.clone(),
@@ -100,7 +100,7 @@ impl VolumeCopy {
         }
     }
 
-    /// /// The entry for one volume in the standby copy `id`. `marks` are the [marks](Self::marks) of its source. Returns
+    /// The entry for one volume in the standby copy `id`. `marks` are the [marks](Self::marks) of its source. Returns
     /// `None` without a valid first mark, because the copy could then not be ordered among the others.
     pub fn of_standby(volume: &str, id: &str, marks: &[String]) -> Option<VolumeCopy> {
         let (source, follows) = marks.split_first()?;
@@ -149,7 +149,7 @@ fn is_mark(text: &str) -> bool {
     text.len() <= MAX_MARK && text.bytes().all(is_allowed)
 }
 
-/// /// The chain of the copy with the mark `own`: the first [`MAX_CHAIN`] valid `marks`, without `own` and without duplicates.
+/// The chain of the copy with the mark `own`: the first [`MAX_CHAIN`] valid `marks`, without `own` and without duplicates.
 pub fn chain<'a>(own: &str, marks: impl IntoIterator<Item = &'a String>) -> Vec<String> {
     let mut seen = BTreeSet::from([own, ""]);
     let mut chain = Vec::new();
@@ -161,7 +161,7 @@ pub fn chain<'a>(own: &str, marks: impl IntoIterator<Item = &'a String>) -> Vec<
     chain
 }
 
-/// /// The chain of the copy with the mark `own` if it succeeds all of `earlier`, except those that succeed `own`
+/// The chain of the copy with the mark `own` if it succeeds all of `earlier`, except those that succeed `own`
 /// themselves. Copies that are not retired come first, because tasks could get them, so their marks must drop out last.
 /// For example, after a retired `a`, `b` with the chain `a`, and `x`, the chain is `b, x, a`.
 pub fn chain_after<'a>(

@@ -23,7 +23,7 @@ pub fn is_volume_label(key: &str) -> bool {
     (rests.iter().flatten()).any(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-/// /// What the labels of a service or a container ask for its volumes. An error says what to write instead. Even a
+/// What the labels of a service or a container ask for its volumes. An error says what to write instead. Even a
 /// stored spec may yield an error, because releases up to 0.3.0 accepted any label.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeLabels {
@@ -57,7 +57,7 @@ static NONE: VolumeLabels = VolumeLabels {
 };
 
 impl VolumeLabels {
-    /// /// Parses the labels for volumes among `labels`, and ignores all others.
+    /// Parses the labels for volumes among `labels`, and ignores all others.
     pub fn of(labels: &Labels) -> VolumeLabels {
         let backups = backups(labels);
         let standby = labels.get(STANDBY_LABEL).map(|text| {
@@ -119,7 +119,7 @@ fn backups(labels: &Labels) -> Result<Option<volume_backup::Policy>, String> {
     Ok(found)
 }
 
-/// /// The labels of a service, as text and with those for volumes parsed. Each change parses them again, so the two
+/// The labels of a service, as text and with those for volumes parsed. Each change parses them again, so the two
 /// forms cannot differ. The log stores only the text.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct ServiceLabels {

@@ -3,7 +3,7 @@
 //! The receiver copies the volume while its tasks run, and again after they have stopped. One change then gives the claim
 //! to the receiver, with the move's ID as its mark. Until that change, a failure leaves the claim as it was.
 //!
-//! //! A move switches a claim in one log entry, and gives it a new mark. The store refuses the last pass and the switch
+//! A move switches a claim in one log entry, and gives it a new mark. The store refuses the last pass and the switch
 //! while a task uses the volume. It also refuses to assign such a task between the two, and refuses reports about another
 //! move or pass. A receiver deletes a verified copy only on the leader's order.
 
@@ -42,9 +42,9 @@ pub struct Move {
     pub stopped_at: Option<Timestamp>,
     /// Why it failed, or what is wrong after the switch.
     pub error: String,
-    /// /// What made the move fail. Absent if it has not failed, or if the swarm then had a manager of 0.4.0 or earlier.
+    /// What made the move fail. Absent if it has not failed, or if the swarm then had a manager of 0.4.0 or earlier.
     pub fault: Option<Fault>,
-    /// /// The earlier move that this one reverses, if it takes the volume back to that move's source.
+    /// The earlier move that this one reverses, if it takes the volume back to that move's source.
     pub undoes: Option<Undone>,
 }
 
@@ -55,7 +55,7 @@ pub struct Undone {
     pub id: MoveId,
     /// Its receiver.
     pub node: NodeId,
-    /// /// Why the tasks did not start there.
+    /// Why the tasks did not start there.
     pub error: String,
 }
 
@@ -124,7 +124,7 @@ impl Move {
         format!("on {host}: {why}")
     }
 
-    /// /// Whether the move has failed in a way that another receiver may avoid. If tasks were already stopped for it,
+    /// Whether the move has failed in a way that another receiver may avoid. If tasks were already stopped for it,
     /// only an error of the receiver itself justifies stopping them again.
     pub fn may_succeed_elsewhere(&self) -> bool {
         let of_older_manager = || match &self.error {
@@ -165,7 +165,7 @@ pub struct Leftover {
     pub host: String,
     /// The claim's mark before the move.
     pub mark: String,
-    /// /// Whether a standby got all writes of this copy, by a last round or with `sync=write`. Only such a copy is
+    /// Whether a standby got all writes of this copy, by a last round or with `sync=write`. Only such a copy is
     /// deleted without an operator.
     pub is_handed_over: bool,
 }
@@ -185,7 +185,7 @@ pub fn retired_name(volume: &str, id: &str) -> String {
 }
 
 impl Claim {
-    /// /// Whether the claim's node is known only from the swarm's backup that was restored at `epoch`, so that the
+    /// Whether the claim's node is known only from the swarm's backup that was restored at `epoch`, so that the
     /// volume may have moved since. A switch of the claim proves its node. So does a move that is under way or has
     /// discarded a copy: a restore ends all moves and clears `discarded`, so that move was allowed to begin afterwards.
     /// Other changes, such as those of standbys and backups, say nothing about where the volume is.
@@ -341,7 +341,7 @@ pub enum Order {
         /// The volume.
         volume: String,
     },
-    /// /// The volume has moved away, or its source was lost during a move. If this node has the volume or a sealed copy
+    /// The volume has moved away, or its source was lost during a move. If this node has the volume or a sealed copy
     /// with this mark, rename that to `name`.
     Retire {
         /// The move.

@@ -8,9 +8,9 @@ use crate::volume::copies::{MAX_COPIES, VolumeCopy};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// /// The maximum bytes of a stack's name. No stack has a longer one, because it is a part of its services' names.
+/// The maximum bytes of a stack's name. No stack has a longer one, because it is a part of its services' names.
 const MAX_STACK_BYTES: usize = 63;
-/// /// The maximum bytes of a stamp: twice those of the longest ID.
+/// The maximum bytes of a stamp: twice those of the longest ID.
 const MAX_STAMP_BYTES: usize = 64;
 
 /// A volume that is not anonymous.

@@ -6,7 +6,7 @@
 //! | [`Intent::Change`] | no | no | yes |
 //! | [`Intent::Choose`] | no | yes, and the failover fails | yes |
 //!
-//! //! A backup never causes a move or a failover to be refused. A move is recorded and waits for the backup's end, and a
+//! A backup never causes a move or a failover to be refused. A move is recorded and waits for the backup's end, and a
 //! change of the claim ends the backup. So a claim may store a backup's run beside a move or a failover, and its
 //! operation is then the move or the failover.
 
@@ -50,7 +50,7 @@ impl Operation<'_> {
         use volume_backup::Phase::{Snapshot, Stopping};
         match self {
             Operation::Move(moving) => moving.phase >= Phase::Stopping,
-            // // A failover does not stop the writers itself: the end of their lease does, or the operator.
+            // A failover does not stop the writers itself: the end of their lease does, or the operator.
             Operation::Failover(_) => false,
             Operation::Backup(run) => run.stops && matches!(run.phase, Stopping | Snapshot),
         }

@@ -14,7 +14,7 @@
 //!                                     <-  answer to 2: recorded, so the node may prune
 //! ```
 //!
-//! //! Orders about standbys are sent only as an answer, never in the list of [`Orders`]. A list may come from a leader
+//! Orders about standbys are sent only as an answer, never in the list of [`Orders`]. A list may come from a leader
 //! that does not know yet that it is deposed, and a node that has restarted has no index to compare it with. Such a stale
 //! list must neither grant a lease, nor make a standby grant leases again after it has stopped doing so for a failover.
 
@@ -25,9 +25,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// /// The most parts of one report. A node has about one for each volume that it moves or backs up.
+/// The most parts of one report. A node has about one for each volume that it moves or backs up.
 pub const MAX_PARTS: usize = 10 * MAX_COPIES;
-/// /// How long a [`Part::Standbys`] may wait for its answer. The ages in the part are off by up to this time, so it is
+/// How long a [`Part::Standbys`] may wait for its answer. The ages in the part are off by up to this time, so it is
 /// short. Two attempts also fit into what is left of a lease.
 pub const STANDBY_ANSWER_LIMIT: Duration = Duration::from_secs(4);
 
@@ -36,7 +36,7 @@ pub const STANDBY_ANSWER_LIMIT: Duration = Duration::from_secs(4);
 pub struct Report {
     /// The port on which the node serves volumes; 0 for none. It stays the same during a call.
     pub port: u16,
-    /// /// The parts, by their numbers. A part never changes: the node replaces it by one with a higher number than any before.
+    /// The parts, by their numbers. A part never changes: the node replaces it by one with a higher number than any before.
     pub parts: BTreeMap<u64, Arc<Part>>,
 }
 
@@ -60,7 +60,7 @@ impl Part {
         matches!(self, Part::Standbys(_))
     }
 
-    /// /// Whether the node builds this part from its disk again for each call, instead of repeating it. The leader takes
+    /// Whether the node builds this part from its disk again for each call, instead of repeating it. The leader takes
     /// the ages of standby copies as current, and decides by a node's first list of copies which of them are unsettled.
     pub fn is_for_one_call(&self) -> bool {
         matches!(self, Part::Copies(_) | Part::Standbys(_))
@@ -76,11 +76,11 @@ pub struct Orders {
     pub moves: Vec<moves::Order>,
     /// The backups to make.
     pub backups: Vec<volume_backup::Order>,
-    /// /// The repositories that the orders in `backups` use, by name.
+    /// The repositories that the orders in `backups` use, by name.
     pub repositories: BTreeMap<String, Access>,
     /// Changes when a [`Part::Standbys`] would get other orders; 0 if it would get none.
     pub standby_version: u64,
-    /// /// The orders about the volumes of disposable stacks that were removed.
+    /// The orders about the volumes of disposable stacks that were removed.
     pub disposals: Vec<crate::stack::disposable::Disposal>,
 }
 

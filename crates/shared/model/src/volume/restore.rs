@@ -8,7 +8,7 @@ pub fn import_command(volume: &str) -> String {
     format!("'starling volume import --force --node NODE {volume} FILE'")
 }
 
-/// /// The advice to choose a copy or a backup of the volume. It is given even if the claim records no backup, because
+/// The advice to choose a copy or a backup of the volume. It is given even if the claim records no backup, because
 /// the repository may have some that the claim does not know.
 pub fn advice(volume: &str) -> String {
     format!(
@@ -67,7 +67,7 @@ impl Import<'_> {
             return Err(objection);
         }
         if claim.node == node.id {
-            // // In these cases the import needs a new mark. Under the old one, it could be replaced by a standby's copy
+            // In these cases the import needs a new mark. Under the old one, it could be replaced by a standby's copy
             // of the former files, or by a copy that a node has yet to report after a restore.
             let mut standbys = claim.standbys.iter();
             let has_standby = standbys.any(|it| !it.members.is_empty() || !it.dropped.is_empty());

@@ -39,7 +39,7 @@ pub struct Standbys {
     pub volumes: Vec<String>,
     /// What the labels ask for.
     pub policy: Policy,
-    /// /// An ID that changes with the primary, with [`Policy::allows_older_copies`], and after a restore of the swarm.
+    /// An ID that changes with the primary, with [`Policy::allows_older_copies`], and after a restore of the swarm.
     /// The primary stores it in each snapshot, so a snapshot shows which term the primary knew.
     pub term: String,
     /// The standbys.
@@ -48,7 +48,7 @@ pub struct Standbys {
     pub dropped: Vec<Member>,
     /// The current or last failover.
     pub failover: Option<Failover>,
-    /// /// The standbys that are in step. Unlike the other fields, it differs between a group's claims. Read it with
+    /// The standbys that are in step. Unlike the other fields, it differs between a group's claims. Read it with
     /// [`Standbys::list`].
     pub in_step: Option<InStep>,
 }
@@ -96,7 +96,7 @@ impl Standbys {
         self.policy.is_automatic && !self.members.is_empty()
     }
 
-    /// /// Whether the primary was enforcing leases when it sent this snapshot, and still is. A snapshot from before the change
+    /// Whether the primary was enforcing leases when it sent this snapshot, and still is. A snapshot from before the change
     /// to `failover=auto` proves nothing, because the primary may have been cut off before it heard of that change.
     pub fn is_fenced_by(&self, snapshot: &Snapshot) -> bool {
         self.needs_lease() && !self.is_restored() && snapshot.term == self.term
@@ -107,7 +107,7 @@ impl Standbys {
         self.term.starts_with(RESTORED)
     }
 
-    /// /// Prepares the standbys from a backup for a restored swarm. The members and the policy may have changed since
+    /// Prepares the standbys from a backup for a restored swarm. The members and the policy may have changed since
     /// the backup, so the term is marked for replacement and no dropped copy is deleted. A failover that was under way
     /// fails with `why`.
     pub(crate) fn restore(&mut self, why: &str) {
@@ -132,7 +132,7 @@ impl Claim {
 /// A change of standbys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StandbyChange {
-    /// /// Replaces the claim's [`Standbys`], except `failover` and `in_step`. Refused during a move or a failover.
+    /// Replaces the claim's [`Standbys`], except `failover` and `in_step`. Refused during a move or a failover.
     Set {
         /// The claim's volume.
         volume: String,
@@ -141,7 +141,7 @@ pub enum StandbyChange {
         /// The new state.
         standbys: Box<Standbys>,
     },
-    /// /// Replaces the list of standbys in step, if it still has the version that the request names. Refused during a failover.
+    /// Replaces the list of standbys in step, if it still has the version that the request names. Refused during a failover.
     List {
         /// The claim's volume.
         volume: String,

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// Where a mount's files are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Storage {
-    /// /// The mount has no files worth keeping: it is a tmpfs, a socket, a path of the system, a cache, or labelled as
+    /// The mount has no files worth keeping: it is a tmpfs, a socket, a path of the system, a cache, or labelled as
     /// disposable.
     Nothing,
     /// In a volume that lasts as long as its task.
@@ -31,7 +31,7 @@ pub struct Declared<'a> {
 }
 
 impl<'a> Declared<'a> {
-    /// /// Reads [`SHARED_MOUNTS_LABEL`] and [`DISPOSABLE_MOUNTS_LABEL`]. Any text is valid, because earlier releases stored any.
+    /// Reads [`SHARED_MOUNTS_LABEL`] and [`DISPOSABLE_MOUNTS_LABEL`]. Any text is valid, because earlier releases stored any.
     pub fn of(labels: &'a Labels) -> Declared<'a> {
         let targets = |label: &str| {
             let all = labels.get(label).into_iter().flat_map(|it| it.split(','));

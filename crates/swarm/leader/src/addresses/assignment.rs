@@ -1,6 +1,6 @@
 //! A move of an address that has a provider, from its entry in the log until the provider shows it.
 //!
-//! //! Clients may be sent to any holder since the last one that the provider has confirmed, so all of these nodes keep
+//! Clients may be sent to any holder since the last one that the provider has confirmed, so all of these nodes keep
 //! the address. They are recorded in the log, so that they also keep it through an election or a restart.
 
 use super::rank::{self, Grade, choose, is_known, may_hold};
@@ -12,17 +12,17 @@ use model::{Change, Feature, NodeId, NodeState, Timestamp};
 use std::time::Duration;
 use store::Store;
 
-/// /// The most former holders of an address. The first one is never dropped, because the provider has confirmed the
+/// The most former holders of an address. The first one is never dropped, because the provider has confirmed the
 /// address there.
 const MAX_FORMER_HOLDERS: usize = 8;
-/// /// How long the provider must refuse a holder before the next node is tried: three attempts. The time grows with each
+/// How long the provider must refuse a holder before the next node is tried: three attempts. The time grows with each
 /// node that was tried, because the cause is then more likely the provider itself.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// /// Replaces [`PATIENCE`] if the address would return to the node that the provider last confirmed, and that node
+/// Replaces [`PATIENCE`] if the address would return to the node that the provider last confirmed, and that node
 /// serves well. The return is made at all because the failed move may have taken the address from that node too.
 const RETURN_PATIENCE: Duration = Duration::from_secs(60);
 
-/// /// The value of `former_holders` after the address has moved from its present holder to `to`.
+/// The value of `former_holders` after the address has moved from its present holder to `to`.
 pub(super) fn former_holders(
     view: &Store,
     old: &FloatingAddress,
@@ -54,7 +54,7 @@ pub(super) fn completed(view: &Store, old: &FloatingAddress) -> Option<Vec<Chang
     })
 }
 
-/// /// The lists of nodes to skip when the next holder is chosen, in the order in which to try them. The first list has
+/// The lists of nodes to skip when the next holder is chosen, in the order in which to try them. The first list has
 /// all former holders. Each further list frees the oldest of them, except the very first holder.
 pub(super) fn tried(address: &FloatingAddress) -> impl Iterator<Item = Vec<NodeId>> {
     let all = &address.former_holders;
@@ -110,7 +110,7 @@ impl Leader {
             Some(_) => RETURN_PATIENCE,
             None => PATIENCE * address.former_holders.len() as u32,
         };
-        // // A rate limit applies to every node, so it is not a reason to try another one.
+        // A rate limit applies to every node, so it is not a reason to try another one.
         failed_move(view, address)
             .is_some_and(|it| it.not_before.is_none() && it.since + patience <= now)
     }

@@ -7,7 +7,7 @@ use model::{Change, Feature, NodeId, ServiceSpec, Timestamp};
 use std::sync::Arc;
 use store::Store;
 
-/// /// The prefix of an address's reason while its holder does not serve it. The cause follows, up to a semicolon.
+/// The prefix of an address's reason while its holder does not serve it. The cause follows, up to a semicolon.
 const NOT_ACTIVE: &str = "NOT ACTIVE: ";
 
 /// The changes that give `address` to the node `to`, and start a run of its job there. A job that cannot run is named in
@@ -45,7 +45,7 @@ pub(super) fn moved_without_job(
     vec![put(view, address, Some(to), &reason, now)]
 }
 
-/// /// The change that writes the holder's `flaw` into the reason of an address that does not move, or removes an earlier
+/// The change that writes the holder's `flaw` into the reason of an address that does not move, or removes an earlier
 /// flaw. Returns `None` if the address is up to date.
 pub(super) fn shown(
     view: &Store,
@@ -92,7 +92,7 @@ fn put(
     Change::Routing(Box::new(RoutingChange::PutAddress { expected, address }))
 }
 
-/// /// The update that starts a run of the address's job on `holder` only, or why there can be no run. Returns `Ok(None)`
+/// The update that starts a run of the address's job on `holder` only, or why there can be no run. Returns `Ok(None)`
 /// if no manager of 0.4.0 remains, because the store then starts the run itself.
 fn run_job(
     view: &Store,
@@ -115,7 +115,7 @@ fn run_job(
         return Ok(None);
     }
     let mut task = address.job_on(&job.spec.task, view.node(holder).map(AsRef::as_ref));
-    // // A job with a schedule starts a run only for a forced update.
+    // A job with a schedule starts a run only for a forced update.
     task.force_update = task.force_update.saturating_add(1);
     Ok(Some(Change::UpdateService {
         id: job.id.clone(),

@@ -11,12 +11,12 @@ use model::{Feature, NodeId, TaskState, Timestamp};
 use std::time::Duration;
 use store::Store;
 
-/// /// The time that the former holder gets on top of [`FINISH_LIMIT`] and [`PAUSE_LIMIT`], to start routers and to report.
+/// The time that the former holder gets on top of [`FINISH_LIMIT`] and [`PAUSE_LIMIT`], to start routers and to report.
 const SLACK: Duration = Duration::from_millis(2500);
-/// /// How long the former holder keeps an address whose job does not complete. It must not exceed the time after which a
+/// How long the former holder keeps an address whose job does not complete. It must not exceed the time after which a
 /// holder takes an address back from another host that had it and has fallen silent.
 const JOB_LIMIT: Duration = Duration::from_secs(30);
-/// /// The generation that all holders of an address with a provider are told. With different generations on a shared
+/// The generation that all holders of an address with a provider are told. With different generations on a shared
 /// link, the older holder would drop the address before the provider has moved it.
 const NO_RIVALS: u64 = 1;
 
@@ -46,7 +46,7 @@ impl Addresses {
         self.memory.values().any(|it| it.handover.is_some())
     }
 
-    /// /// Whether a handover on the link is in progress, so that the new holder has not been given the address yet.
+    /// Whether a handover on the link is in progress, so that the new holder has not been given the address yet.
     pub(super) fn is_handed_over(&self, address: &FloatingAddress) -> bool {
         address.spec.is_on_link() && self.handover(address).is_some()
     }
@@ -87,7 +87,7 @@ impl Addresses {
 }
 
 impl Leader {
-    /// /// Begins a handover for each move in the state that is new and needs one. It must run before any node is told of
+    /// Begins a handover for each move in the state that is new and needs one. It must run before any node is told of
     /// the move.
     pub(crate) fn begin_handovers(&mut self, step: &Step<'_>) {
         for address in all(step.view) {
@@ -105,7 +105,7 @@ impl Leader {
                 holder: address.holder.clone(),
             });
             let was_faulty = std::mem::take(&mut memory.is_faulty);
-            // // If a handover is in progress, it continues: the running requests are still on the same former holder.
+            // If a handover is in progress, it continues: the running requests are still on the same former holder.
             let (
                 None,
                 Some(Seen {

@@ -32,10 +32,10 @@ use std::time::Duration;
 use store::{Event, Store};
 use watch::Watches;
 
-/// /// After this many refused proposals in a row, an address moves without its job. One is not enough, because it may
+/// After this many refused proposals in a row, an address moves without its job. One is not enough, because it may
 /// only have collided with an update of the job.
 const ATTEMPTS_WITH_JOB: u32 = 2;
-/// /// How long an address does not return to a node at which it got no answer, if its next holder gives no answer either. The
+/// How long an address does not return to a node at which it got no answer, if its next holder gives no answer either. The
 /// cause then moves with the address, like a flood of requests, and each further move would only break all connections.
 const HOLD_DOWN: Duration = Duration::from_secs(15 * 60);
 /// The reason of an address in a clone.
@@ -61,13 +61,13 @@ pub(super) struct Addresses {
 /// What the loop remembers of one address.
 #[derive(Default)]
 struct Memory {
-    /// /// The nodes that could not hold the address, each with the session in which it reported that. A node stops
+    /// The nodes that could not hold the address, each with the session in which it reported that. A node stops
     /// reporting it when the address leaves, so without this record two such nodes would pass the address back and forth.
     refused_by: BTreeMap<NodeId, SessionId>,
     /// The proposals in a row that were refused.
     failures: u32,
     serving: Serving,
-    /// /// The former holders at which clients got no answer, and when. A node is removed from here only when it holds
+    /// The former holders at which clients got no answer, and when. A node is removed from here only when it holds
     /// the address again.
     doubted: BTreeMap<NodeId, Timestamp>,
     /// Whether the holder had a [`Fault`] when the loop last ran.
@@ -92,7 +92,7 @@ enum Cause {
     Lost(&'static str),
     /// It moves only to a node with a better grade.
     Lesser(Grade, &'static str),
-    /// /// The provider keeps refusing this holder. The address returns to the last confirmed node, or the others are
+    /// The provider keeps refusing this holder. The address returns to the last confirmed node, or the others are
     /// tried in turn.
     Unassigned,
 }
@@ -189,7 +189,7 @@ impl Leader {
         }
     }
 
-    /// /// Watches the hosts of all holders and no others, except this manager's own host.
+    /// Watches the hosts of all holders and no others, except this manager's own host.
     fn watch_holders(&mut self, step: &Step<'_>) {
         let (view, watches) = (step.view, &mut self.addresses.holders);
         watches.retain(|node| is_holder(view, node));
@@ -232,7 +232,7 @@ impl Leader {
         }
     }
 
-    /// /// The change that records whether the holder serves an address that does not move; `None` if the address is up to date.
+    /// The change that records whether the holder serves an address that does not move; `None` if the address is up to date.
     fn show_flaw(&self, step: &Step<'_>, address: &FloatingAddress) -> Option<Vec<Change>> {
         let (view, holder) = (step.view, step.view.node(address.holder.as_ref()?)?);
         let said = self.said(address, &holder.id).filter(|it| it.has_reported);
@@ -286,7 +286,7 @@ impl Leader {
         };
         // A node that has not reported yet may be worse than the holder, and the address would come back.
         let can_wait = matches!(cause, Some(Cause::Lesser(..)));
-        // // If only the leader gets no answer, its own link may be the cause, so its node must not become the holder.
+        // If only the leader gets no answer, its own link may be the cause, so its node must not become the holder.
         let fault = self.fault(view, address, now);
         let suspect = self
             .own
@@ -372,7 +372,7 @@ impl Leader {
             if status.away == Away::Host {
                 return Some(Cause::Barred("is shutting down"));
             }
-            // // After its absence limit, a host without a daemon ends its router and drops the address. It is declared
+            // After its absence limit, a host without a daemon ends its router and drops the address. It is declared
             // down only later.
             let limit = status.absence_limit.filter(|_| status.away == Away::Daemon);
             if limit.is_some_and(|limit| status.since + limit <= now) {

@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(5);
 /// The characters of a MAC address.
 const MAC_CHARS: usize = 17;
 
-/// /// The requests to add an address that wait for a node's probe.
+/// The requests to add an address that wait for a node's probe.
 #[derive(Default)]
 pub(crate) struct Probes(Vec<Probe>);
 

@@ -9,16 +9,16 @@ use store::Store;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Grade {
     Good,
-    /// /// A paused node keeps the addresses that it has, as it keeps its tasks.
+    /// A paused node keeps the addresses that it has, as it keeps its tasks.
     Paused,
     Drained,
     /// The leader got no answer at the address when the node last held it.
     Doubted,
-    /// /// There are routes, and the node runs no router or one that fails. A holder that does not serve its address gets
+    /// There are routes, and the node runs no router or one that fails. A holder that does not serve its address gets
     /// this grade too.
     NoRouter,
     Refuses,
-    /// /// The address's provider does not know the node. That answer may be outdated, so the node is still better than none.
+    /// The address's provider does not know the node. That answer may be outdated, so the node is still better than none.
     Unknown,
 }
 

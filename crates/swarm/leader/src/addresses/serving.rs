@@ -1,6 +1,6 @@
 //! Finds the holders at which clients get no service, although their host is alive.
 //!
-//! //! A holder checks its own router. The leader also sends requests to the address, which tests the network path and a
+//! A holder checks its own router. The leader also sends requests to the address, which tests the network path and a
 //! host without a daemon. Failed requests count only if an earlier one has succeeded, because a firewall may block them
 //! all. A router that answers may still pick tasks that are gone, so a holder without a daemon counts as serving only
 //! until it misses a change of routes or tasks.
@@ -24,7 +24,7 @@ use store::{Changed, Event, Store};
 const PERIOD: Duration = Duration::from_millis(500);
 /// How long a fault must last, unless nodes may be silent for longer. A daemon or a router restarts well within it.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// /// How long, beyond [`PATIENCE`], a holder that has never answered a check may lack its daemon. It may well be
+/// How long, beyond [`PATIENCE`], a holder that has never answered a check may lack its daemon. It may well be
 /// serving, with only the leader's checks blocked.
 const BENEFIT_OF_DOUBT: Duration = Duration::from_secs(7);
 /// Checks that must fail in a row. Time alone proves nothing: an overloaded leader sends them late.
@@ -33,11 +33,11 @@ const FAILURES: u32 = 3;
 /// Why a holder does not serve.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// /// The leader gets no answer, but the holder's daemon finds nothing wrong. So the leader's own link may be the cause.
+    /// The leader gets no answer, but the holder's daemon finds nothing wrong. So the leader's own link may be the cause.
     Unreached,
     Dead,
     Stale,
-    /// /// The witnesses get no answer. This fault and the next are found by [`super::witnesses`].
+    /// The witnesses get no answer. This fault and the next are found by [`super::witnesses`].
     Unseen,
     NoTask,
 }
@@ -53,7 +53,7 @@ impl Fault {
         }
     }
 
-    /// /// Whether the fault is remembered after the address has left the node, because it can be tested only on a holder.
+    /// Whether the fault is remembered after the address has left the node, because it can be tested only on a holder.
     pub(super) fn is_lasting(self) -> bool {
         matches!(self, Fault::Unreached | Fault::Unseen | Fault::NoTask)
     }
@@ -72,11 +72,11 @@ pub(super) struct Serving {
     is_refused: bool,
     /// Since when the holder's daemon has not been heard.
     unheard_since: Option<Timestamp>,
-    /// /// Whether routes or their tasks have changed while the holder's daemon was not heard.
+    /// Whether routes or their tasks have changed while the holder's daemon was not heard.
     is_behind: bool,
 }
 
-/// /// The holder of the address, unless it is down, or its version does not support checks.
+/// The holder of the address, unless it is down, or its version does not support checks.
 pub(super) fn checked_holder<'a>(
     view: &'a Store,
     address: &FloatingAddress,
@@ -111,7 +111,7 @@ impl Addresses {
         if memory.serving.generation != address.generation {
             memory.serving = Serving {
                 generation: address.generation,
-                // // An address on the link is checked at the same IP address after a move. If that has answered before,
+                // An address on the link is checked at the same IP address after a move. If that has answered before,
                 // a new holder that gives no answer is at fault.
                 has_answered: memory.serving.has_answered && address.spec.is_on_link(),
                 ..Serving::default()
@@ -278,7 +278,7 @@ impl Leader {
         if !is_absent_for(patience) {
             return None;
         }
-        // // The leader may have no route to the address, in which case no check fails. So a long absence counts too.
+        // The leader may have no route to the address, in which case no check fails. So a long absence counts too.
         let is_dead = (fails && serving.is_refused) || is_absent_for(patience + BENEFIT_OF_DOUBT);
         if !serving.has_answered && is_dead && crate::routing::runs_router(view, holder) {
             return Some(Fault::Dead);

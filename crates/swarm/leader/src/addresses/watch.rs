@@ -1,6 +1,6 @@
 //! Finds the holders whose host is lost.
 //!
-//! //! An address cannot wait until its node is declared down: after an election, when many nodes are lost at once, and
+//! An address cannot wait until its node is declared down: after an election, when many nodes are lost at once, and
 //! for a node that was slow before, that takes 4 to 30 s. An earlier decision is acceptable, because an address on two
 //! hosts does less harm than a task that runs twice: the old holder drops it when it hears the new one.
 
@@ -24,7 +24,7 @@ struct Watch {
     /// The host is not lost before this.
     lost_at: Timestamp,
     failures: u32,
-    /// /// Whether probes are known to reach the host. If a firewall blocks them, the address moves only when the node is
+    /// Whether probes are known to reach the host. If a firewall blocks them, the address moves only when the node is
     /// declared down.
     is_reachable: bool,
     is_lost: bool,
@@ -41,7 +41,7 @@ impl Watches {
         self.0.retain(|node, _| keep(node));
     }
 
-    /// /// Starts watching a holder. `silence` is the timeout of its session. A holder without a session is probed at once.
+    /// Starts watching a holder. `silence` is the timeout of its session. A holder without a session is probed at once.
     pub(super) fn add(&mut self, node: &Node, now: Timestamp, silence: Option<Duration>) {
         let is_reachable = node.manager.is_some() || node.status.presence_port.is_some();
         if let Some(watch) = self.0.get_mut(&node.id) {
@@ -69,7 +69,7 @@ impl Watches {
         self.0.get(node).is_some_and(|it| it.is_lost)
     }
 
-    /// /// Records a message from a node's daemon. The next probes are timed so that, if the host is lost, they have
+    /// Records a message from a node's daemon. The next probes are timed so that, if the host is lost, they have
     /// failed by the time `silence` has passed.
     pub(crate) fn heard(&mut self, node: &NodeId, now: Timestamp, silence: Duration) {
         if let Some(watch) = self.0.get_mut(node) {

@@ -13,15 +13,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use store::Store;
 
-/// /// The number of witnesses of an address.
+/// The number of witnesses of an address.
 const COUNT: usize = 2;
 /// How often better witnesses are looked for, which visits all nodes.
 const CHOICE_PERIOD: Duration = Duration::from_secs(5);
-/// /// How long the witnesses must report a fault before it counts, unless nodes may be silent for longer. A fault has
+/// How long the witnesses must report a fault before it counts, unless nodes may be silent for longer. A fault has
 /// already lasted [`REPORT_DELAY`] when it is first reported.
 const PATIENCE: Duration = Duration::from_secs(1);
 const REPORT_DELAY: Duration = Duration::from_secs(2);
-/// /// Replaces [`PATIENCE`] until a new holder in a cloud has first answered, because the cloud's routing may lag behind
+/// Replaces [`PATIENCE`] until a new holder in a cloud has first answered, because the cloud's routing may lag behind
 /// its API.
 const CLOUD_PATIENCE: Duration = Duration::from_secs(12);
 
@@ -31,21 +31,21 @@ pub(super) struct Witnesses {
     generation: u64,
     nodes: Vec<NodeId>,
     chooses_at: Timestamp,
-    /// /// The witnesses that have had an answer from any holder. Only their failures count, because a firewall or the
+    /// The witnesses that have had an answer from any holder. Only their failures count, because a firewall or the
     /// cloud may block the requests of the others.
     proven: BTreeSet<NodeId>,
-    /// /// Whether a witness gets an answer now. `was_reached` tells whether one has had any answer from this holder.
+    /// Whether a witness gets an answer now. `was_reached` tells whether one has had any answer from this holder.
     pub(super) is_reached: bool,
     was_reached: bool,
     /// The fault that the reports show, and since when.
     reported: Option<ReportedFault>,
-    /// /// The reported fault, once it has lasted long enough to count.
+    /// The reported fault, once it has lasted long enough to count.
     fault: Option<Fault>,
-    /// /// Whether both witnesses get no answer.
+    /// Whether both witnesses get no answer.
     agree: bool,
-    /// /// Whether the address has left a holder because witnesses got no answer, and they have had none since.
+    /// Whether the address has left a holder because witnesses got no answer, and they have had none since.
     has_moved_in_vain: bool,
-    /// /// The witnesses that reach tasks which the holder does not.
+    /// The witnesses that reach tasks which the holder does not.
     pub(super) better: Vec<NodeId>,
 }
 
@@ -114,7 +114,7 @@ impl Leader {
             && !handover::job_is_pending(view, address)
     }
 
-    /// /// Chooses the witnesses. It prefers nodes that could take the address, because which tasks they reach is
+    /// Chooses the witnesses. It prefers nodes that could take the address, because which tasks they reach is
     /// compared with the holder.
     fn choose_witnesses(
         &self,
@@ -202,7 +202,7 @@ impl Leader {
     }
 }
 
-/// /// Whether a node reaches all services that the holder does, and at least one more. The comparison is strict, so that
+/// Whether a node reaches all services that the holder does, and at least one more. The comparison is strict, so that
 /// an address does not move back and forth.
 fn reaches_more(node: &TaskChecks, holder: &TaskChecks) -> bool {
     node.missed.iter().all(|it| holder.unreached.contains(it))

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// The time between two questions about a certificate if the server names none, as the RFC recommends.
 const ASK_PERIOD: Duration = Duration::from_secs(6 * 3600);
-/// /// The most certificates that one step asks about. It asks about one after the other, and has a time limit.
+/// The most certificates that one step asks about. It asks about one after the other, and has a time limit.
 const MAX_QUESTIONS: usize = 20;
 
 /// A certificate that the server is asked about.
@@ -24,7 +24,7 @@ pub struct Question {
     pub host: String,
     /// Its chain in PEM.
     pub chain_pem: String,
-    /// /// When the certificate was recorded, which tells it from the next certificate of the same name.
+    /// When the certificate was recorded, which tells it from the next certificate of the same name.
     issued_at: Timestamp,
 }
 
@@ -66,7 +66,7 @@ impl Advised {
     ) {
         let (mut earlier, mut due) = (std::mem::take(&mut self.0), Vec::new());
         for site in sites {
-            // // A certificate that is already due needs no advice. That includes one from another server.
+            // A certificate that is already due needs no advice. That includes one from another server.
             let is_kept = limits::needed_at(site, directory) > pass.now;
             let Some(issued) = site.issued.as_ref().filter(|_| is_kept) else {
                 continue;
@@ -82,7 +82,7 @@ impl Advised {
                 });
             // The clock may have been ahead.
             known.ask_at = known.ask_at.min(pass.now + DAY);
-            // // A server may advise renewing each new certificate at once, so renewals keep a minimum distance.
+            // A server may advise renewing each new certificate at once, so renewals keep a minimum distance.
             let earliest = issued_at + limits::pace(issued).max(MIN_RENEWAL_GAP);
             if (known.renew_at).is_some_and(|at| pass.is_due(at.max(earliest))) {
                 pass.start(Subject::Host(site.host.clone()), false, || {
@@ -119,7 +119,7 @@ impl Advised {
         });
     }
 
-    /// /// Records the server's answer. An answer without a window leaves the earlier advice in force.
+    /// Records the server's answer. An answer without a window leaves the earlier advice in force.
     pub(super) fn note(&mut self, question: &Question, advice: Advice, now: Timestamp) {
         let known = self.0.get_mut(&question.host);
         let Some(known) = known.filter(|it| it.issued_at == question.issued_at) else {
@@ -127,7 +127,7 @@ impl Advised {
         };
         known.ask_at = now + advice.retry_after.unwrap_or(ASK_PERIOD).clamp(MINUTE, DAY);
         if let Some((start, end)) = advice.window {
-            // // The point in the window depends only on the name. A random choice after each answer or election would
+            // The point in the window depends only on the name. A random choice after each answer or election would
             // favour early points.
             let share = limits::spread(&question.host, 0) % 1000;
             known.renew_at = Some(start + end.since(start) / 1000 * share as u32);

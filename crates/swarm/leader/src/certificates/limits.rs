@@ -16,20 +16,20 @@ pub(super) const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
 const BACKOFF_SECONDS: [u64; 6] = [10, 2 * 60, 15 * 60, 3600, 3 * 3600, 6 * 3600];
 /// After up to this many failures in a row, an operator's renewal ends the wait at once.
 const PROMPT_RENEWALS: u32 = 3;
-/// /// The wait that remains despite an operator's renewal, after more than [`PROMPT_RENEWALS`] failures. Two such waits
+/// The wait that remains despite an operator's renewal, after more than [`PROMPT_RENEWALS`] failures. Two such waits
 /// exceed the hour in which Let's Encrypt counts failed validations.
 const RENEWAL_WAIT: Duration = Duration::from_secs(31 * 60);
 /// The longest `Retry-After` that is followed. No limit of Let's Encrypt lasts longer.
 const MAX_RETRY_AFTER: Duration = WEEK;
 /// The certificates that Let's Encrypt issues for one name in a week.
 pub const MAX_WEEKLY_CERTIFICATES: usize = 5;
-/// /// The time after which Let's Encrypt allows one more certificate for a name that has reached the weekly limit.
+/// The time after which Let's Encrypt allows one more certificate for a name that has reached the weekly limit.
 const REFILL: Duration = Duration::from_secs(34 * 3600);
 /// Certificates with a shorter lifetime come from a private CA, and are renewed however often that takes.
 const SHORT_LIFETIME: Duration = Duration::from_secs(14 * 24 * 3600);
 /// The least time between a certificate and its regular renewal, for servers whose certificates are due at once.
 pub(super) const MIN_RENEWAL_GAP: Duration = MINUTE;
-/// /// The most new orders in [`ORDER_WINDOW`]. Let's Encrypt allows 300; the rest is a reserve for orders that a new
+/// The most new orders in [`ORDER_WINDOW`]. Let's Encrypt allows 300; the rest is a reserve for orders that a new
 /// leader cannot see in the state.
 pub const MAX_NEW_ORDERS: usize = 250;
 /// The period of [`MAX_NEW_ORDERS`].
@@ -42,7 +42,7 @@ pub(super) fn backoff(name: &str, count: u32) -> Duration {
     Duration::from_millis(millis + spread(name, count) % (millis / 4))
 }
 
-/// /// The FNV-1a hash of `count` and `name`. It is the same in every process and release, so all leaders compute the same waits.
+/// The FNV-1a hash of `count` and `name`. It is the same in every process and release, so all leaders compute the same waits.
 pub(super) fn spread(name: &str, count: u32) -> u64 {
     let bytes = count.to_be_bytes().into_iter().chain(name.bytes());
     bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
@@ -50,7 +50,7 @@ pub(super) fn spread(name: &str, count: u32) -> u64 {
     })
 }
 
-/// /// The shortest pause between orders that can be kept up for any length of time. It is shorter for certificates that
+/// The shortest pause between orders that can be kept up for any length of time. It is shorter for certificates that
 /// last under two days, in proportion to their lifetime, because those are not from Let's Encrypt.
 pub(super) fn pace(issued: &Issued) -> Duration {
     (lifetime(issued) / 100).clamp(Duration::from_secs(BACKOFF_SECONDS[0]), RENEWAL_WAIT)
@@ -71,7 +71,7 @@ pub(super) fn own_wait(site: &SiteCertificate, count: u32, at: Timestamp) -> Dur
     backoff(&site.host, count).min(longest_wait(site, at))
 }
 
-/// /// The wait after a failure, given the swarm's `own` wait and the server's `Retry-After`. With the latter, the result
+/// The wait after a failure, given the swarm's `own` wait and the server's `Retry-After`. With the latter, the result
 /// always differs from `own`, which is how [`is_asked_for`] recognizes it.
 pub(super) fn wait(own: Duration, retry_after: Option<Duration>) -> Duration {
     retry_after.map_or(own, |asked| {
@@ -79,7 +79,7 @@ pub(super) fn wait(own: Duration, retry_after: Option<Duration>) -> Duration {
     })
 }
 
-/// /// Whether the server has asked for the wait after this failure: the wait is neither of those that the swarm would
+/// Whether the server has asked for the wait after this failure: the wait is neither of those that the swarm would
 /// choose itself. The second of them is that of version 0.4, which did not shorten waits before an expiry.
 pub(super) fn is_asked_for(site: &SiteCertificate, failure: &OrderFailure) -> bool {
     let (count, at) = (failure.count, failure.at);
@@ -105,7 +105,7 @@ pub(super) fn own_failure<'a>(
     (site.failure.as_ref()).filter(|failure| failure.directory == directory)
 }
 
-/// /// The failure of the account, as it is recorded on this name for users to see. It has an empty directory, so it does
+/// The failure of the account, as it is recorded on this name for users to see. It has an empty directory, so it does
 /// not make the name wait, and its count remains that of the name's own failures.
 pub(super) fn account_failure(site: &SiteCertificate) -> Option<&OrderFailure> {
     own_failure(site, "")
@@ -172,7 +172,7 @@ pub fn due_at(site: &SiteCertificate, directory: &str) -> Timestamp {
 pub struct RecentOrders(Vec<Timestamp>);
 
 impl RecentOrders {
-    /// /// The orders that the state shows for the ACME server in force. Failed orders that a certificate has followed
+    /// The orders that the state shows for the ACME server in force. Failed orders that a certificate has followed
     /// are missing.
     pub fn of(view: &Store) -> RecentOrders {
         let mut times = Vec::new();

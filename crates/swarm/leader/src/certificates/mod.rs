@@ -36,11 +36,11 @@ use std::time::Duration;
 use steps::{MAX_ORDER_AGE, put};
 use store::{Event, Store};
 
-/// /// The most orders that are worked on at a time. Let's Encrypt also limits the requests in a second.
+/// The most orders that are worked on at a time. Let's Encrypt also limits the requests in a second.
 pub const MAX_ORDERS_AT_ONCE: usize = 4;
-/// /// The most steps at a time that do not work on an order. Their writes share a log entry.
+/// The most steps at a time that do not work on an order. Their writes share a log entry.
 const MAX_WRITES_AT_ONCE: usize = 32;
-/// /// The most certificates without a route that are kept: some 4 MiB of the state.
+/// The most certificates without a route that are kept: some 4 MiB of the state.
 pub const MAX_UNUSED: usize = 1000;
 /// The failures of the account after which its back-off stops growing, at an hour, because all names wait for it.
 const MAX_ACCOUNT_FAILURES: u32 = 4;
@@ -118,7 +118,7 @@ struct Pass<'a> {
 }
 
 impl Pass<'_> {
-    /// /// Whether `at` has come. If not, the caller is asked to wake up by then.
+    /// Whether `at` has come. If not, the caller is asked to wake up by then.
     fn is_due(&mut self, at: Timestamp) -> bool {
         if at > self.now {
             self.next.wake = Some(self.next.wake.map_or(at, |wake| wake.min(at)));
@@ -195,7 +195,7 @@ impl Issuance {
         if let Some(AccountFailure { failure, .. }) = &mut self.account_failure {
             failure.clamp_to(now);
         }
-        // // Future times are corrected first, because a name has only one step at a time.
+        // Future times are corrected first, because a name has only one step at a time.
         for site in (view.site_certificates()).filter_map(|it| it.with_clamped_times(now)) {
             let subject = Subject::Host(site.host.clone());
             pass.start(subject, false, || Step::Write(put(site)));
@@ -232,7 +232,7 @@ impl Issuance {
             }
             self.advised.follow(&mut pass, directory, &ordered);
         }
-        // // Nothing is removed while a restored swarm waits for its nodes, which may yet report services that the backup lacks.
+        // Nothing is removed while a restored swarm waits for its nodes, which may yet report services that the backup lacks.
         if crate::recovery::wait_until(view).is_none() {
             remove_unused(&mut pass, view, &sources);
         }
@@ -356,7 +356,7 @@ impl Issuance {
                     is_requested: site.renew,
                     uses_dns: match is_placed {
                         true => !order.txt.is_empty(),
-                        // // Only a validation shows which kind of challenge works, so DNS-01 and HTTP-01 alternate after
+                        // Only a validation shows which kind of challenge works, so DNS-01 and HTTP-01 alternate after
                         // failures.
                         false => {
                             cluster.routing.dns_provider(&site.host).is_some()
@@ -398,7 +398,7 @@ fn needs_stand_in(
             issued.directory.is_empty()
                 && (issued.not_before > pass.now || pass.is_due(limits::regular_renewal(issued)))
         }
-        // // A name under a routed wildcard needs none: routers serve the wildcard's certificate meanwhile, which clients
+        // A name under a routed wildcard needs none: routers serve the wildcard's certificate meanwhile, which clients
         // may trust.
         None => (site.host.split_once('.').filter(|(label, _)| *label != "*"))
             .is_none_or(|(_, parent)| !sources.contains_key(format!("*.{parent}").as_str())),
@@ -415,7 +415,7 @@ fn with_ca(pass: &mut Pass<'_>, site: &SiteCertificate, step: fn(Box<SiteCertifi
     };
 }
 
-/// /// Removes the certificates that no route needs, once they have expired and no longer count towards a wait or a rate
+/// Removes the certificates that no route needs, once they have expired and no longer count towards a wait or a rate
 /// limit. Beyond [`MAX_UNUSED`], some are removed earlier.
 fn remove_unused(pass: &mut Pass<'_>, view: &Store, sources: &BTreeMap<&str, Source<'_>>) {
     let mut unused = Vec::new();

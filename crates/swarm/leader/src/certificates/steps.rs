@@ -14,7 +14,7 @@ use store::Store;
 
 /// The age at which an order that neither ends nor can be read is given up. Servers end theirs in minutes.
 pub(super) const MAX_ORDER_AGE: Duration = DAY;
-/// /// The most entries of a name's history: as many as the weekly limit needs, for each of four servers.
+/// The most entries of a name's history: as many as the weekly limit needs, for each of four servers.
 const MAX_HISTORY: usize = 4 * MAX_WEEKLY_CERTIFICATES;
 /// The characters of a stored reason. It may quote a server.
 const MAX_REASON_CHARS: usize = 600;
@@ -197,7 +197,7 @@ impl Attempt {
             && sources(view).get(self.host.as_str()) == Some(&Source::Acme(&self.order.directory))
     }
 
-    /// /// The log index that a router must have reached to answer the challenge. For that it needs only the route, the
+    /// The log index that a router must have reached to answer the challenge. For that it needs only the route, the
     /// account, the token and some certificate. The index is that of an entry which changed an object, because
     /// [`crate::Output::RoutersFollow`] reaches such an entry, but not one that was refused.
     pub fn answered_from(&self, view: &Store) -> u64 {
@@ -212,7 +212,7 @@ impl Attempt {
         !self.host.starts_with('*')
     }
 
-    /// /// Whether the leader's own queries to name servers may rule out DNS-01. After a failed order they may not, unless an
+    /// Whether the leader's own queries to name servers may rule out DNS-01. After a failed order they may not, unless an
     /// operator has asked for the renewal, because the ACME server may get other answers, as with split-horizon DNS.
     pub fn heeds_name_servers(&self, view: &Store) -> bool {
         let site = view.site_certificate(&self.host);
@@ -266,7 +266,7 @@ impl Attempt {
         is_doubted.then(|| News::Doubted(self.account.url.clone()))
     }
 
-    /// /// Records a failure. It clears an operator's request to renew, because a name with a failure is retried anyway.
+    /// Records a failure. It clears an operator's request to renew, because a name with a failure is retried anyway.
     pub fn failed(
         &self,
         view: &Store,
@@ -284,7 +284,7 @@ impl Attempt {
             site.order = None;
         }
         let count = limits::failures(&site, &order.directory).saturating_add(1);
-        // // A request that arrived during the step stays. The operator may have repaired something too late for this attempt.
+        // A request that arrived during the step stays. The operator may have repaired something too late for this attempt.
         site.renew &= !self.is_requested;
         site.failure = Some(OrderFailure {
             count,
@@ -307,7 +307,7 @@ fn count_certificate(view: &Store, site: &mut SiteCertificate, directory: &str, 
         kept.chain([(now, directory)])
             .map(|(at, by)| (at, by.to_owned())),
     );
-    // // Each server keeps only the entries that its limit needs. Short-lived certificates would otherwise displace those
+    // Each server keeps only the entries that its limit needs. Short-lived certificates would otherwise displace those
     // of others.
     if all.iter().filter(|(_, by)| by == directory).count() > MAX_WEEKLY_CERTIFICATES
         && let Some(oldest) = all.iter().position(|(_, by)| by == directory)

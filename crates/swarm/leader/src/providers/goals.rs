@@ -18,7 +18,7 @@ pub fn matters(event: &Event) -> bool {
     matches!(event, Event::Cluster(_) | Event::Node(_)) || crate::certificates::matters(event)
 }
 
-/// /// The provider's goals, one for each address and name. Returns `None` in a clone, and while a restored swarm waits
+/// The provider's goals, one for each address and name. Returns `None` in a clone, and while a restored swarm waits
 /// for its nodes.
 pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
     let (state, spec) = (
@@ -61,7 +61,7 @@ pub fn goals(view: &Store, provider: &Provider) -> Option<Vec<Goal>> {
             )
         })
     });
-    // // A wildcard and its parent domain need the same TXT name, so only one has it at a time. An order that waits after
+    // A wildcard and its parent domain need the same TXT name, so only one has it at a time. An order that waits after
     // a failure lets the other go first.
     let mut orders = Vec::from_iter(orders);
     orders.sort_by_cached_key(|(retry_at, goal)| {
@@ -167,7 +167,7 @@ pub(crate) fn private_record(view: &Store, spec: &ProviderSpec) -> Option<String
     })
 }
 
-/// /// The goal for the DNS record `name`. Clients follow a change only after the TTL, so the record stays with its node
+/// The goal for the DNS record `name`. Clients follow a change only after the TTL, so the record stays with its node
 /// while that may serve, and also while no other node can.
 fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
     let (settings, old) = (
@@ -175,7 +175,7 @@ fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
         provider.call(name).map(|it| &it.goal),
     );
     let present: Option<IpAddr> = old.and_then(|it| it.value.parse().ok());
-    // // Once any node has the label with a public address, only the nodes with that label count.
+    // Once any node has the label with a public address, only the nodes with that label count.
     let are_labelled = view
         .nodes()
         .any(|it| it.spec.labels.contains_key(PUBLIC_ADDRESS_LABEL));
@@ -189,10 +189,10 @@ fn of_record(view: &Store, provider: &Provider, name: &str) -> Option<Goal> {
         let (is_present, status) = (present == Some(address), &node.status);
         let serves =
             status.state == NodeState::Ready || (is_present && status.state != NodeState::Down);
-        // // The IP version must stay, because an A and an AAAA record would exist side by side.
+        // The IP version must stay, because an A and an AAAA record would exist side by side.
         let fits =
             !address.is_loopback() && present.is_none_or(|it| it.is_ipv4() == address.is_ipv4());
-        // // Without the label, the first record of a public name must be public, because it may replace that of a working site.
+        // Without the label, the first record of a public name must be public, because it may replace that of a working site.
         let may_be_private =
             are_labelled || present.map_or(!model::route::is_public(name), |it| !is_public(it));
         let fits = fits && (may_be_private || is_public(address));

@@ -20,7 +20,7 @@ use model::provider::{Call, Goal, Provider, ProviderSpec, Purpose};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// /// The most attempts at one provider at a time.
+/// The most attempts at one provider at a time.
 const MAX_ATTEMPTS_AT_ONCE: usize = 4;
 /// The first pause between attempts, which doubles while their outcome stays the same.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -30,10 +30,10 @@ const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
 const MAX_CHECK_PAUSE: Duration = Duration::from_secs(600);
 /// The longest `Retry-After` that is obeyed. Providers count requests by the hour.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
-/// /// After a provider has accepted a change this many more times without showing it, the call counts as failing. That
+/// After a provider has accepted a change this many more times without showing it, the call counts as failing. That
 /// takes about 15 s.
 const MAX_UNSEEN: u32 = 4;
-/// /// For this long after a provider has accepted a change, errors for its repetition are ignored. Many providers refuse
+/// For this long after a provider has accepted a change, errors for its repetition are ignored. Many providers refuse
 /// a repetition while they apply the change, and the status that they use varies.
 const APPLYING: Duration = Duration::from_secs(12);
 
@@ -55,7 +55,7 @@ pub enum Action {
 #[derive(Default)]
 pub struct Planner {
     spec: ProviderSpec,
-    /// /// The attempts in progress, by subject, each with whether it began under the present `spec`.
+    /// The attempts in progress, by subject, each with whether it began under the present `spec`.
     running: BTreeMap<String, bool>,
     progress: BTreeMap<String, Progress>,
 }
@@ -63,7 +63,7 @@ pub struct Planner {
 struct Progress {
     call: Call,
     due: Timestamp,
-    /// /// The outcome of the last attempt, and how often it has repeated.
+    /// The outcome of the last attempt, and how often it has repeated.
     streak: Option<Streak>,
     /// When the provider first accepted a change that it does not show yet.
     accepted_at: Option<Timestamp>,
@@ -124,7 +124,7 @@ impl Planner {
             .progress
             .values()
             .filter(|it| !self.running.contains_key(&it.call.goal.subject));
-        // // Among the calls that are due, unconfirmed changes go first, so that a failover does not wait for a new
+        // Among the calls that are due, unconfirmed changes go first, so that a failover does not wait for a new
         // leader's checks.
         let can_wait = |it: &Call| it.confirmed_at.is_some() || it.goal.purpose == Purpose::Zone;
         match idle.min_by_key(|it| (it.due.max(now), can_wait(&it.call), it.due)) {
@@ -136,7 +136,7 @@ impl Planner {
         }
     }
 
-    /// /// Notes the end of an attempt. The outcome is ignored if the goal or the spec has changed since the attempt began.
+    /// Notes the end of an attempt. The outcome is ignored if the goal or the spec has changed since the attempt began.
     pub fn done(&mut self, goal: &Goal, outcome: Outcome, now: Timestamp) {
         let is_current = self.running.remove(&goal.subject) == Some(true);
         let progress = self.progress.get_mut(&goal.subject);
@@ -175,7 +175,7 @@ impl Planner {
             Ok(true) => {
                 call.confirmed_at.get_or_insert(now);
                 *accepted_at = None;
-                // // A zone is only read, so no late request can undo the result, and it needs no early check.
+                // A zone is only read, so no late request can undo the result, and it needs no early check.
                 if goal.purpose == Purpose::Zone {
                     *due = now + MAX_CHECK_PAUSE;
                 }

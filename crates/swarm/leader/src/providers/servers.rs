@@ -1,4 +1,4 @@
-//! //! Decides when a node is looked up at its provider, so that an unknown node is noticed before a failover needs it.
+//! Decides when a node is looked up at its provider, so that an unknown node is noticed before a failover needs it.
 
 use super::MAX_RETRY_AFTER;
 use crate::addresses::may_hold;
@@ -16,7 +16,7 @@ const UNKNOWN_PAUSE: Duration = Duration::from_secs(60);
 /// The pause of all lookups after an error. They share the rate limit with failovers.
 const ERROR_PAUSE: Duration = Duration::from_secs(10);
 
-/// /// The first [`MAX_SERVERS`] nodes that may hold one of the provider's addresses.
+/// The first [`MAX_SERVERS`] nodes that may hold one of the provider's addresses.
 pub fn possible_holders(view: &Store, provider: &Provider) -> Vec<Arc<Node>> {
     let addresses = view
         .cluster()
@@ -28,7 +28,7 @@ pub fn possible_holders(view: &Store, provider: &Provider) -> Vec<Arc<Node>> {
     nodes.take(MAX_SERVERS).cloned().collect()
 }
 
-/// /// The answers to store about these nodes, given the `new` ones; `None` if the stored answers are the same.
+/// The answers to store about these nodes, given the `new` ones; `None` if the stored answers are the same.
 pub fn to_record(provider: &Provider, nodes: &[Arc<Node>], new: &[Server]) -> Option<Vec<Server>> {
     let all = nodes.iter().filter_map(|node| {
         let new = new.iter().find(|it| it.node == node.id);

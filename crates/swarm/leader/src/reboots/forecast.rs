@@ -12,14 +12,14 @@ use model::{Availability, Claim, Feature, IdSource, Intent, Node, NodeId, NodeSt
 use std::collections::{BTreeMap, BTreeSet};
 use store::Store;
 
-/// /// The most tasks that the simulated drains of one dry run may copy, which takes some seconds. The hosts beyond that
+/// The most tasks that the simulated drains of one dry run may copy, which takes some seconds. The hosts beyond that
 /// are checked only when their turn comes.
 const MAX_SIMULATED_TASKS: usize = 100_000;
 
 /// A forecast, and what the caller needs besides.
 pub(super) struct Prediction {
     pub(super) forecast: Forecast,
-    /// /// The questions whether a task could start that hosts have not answered yet. A run waits for these answers.
+    /// The questions whether a task could start that hosts have not answered yet. A run waits for these answers.
     pub(super) doubts: Vec<String>,
     /// Each volume that moves, with its receiver.
     moves: Vec<(String, NodeId)>,
@@ -41,7 +41,7 @@ impl Prediction {
     }
 }
 
-/// /// The forecasts of a dry run; `facts` must have the answers of all hosts. Each host is judged as if it were rebooted
+/// The forecasts of a dry run; `facts` must have the answers of all hosts. Each host is judged as if it were rebooted
 /// first, except that the volumes which it would get from earlier hosts are counted.
 pub fn forecasts(
     view: &Store,
@@ -63,7 +63,7 @@ pub fn forecasts(
         view.nodes().map(AsRef::as_ref).filter(is_selected),
     );
     let simulated = MAX_SIMULATED_TASKS / (view.tasks().len() + view.nodes().len()).max(1);
-    // // Usually no host is absent, and this one search then saves a search for each host.
+    // Usually no host is absent, and this one search then saves a search for each host.
     let is_any_absent = health::absent_other(view, facts, &"".into()).is_some();
     let positions = BTreeMap::from_iter(nodes.iter().enumerate().map(|(at, node)| (&node.id, at)));
     let mut arrivals = BTreeMap::<NodeId, Vec<String>>::new();
@@ -191,7 +191,7 @@ pub(super) fn predict(
     prediction
 }
 
-/// /// Why the host would not obey an order to reboot, if so.
+/// Why the host would not obey an order to reboot, if so.
 pub(super) fn refusal(facts: &Facts, node: &Node) -> Option<String> {
     if !node.has(Feature::Reboots) {
         return Some(Outdated::Node(node.hostname()).refusal(Feature::Reboots.name()));
@@ -250,7 +250,7 @@ fn receiver<'a>(
     Ok((node, crate::starts::of_mounters(view, &mounters, node)))
 }
 
-/// /// Adds to the prediction what happens to the node's volumes. Returns the names of those that move.
+/// Adds to the prediction what happens to the node's volumes. Returns the names of those that move.
 fn add_volumes(
     prediction: &mut Prediction,
     view: &Store,
@@ -293,7 +293,7 @@ fn add_volumes(
                 prediction.moves.push((volume.clone(), receiver.id.clone()));
                 prediction.add_verdict(std::mem::replace(verdict, Verdict::Yes));
             }
-            // // A group's error is reported only once. An operation in progress is not an obstacle, because the run
+            // A group's error is reported only once. An operation in progress is not an obstacle, because the run
             // waits for its end.
             Err(_) if !is_first || !claim.allows(Intent::Change) => {}
             Err(why) => prediction.forecast.obstacles.push(why.clone()),

@@ -1,4 +1,4 @@
-//! //! What a step waits for. Each function says what is missing. Its text must not change during the wait, because each
+//! What a step waits for. Each function says what is missing. Its text must not change during the wait, because each
 //! new text is written to the log.
 
 use super::Facts;
@@ -47,7 +47,7 @@ pub(super) fn is_due(status: &HostStatus) -> bool {
     !status.obeyed.is_empty() && status.error.is_empty()
 }
 
-/// /// Why a host other than `node` counts as away, if one does. Only one host may be away at a time.
+/// Why a host other than `node` counts as away, if one does. Only one host may be away at a time.
 pub(super) fn absent_other(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
     absent_other_with_remedy(view, facts, node).map(|(why, _)| why)
 }
@@ -81,7 +81,7 @@ pub(super) fn has_standby(claim: &Claim) -> bool {
         .is_some_and(|it| !it.members.is_empty())
 }
 
-/// /// Names an outdated standby or an operation in progress among the volumes of which `node` is the primary or a standby.
+/// Names an outdated standby or an operation in progress among the volumes of which `node` is the primary or a standby.
 pub(super) fn outdated_standby(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
     let mut claims = view
         .claims()
@@ -116,7 +116,7 @@ fn outdated_copy(facts: &Facts, claim: &Claim) -> Option<String> {
     })
 }
 
-/// /// Names a volume that has just left `node`, and has no current standby again yet.
+/// Names a volume that has just left `node`, and has no current standby again yet.
 pub(super) fn missing_standby(view: &Store, facts: &Facts, node: &NodeId) -> Option<String> {
     let mut left = view
         .claims()
@@ -139,7 +139,7 @@ pub(super) fn tasks_on<'a>(view: &'a Store, node: &'a NodeId) -> impl Iterator<I
         .filter(|task| task.holds_resources())
 }
 
-/// /// The services with active tasks on `node`, each once. Disposable ones are left out, because no reboot waits for them.
+/// The services with active tasks on `node`, each once. Disposable ones are left out, because no reboot waits for them.
 pub(super) fn services_on<'a>(
     view: &'a Store,
     node: &'a NodeId,
@@ -150,7 +150,7 @@ pub(super) fn services_on<'a>(
     })
 }
 
-/// /// Names a job, an update or a restore that must end before `node` is drained. A drain would restart a job from the
+/// Names a job, an update or a restore that must end before `node` is drained. A drain would restart a job from the
 /// beginning, and mix its own replacements of tasks with those of an update.
 pub(super) fn unfinished_work(view: &Store, node: &NodeId) -> Option<String> {
     if crate::recovery::wait_until(view).is_some() {
@@ -181,7 +181,7 @@ pub(super) fn is_healthy(view: &Store, service: &Service) -> bool {
     let count = Replicas::of(service, &tasks, |id| {
         view.node(id).map(|node| node.status.state)
     });
-    // // Finished slots count as healthy, except in a global service, whose desired number already leaves them out.
+    // Finished slots count as healthy, except in a global service, whose desired number already leaves them out.
     let finished = match service.spec.mode.is_global() {
         true => 0,
         false => service.finished_slots(&tasks).len() as u64,
@@ -189,13 +189,13 @@ pub(super) fn is_healthy(view: &Store, service: &Service) -> bool {
     count.healthy + finished >= count.desired
 }
 
-/// /// Names one of `services` that is not healthy again after `node` has returned.
+/// Names one of `services` that is not healthy again after `node` has returned.
 pub(super) fn unhealthy_service(
     view: &Store,
     services: &[ServiceId],
     node: &Node,
 ) -> Option<String> {
-    // // The desired number of a global service includes only the tasks that exist, so its task on this node is checked
+    // The desired number of a global service includes only the tasks that exist, so its task on this node is checked
     // separately.
     let lacks_task = |service: &Service| {
         service.spec.mode.is_global()

@@ -56,7 +56,7 @@ pub enum Action {
     Order(NodeId, Order),
 }
 
-/// /// The nodes whose answers the next decision needs. Managers are among them, because an answer shows that one is up
+/// The nodes whose answers the next decision needs. Managers are among them, because an answer shows that one is up
 /// right now.
 pub fn hosts_to_ask(view: &Store, now: Timestamp) -> Vec<NodeId> {
     let current = view.reboots().current();

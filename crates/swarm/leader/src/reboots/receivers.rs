@@ -21,7 +21,7 @@ fn members(claim: &Claim) -> &[Member] {
     claim.standbys.as_ref().map_or(&[], |it| &it.members)
 }
 
-/// /// Sorts hosts for their reboots. Primaries come last, each after its standbys if possible. Among hosts that are
+/// Sorts hosts for their reboots. Primaries come last, each after its standbys if possible. Among hosts that are
 /// otherwise equal, workers come first, then managers, then the leader.
 pub(super) fn in_order<'a>(
     view: &Store,
@@ -59,7 +59,7 @@ pub(super) fn in_order<'a>(
     nodes
 }
 
-/// /// A node that could be the volume's standby and has no reboot ahead. Returns `None` if one of the present standbys
+/// A node that could be the volume's standby and has no reboot ahead. Returns `None` if one of the present standbys
 /// has none ahead either.
 pub(super) fn better_standby<'a>(
     view: &'a Store,
@@ -85,7 +85,7 @@ fn any_done<'a>(view: &'a Store, claim: &Claim, is_later: IsLater<'_>) -> Option
     })
 }
 
-/// /// Whether the claim's host is moving its volumes away for a reboot, and there is still time to give a new standby a
+/// Whether the claim's host is moving its volumes away for a reboot, and there is still time to give a new standby a
 /// whole copy. After half of the step's time limit, it is better to move the volume twice.
 pub(super) fn has_time(view: &Store, claim: &Claim, now: Timestamp) -> bool {
     view.reboots().current().is_some_and(|(run, host)| {
@@ -95,7 +95,7 @@ pub(super) fn has_time(view: &Store, claim: &Claim, now: Timestamp) -> bool {
     })
 }
 
-/// /// Whether this standby should be replaced by one on a host that has no reboot ahead. It stays until the new one has a copy.
+/// Whether this standby should be replaced by one on a host that has no reboot ahead. It stays until the new one has a copy.
 pub(crate) fn is_in_the_way(view: &Store, claim: &Claim, member: &Member, now: Timestamp) -> bool {
     let Some((run, _)) = view
         .reboots()

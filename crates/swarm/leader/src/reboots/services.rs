@@ -22,7 +22,7 @@ pub(super) fn pauses_for_move(service: &str) -> String {
     format!("service {service} pauses while its volume moves")
 }
 
-/// /// Why a drain would separate a task from its data, if so. The services in `checked` are skipped, because
+/// Why a drain would separate a task from its data, if so. The services in `checked` are skipped, because
 /// [`model::reboot::Step::Checking`] has covered them.
 pub(super) fn unchecked_data(view: &Store, node: &Node, checked: &[ServiceId]) -> Option<String> {
     let departure = Departure {

@@ -22,7 +22,7 @@ use store::Store;
 const NEW_LEADER_GRACE: Duration = Duration::from_secs(30);
 /// The characters of a reason, which may quote a host.
 const MAX_REASON: usize = 600;
-/// /// The drain of a reboot moves all tasks at once. With a limit, a task that fits on no other node would hold up the rest.
+/// The drain of a reboot moves all tasks at once. With a limit, a task that fits on no other node would hold up the rest.
 const START_FIRST: DrainConfig = DrainConfig {
     parallelism: 0,
     order: UpdateOrder::StartFirst,
@@ -117,7 +117,7 @@ fn fits_nowhere(task: &Task) -> bool {
 impl Turn<'_> {
     fn next(&self, ids: &mut dyn IdSource) -> Next {
         match self.run.step {
-            // // The host may already have its order, so even a canceled run stays in this step, and keeps other reboots
+            // The host may already have its order, so even a canceled run stays in this step, and keeps other reboots
             // from beginning.
             Step::Rebooting => self.reboot(),
             Step::Resuming | Step::Rebalancing if self.run.is_canceled => Ok(self.end_turn()),
@@ -151,7 +151,7 @@ impl Turn<'_> {
         }
         self.accept_pause(forecast.pauses.into_iter().next())?;
         wait_if(doubts.into_iter().next())?;
-        // // The leader steps down before any address moves, because a new leader would not wait for the requests at a
+        // The leader steps down before any address moves, because a new leader would not wait for the requests at a
         // moving address.
         if self.must_step_down()? {
             return Ok(Action::StepDown);
@@ -167,7 +167,7 @@ impl Turn<'_> {
         Ok(self.propose(next, Vec::new()))
     }
 
-    /// /// Moves the host's addresses and volumes away, and then begins its drain. It makes one move at a time, which
+    /// Moves the host's addresses and volumes away, and then begins its drain. It makes one move at a time, which
     /// keeps each pause short. The node stays active until then, so a task restarts there if its move fails.
     fn move_volumes(&self, ids: &mut dyn IdSource) -> Next {
         let Turn {
@@ -228,7 +228,7 @@ impl Turn<'_> {
                 .find(|claim| claim.backup_run().is_some())
                 .map(|claim| format!("volume {} is being backed up", claim.volume)),
         )?;
-        // // A service may have got a task on the host since the step of checking.
+        // A service may have got a task on the host since the step of checking.
         if let Some(why) = super::services::unchecked_data(view, node, &run.services) {
             return Err(Halt::Fails(why));
         }
@@ -265,7 +265,7 @@ impl Turn<'_> {
     fn drain(&self) -> Next {
         let Turn { view, node, .. } = *self;
         self.ensure_drained()?;
-        // // Only running tasks count. One that has not begun to run serves nobody, and its successor may be stuck for
+        // Only running tasks count. One that has not begun to run serves nobody, and its successor may be stuck for
         // the same reason.
         let started = || {
             health::tasks_on(view, &node.id).filter(|task| {
@@ -405,7 +405,7 @@ impl Turn<'_> {
             view, node, run, ..
         } = *self;
         wait_if(health::unhealthy_service(view, &run.services, node))?;
-        // // The time limit does not fail this step. A service with long delays between replacements finishes them after the run.
+        // The time limit does not fail this step. A service with long delays between replacements finishes them after the run.
         let mut tasks = run.services.iter().flat_map(|id| view.tasks_of_service(id));
         let marked =
             tasks.find(|task| task.replace.is_some() && task.may_run() && !self.is_overdue());
@@ -434,7 +434,7 @@ impl Turn<'_> {
         all.filter(|address| address.holder.as_ref() == Some(&self.node.id))
     }
 
-    /// /// Waits until the host has no floating address. It keeps one that has moved until its requests have finished.
+    /// Waits until the host has no floating address. It keeps one that has moved until its requests have finished.
     fn await_addresses(&self) -> Result<(), Halt> {
         let Turn {
             view,
@@ -462,7 +462,7 @@ impl Turn<'_> {
         wait_if((has_any && !keeps_one).then(|| "it still has a floating address".into()))
     }
 
-    /// /// Waits until all hosts are in service and this one has answered, and fails if it would not obey the order.
+    /// Waits until all hosts are in service and this one has answered, and fails if it would not obey the order.
     /// After success, `facts.hosts` has its status.
     fn await_all_hosts(&self) -> Result<(), Halt> {
         let Turn {
@@ -529,7 +529,7 @@ impl Turn<'_> {
         Action::Propose(changes)
     }
 
-    /// /// Proposes `next`, and gives the node its former availability back, unless an operator has ended the drain.
+    /// Proposes `next`, and gives the node its former availability back, unless an operator has ended the drain.
     fn undrain(&self, mut next: Run) -> Action {
         let before = next
             .before

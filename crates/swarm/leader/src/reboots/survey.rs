@@ -9,7 +9,7 @@ use store::Store;
 /// The last answer of each host. Only the leader has it, in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    /// /// The revision of the state of reboots when the hosts were asked.
+    /// The revision of the state of reboots when the hosts were asked.
     revision: u64,
     hosts: BTreeMap<NodeId, HostStatus>,
 }
@@ -17,7 +17,7 @@ pub struct Survey {
 /// Why a host needs a person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// /// The host's reboot command has succeeded, but the host is still up. No other host is rebooted meanwhile.
+    /// The host's reboot command has succeeded, but the host is still up. No other host is rebooted meanwhile.
     NotRebooted,
     /// A window is set, and the host would not obey.
     Unfit {
@@ -26,11 +26,11 @@ pub enum Trouble {
         /// Since when it asks for a reboot, if it does.
         since: Option<Timestamp>,
     },
-    /// /// The host has asked for a reboot since this time, and a whole window has passed without one.
+    /// The host has asked for a reboot since this time, and a whole window has passed without one.
     PassedOver(Timestamp),
 }
 
-/// /// Whether any host could have a [`Trouble`]: a window is set, or the last run was canceled or has failed.
+/// Whether any host could have a [`Trouble`]: a window is set, or the last run was canceled or has failed.
 pub fn is_watched(view: &Store) -> bool {
     let state = view.reboots();
     state.window.is_some() || state.run.iter().any(|it| it.step > Step::Done)
@@ -45,7 +45,7 @@ fn obstacle(status: &HostStatus) -> Option<&'static str> {
 }
 
 impl Survey {
-    /// /// Records the answers of all nodes, which were asked at this revision. A node that gave none keeps its last
+    /// Records the answers of all nodes, which were asked at this revision. A node that gave none keeps its last
     /// answer, so its request for a reboot is not forgotten.
     pub fn note(
         &mut self,
@@ -96,7 +96,7 @@ impl Survey {
     /// The hosts that need a person.
     pub fn troubles<'a>(&'a self, view: &'a Store, now: Timestamp) -> Vec<(&'a Node, Trouble)> {
         let state = view.reboots();
-        // // A host may be about to shut down during a run, so only answers from after the run show that it has not rebooted.
+        // A host may be about to shut down during a run, so only answers from after the run show that it has not rebooted.
         let is_settled =
             self.revision == state.revision && state.current().is_none() && is_watched(view);
         let window = (state.window.as_ref()).and_then(|it| Some((it, window::calendar(it).ok()?)));

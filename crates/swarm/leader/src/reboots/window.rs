@@ -1,4 +1,4 @@
-//! //! Begins reboots of the hosts that ask for one. A host is added to the run only when its turn comes, so no reboot
+//! Begins reboots of the hosts that ask for one. A host is added to the run only when its turn comes, so no reboot
 //! begins after the window has closed.
 
 use super::{Action, Facts, forecast, new_run, replace_run};
@@ -21,7 +21,7 @@ pub(crate) fn calendar(window: &Window) -> Result<Calendar, Invalid> {
     })
 }
 
-/// /// When the window has opened, or else when it opens next. A failed run keeps it closed until an operator has
+/// When the window has opened, or else when it opens next. A failed run keeps it closed until an operator has
 /// answered. A cancellation closes it until its next opening.
 pub(super) fn opening(state: &Reboots, now: Timestamp) -> Option<Timestamp> {
     let window = state.window.as_ref()?;
@@ -54,7 +54,7 @@ pub(super) fn decide(view: &Store, facts: &Facts, ids: &mut dyn IdSource) -> Act
     };
     let asking =
         super::receivers::in_order(view, facts, view.nodes().map(AsRef::as_ref).filter(asks));
-    // // A host that cannot be rebooted makes the run fail, so the hosts that can be rebooted go first.
+    // A host that cannot be rebooted makes the run fail, so the hosts that can be rebooted go first.
     let fit = asking.iter().find(|node| {
         let forecast = forecast::of_node(view, facts, node, false, ids);
         forecast.obstacles.is_empty()

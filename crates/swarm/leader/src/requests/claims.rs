@@ -85,7 +85,7 @@ pub(super) fn create(
             .next_origin()
             .filter(|_| view.has(Feature::BackupHistories));
         if view.has(Feature::Copies) {
-            // // The chosen copy's mark goes near the start, so that it fits even into a full chain. A node reopens a
+            // The chosen copy's mark goes near the start, so that it fits even into a full chain. A node reopens a
             // copy that a move has left only if the chain has its mark.
             let chosen = node.copies.list.iter().find(|copy| copy.name == volume);
             let replaced = VolumeCopy::of(old);
@@ -123,7 +123,7 @@ fn remove(view: &Store, claim: &Claim, stays: bool) -> Result<Vec<Change>, Rejec
         && !claim.is_paused()
         && tasks.iter().all(|it| it.status.state < TaskState::Running);
     if stays && is_idle {
-        // // Tasks that have not started are dismissed instead of blocking the change. A service that keeps failing
+        // Tasks that have not started are dismissed instead of blocking the change. A service that keeps failing
         // always has one, and an import has replaced the files by now.
         changes.extend(tasks.into_iter().map(dismiss));
     } else if let Some(why) = view.why_claim_must_stay(&ended) {
@@ -145,7 +145,7 @@ pub(super) fn give_up(view: &Store, volume: String) -> Planned {
     Ok((changes, Written::Done))
 }
 
-/// /// Gives up the claim of a volume that `node` is about to remove. Unsettled copies on other nodes stay unsettled.
+/// Gives up the claim of a volume that `node` is about to remove. Unsettled copies on other nodes stay unsettled.
 pub(super) fn give_up_unused(view: &Store, volume: String, node: &NodeId, force: bool) -> Planned {
     let Some(claim) = view.claim(&volume).filter(|claim| claim.node == *node) else {
         return Ok((Vec::new(), Written::Done));

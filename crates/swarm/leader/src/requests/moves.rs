@@ -114,7 +114,7 @@ pub(super) fn begin(
     Ok((vec![Change::Move(begin)], Written::Done))
 }
 
-/// /// Why a volume whose claim comes from a swarm's backup cannot move yet. It may have moved since that backup, and a
+/// Why a volume whose claim comes from a swarm's backup cannot move yet. It may have moved since that backup, and a
 /// new move would open its outdated copy again. A running task rules that out, because no task starts with such a copy.
 fn doubt_after_restore(view: &Store, claim: &Claim) -> Option<String> {
     let recovery = view.recovery().filter(|it| claim.is_unproven(it.epoch))?;

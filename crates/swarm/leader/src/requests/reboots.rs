@@ -70,7 +70,7 @@ pub(super) fn write(context: &mut RequestContext<'_>, write: RebootWrite) -> Pla
             }
             let set_at = view.has(Feature::RebootRequests).then_some(context.now);
             state.window = Some(Window { set_at, ..new });
-            // // A canceled run is forgotten, because it could keep the new window closed.
+            // A canceled run is forgotten, because it could keep the new window closed.
             state.run.take_if(|run| run.step == Step::Canceled);
         }
         RebootWrite::RemoveWindow => state.window = None,

@@ -47,7 +47,7 @@ pub(super) fn check(
     spec: &ServiceSpec,
 ) -> Result<(), Rejected> {
     let view = context.view;
-    // // Only new features are checked. An earlier version stored the label for unhealthy tasks like any other, so a spec
+    // Only new features are checked. An earlier version stored the label for unhealthy tasks like any other, so a spec
     // may have it.
     let had = old.map(|old| old.spec.features()).unwrap_or_default();
     for feature in [

@@ -101,13 +101,13 @@ fn add(context: &RequestContext<'_>, state: &RoutingState, mut spec: AddressSpec
     }
     let address = FloatingAddress {
         spec,
-        // // A generation rises at most once in each log entry. So the index exceeds any generation from before a removal
+        // A generation rises at most once in each log entry. So the index exceeds any generation from before a removal
         // of this address.
         generation: view.index(),
         moved_at: context.now,
         ..FloatingAddress::default()
     };
-    // // If no node can hold the address, the loop of addresses later replaces this reason.
+    // If no node can hold the address, the loop of addresses later replaces this reason.
     let first = choose(view, &address, None);
     Ok(moved(view, &address, first, "it was added", context.now))
 }
@@ -153,7 +153,7 @@ fn provider(view: &Store, state: &RoutingState, change: ProviderChange) -> Chang
     }
 }
 
-/// /// The change that adds calls to read a provider's zones. It is committed together with the new settings, so that the
+/// The change that adds calls to read a provider's zones. It is committed together with the new settings, so that the
 /// client finds the calls and waits for their outcome.
 fn zones_to_read(
     view: &Store,

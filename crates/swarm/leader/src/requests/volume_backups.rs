@@ -22,7 +22,7 @@ pub(super) fn restart_for_sync(old: &ServiceSpec, spec: &mut Arc<ServiceSpec>) {
     }
 }
 
-/// /// Checks a spec's labels for volumes. A label that one of the `stored` specs already has stays allowed.
+/// Checks a spec's labels for volumes. A label that one of the `stored` specs already has stays allowed.
 pub(super) fn check_labels(
     context: &RequestContext<'_>,
     spec: &ServiceSpec,
@@ -59,7 +59,7 @@ pub(super) fn check_labels(
     }
 }
 
-/// /// Refuses an endpoint with the placeholder for the bucket while older nodes remain. They would take it for a part of
+/// Refuses an endpoint with the placeholder for the bucket while older nodes remain. They would take it for a part of
 /// the host name.
 fn check_endpoint(context: &RequestContext<'_>, s3: Option<&S3Access>) -> Result<(), Rejected> {
     match s3.is_some_and(|it| it.endpoint.contains(S3Access::BUCKET_HOST)) {
@@ -89,7 +89,7 @@ pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange)
                 .view
                 .cluster()
                 .and_then(|it| it.backups.schedule.as_ref());
-            // // A paused schedule belongs to the swarm that this one is a clone of, and may be replaced.
+            // A paused schedule belongs to the swarm that this one is a clone of, and may be replaced.
             if schedule.is_some_and(|it| !it.uses_destination() && !it.paused) {
                 return precondition(
                     "the swarm's state has a schedule with keys of age: remove it with 'starling swarm backup schedule rm', or keep it and use 'starling volume backup target set'",
@@ -101,7 +101,7 @@ pub(super) fn write_of_swarm(context: &RequestContext<'_>, change: BackupChange)
     Ok((vec![Change::Backup(change)], Written::Done))
 }
 
-/// /// Whether the change makes a scheduled backup of the swarm's state due now. A restore takes the destination and its
+/// Whether the change makes a scheduled backup of the swarm's state due now. A restore takes the destination and its
 /// credentials from that backup, so it must have the new ones.
 fn outdates_backups(view: &Store, change: &VolumeBackupChange) -> bool {
     let new = match change {

@@ -14,16 +14,16 @@ pub(super) struct Routers {
 
 #[derive(Default)]
 struct Router {
-    /// /// The router has the state up to this log index.
+    /// The router has the state up to this log index.
     has: u64,
-    /// /// The index of the last change that concerns the router. Once it has that one, it is up to date.
+    /// The index of the last change that concerns the router. Once it has that one, it is up to date.
     needs: u64,
     is_down: bool,
     is_failing: bool,
 }
 
 impl Router {
-    /// /// The index that the router has, if it is behind and others must wait for it. Nobody waits for one that is down
+    /// The index that the router has, if it is behind and others must wait for it. Nobody waits for one that is down
     /// or failing.
     fn lag(&self) -> Option<u64> {
         (self.has < self.needs && !self.is_down && !self.is_failing).then_some(self.has)

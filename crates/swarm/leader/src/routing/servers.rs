@@ -1,6 +1,6 @@
 //! Which service the routers have for each route.
 //!
-//! //! The state may be ahead of the entry that the table follows. If a route has moved between two services by then,
+//! The state may be ahead of the entry that the table follows. If a route has moved between two services by then,
 //! both services are read together, so that no update leaves the route with two services or with none.
 
 use model::ServiceId;
@@ -22,7 +22,7 @@ pub(super) struct Servers {
 }
 
 impl Servers {
-    /// /// Reads the routes of `services` again. Returns them together with the services to or from which one of their
+    /// Reads the routes of `services` again. Returns them together with the services to or from which one of their
     /// routes has moved.
     pub(super) fn with_partners(
         &mut self,

@@ -41,7 +41,7 @@ impl Table {
             return RoutingUpdate::default();
         }
         let (mut services, mut others) = (BTreeSet::new(), BTreeSet::new());
-        // // Raising the log format causes no event, so the setting that depends on it is compared each time.
+        // Raising the log format causes no event, so the setting that depends on it is compared each time.
         if let Some(RoutingItem::Router(settings)) = self.items.get(&RoutingKey::Router)
             && settings.lists_tokens != view.has(Feature::OrderDetails)
         {
@@ -131,7 +131,7 @@ fn is_canary(service: &Service, task: &Task) -> bool {
     canary.is_some_and(|it| task.spec_version >= it.since) && task.may_run()
 }
 
-/// /// The items that routers need for a service: its secrets, its certificates, and the settings of routers.
+/// The items that routers need for a service: its secrets, its certificates, and the settings of routers.
 fn used_by(item: Option<&RoutingItem>) -> BTreeSet<RoutingKey> {
     let Some(RoutingItem::Service(service)) = item else {
         return BTreeSet::new();

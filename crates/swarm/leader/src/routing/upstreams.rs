@@ -28,7 +28,7 @@ pub(crate) fn changed<'a>(
     of_task(service, &routes, task).map(|_| service)
 }
 
-/// /// The service's tasks whose upstreams differ from those of `routes`, grouped by upstreams. Tasks are listed from
+/// The service's tasks whose upstreams differ from those of `routes`, grouped by upstreams. Tasks are listed from
 /// their creation on, so that routers know them before they serve.
 pub(super) fn of_service(view: &Store, service: &Service, routes: &[Route]) -> Vec<TaskUpstreams> {
     let mut versions = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! The copies of volumes that nodes report, and the decisions about those that are unsettled; see [`model::volume::copies`].
 //!
-//! //! If a volume has no claim, a node's report of a copy is enough to create one. A report takes a claim from another
+//! If a volume has no claim, a node's report of a copy is enough to create one. A report takes a claim from another
 //! node only while a restored swarm waits for its nodes: no task has been started then, so the volume does not have two
 //! histories. Whatever remains in doubt is left to an operator.
 
@@ -71,7 +71,7 @@ pub fn decide(view: &Store, is_recovering: bool) -> Vec<Vec<Change>> {
         });
         let mut changes = Vec::from_iter(settle(volume, older));
         if let Some(claim) = claim.filter(|_| !open.is_empty()) {
-            // // These tasks were assigned before the report, and would start without another decision of the scheduler.
+            // These tasks were assigned before the report, and would start without another decision of the scheduler.
             let waits = |task: &&Task| task.is_wanted() && task.status.state < TaskState::Running;
             let waiting = view.tasks_using(claim).filter(waits);
             changes.extend(waiting.map(dismiss));
@@ -104,10 +104,10 @@ fn is_running(view: &Store, claim: &Claim) -> bool {
     tasks.any(|task| task.status.state == TaskState::Running && !is_unconfirmed(view, task))
 }
 
-/// /// Whether an unsettled copy can be settled in favour of the claim, because it is not newer than the claimed copy.
+/// Whether an unsettled copy can be settled in favour of the claim, because it is not newer than the claimed copy.
 fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
     let claimed = VolumeCopy::of(claim);
-    // // A new claim would let a task create an empty volume, although the standby has a copy with data.
+    // A new claim would let a task create an empty volume, although the standby has a copy with data.
     let is_of_new = claim.state == ClaimState::New && copy.source() == Some(&claimed.mark);
     if copy.succeeds(&claimed) || is_of_new {
         return false;
@@ -120,7 +120,7 @@ fn gives_way(view: &Store, (node, copy): Held<'_>, claim: &Claim) -> bool {
                 holder.status.state == NodeState::Ready && holder.copies.is_reported && has_it
             });
     }
-    // // A claim from the swarm's backup may have been replaced since. Any other claim with a running task has the latest writes.
+    // A claim from the swarm's backup may have been replaced since. Any other claim with a running task has the latest writes.
     let is_from_backup = (view.recovery()).is_some_and(|it| claim.meta.version <= it.epoch);
     claimed.succeeds(copy) || (!is_from_backup && is_running(view, claim))
 }

@@ -26,7 +26,7 @@ fn users(view: &Store) -> Users<'_> {
                 .insert(declares);
         }
     }
-    // // The mounts above have templates unexpanded, so the names that they yield are added here.
+    // The mounts above have templates unexpanded, so the names that they yield are added here.
     for mounter in scheduler::all_mounters(view) {
         let own = stack::of(&mounter.service.spec.labels);
         for name in mounter.volumes {
@@ -36,7 +36,7 @@ fn users(view: &Store) -> Users<'_> {
     all
 }
 
-/// /// Whether the volume must be kept, because another service mounts it or a move involves it. A new stack with the
+/// Whether the volume must be kept, because another service mounts it or a move involves it. A new stack with the
 /// removed one's name does not count: it is to start with an empty volume.
 fn is_needed(view: &Store, users: &Users<'_>, due: &DueVolume<'_>) -> bool {
     let has_moved = |claim: &Claim| {
@@ -63,7 +63,7 @@ pub(crate) fn claims_to_give_up(view: &Store) -> Vec<Change> {
 
 /// The orders, each with its node.
 pub(crate) fn orders(view: &Store) -> Vec<(NodeId, Disposal)> {
-    // // Nothing is deleted while a restored swarm waits for its nodes, because its state may be outdated.
+    // Nothing is deleted while a restored swarm waits for its nodes, because its state may be outdated.
     if crate::recovery::wait_until(view).is_some() {
         return Vec::new();
     }

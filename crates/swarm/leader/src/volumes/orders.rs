@@ -39,16 +39,16 @@ pub struct Now {
 /// What follows from a part of a report.
 #[derive(Debug, PartialEq)]
 pub struct Decision {
-    /// /// The changes to propose together. If there are any, the final answer comes from [`Planner::conclude`].
+    /// The changes to propose together. If there are any, the final answer comes from [`Planner::conclude`].
     pub changes: Vec<Change>,
-    /// /// The answer for the node. If it is absent, the caller must pass the part to [`Planner::take`] again later.
+    /// The answer for the node. If it is absent, the caller must pass the part to [`Planner::take`] again later.
     pub answer: Option<Answer>,
 }
 
 /// The orders of all nodes at one index.
 #[derive(Debug)]
 pub struct AllOrders {
-    /// /// The orders of each node that has any.
+    /// The orders of each node that has any.
     by_node: BTreeMap<NodeId, Orders>,
     empty: Orders,
 }
@@ -170,7 +170,7 @@ impl Planner {
         is_applied: bool,
     ) -> Option<Answer> {
         match part {
-            // // The run has changed meanwhile, but may not have ended, so the part is taken again. Only a commit may
+            // The run has changed meanwhile, but may not have ended, so the part is taken again. Only a commit may
             // allow pruning.
             Part::Backup(_) if !is_applied => return None,
             Part::Backup(report) => self.images.end(&report.id),
@@ -221,13 +221,13 @@ impl Planner {
         self.images.decide(view, directory, own, now.wall, ids)
     }
 
-    /// /// Ends the attempt `id` to store images, unless another has replaced it.
+    /// Ends the attempt `id` to store images, unless another has replaced it.
     pub fn end_images(&mut self, id: &BackupRunId) {
         self.images.end(id);
     }
 }
 
-/// /// Decides about a node's list of copies. While older managers remain, the log can take only some of the list, or
+/// Decides about a node's list of copies. While older managers remain, the log can take only some of the list, or
 /// none. The part then gets no answer, so that it is taken again later.
 fn take_copies(view: &Store, node: &NodeId, mut copies: Copies) -> Decision {
     copies.is_reported = true;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use store::Store;
 
-/// /// The most decisions at one simulated time. A failover or a new member needs up to four.
+/// The most decisions at one simulated time. A failover or a new member needs up to four.
 const MAX_DECISIONS: usize = 8;
 
 pub(super) struct Hosts<'a> {
@@ -142,7 +142,7 @@ impl Hosts<'_> {
                 break;
             }
             for changes in decided.proposals {
-                // // A refused proposal changes nothing, and the next decision reads the state again.
+                // A refused proposal changes nothing, and the next decision reads the state again.
                 let _ = world.apply(changes);
             }
         }

@@ -90,7 +90,7 @@ impl Loss<'_> {
             return Effect::new(EffectKind::Volume, volume, Some(*lag), reason, "");
         }
         let (cause, remedy) = match state {
-            // // The remedy also asks for backups, because a standby copies a mistake at once.
+            // The remedy also asks for backups, because a standby copies a mistake at once.
             None if claim.backups.iter().all(|it| it.policy.every.is_none()) => (
                 "it has no standby".into(),
                 format!(
@@ -202,7 +202,7 @@ impl Loss<'_> {
         Some(if is_listed { usual } else { usual.max(age) })
     }
 
-    /// /// The time whose writes the last backup may lack. Returns `None` if there is no backup, or a reason to doubt it.
+    /// The time whose writes the last backup may lack. Returns `None` if there is no backup, or a reason to doubt it.
     fn backup_lag(&self, claim: &Claim) -> Option<Duration> {
         let (backups, now) = (claim.backups.as_ref()?, self.before.facts.now);
         crate::volumes::backups::active_destination(self.before.view)?;

@@ -17,7 +17,7 @@ use store::Store;
 struct Gap {
     why: String,
     remedy: String,
-    /// /// Whether the gap concerns only a mount that may well have no data, while another volume of the service is protected.
+    /// Whether the gap concerns only a mount that may well have no data, while another volume of the service is protected.
     is_minor: bool,
 }
 

@@ -72,7 +72,7 @@ pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
         let is_claimed = |name: &&String| view.claim(name).is_some() || to_claim.contains(*name);
         let claimed = mounter.volumes.iter().filter(is_claimed);
         let mut claimed = Vec::from_iter(claimed.map(|name| (groups.number(name), name)));
-        // // Neighbours of the same group are merged, so the search for another group below ends within two entries.
+        // Neighbours of the same group are merged, so the search for another group below ends within two entries.
         claimed.dedup_by_key(|(group, _)| *group);
         all.extend(volumes.find_map(|volume| {
             let own = groups.number(volume);
@@ -87,7 +87,7 @@ fn allows(spec: &ServiceSpec, node: &Node) -> bool {
     (spec.task.placement.iter()).all(|it| constraint::all_match(&it.constraints, node))
 }
 
-/// /// The problem of a volume in a swarm that has no leader once any of `managers` is lost. A failover needs a leader,
+/// The problem of a volume in a swarm that has no leader once any of `managers` is lost. A failover needs a leader,
 /// and without one, a lease needs a grant from every standby.
 fn too_few_managers(
     view: &Store,
@@ -178,7 +178,7 @@ fn left_behind(
                 "give it the same label {STANDBY_LABEL}, so that its volumes fail over together, or label a cache {CLAIM_LABEL}=false; after a failover, 'starling volume move {other} NODE' brings that volume along"
             ),
         ),
-        // // A service with the label gets only standbys that suit it.
+        // A service with the label gets only standbys that suit it.
         None if mounter.protection.standby.is_some() => return None,
         None => {
             let members = &view.claim(volume)?.standbys.as_ref()?.members;

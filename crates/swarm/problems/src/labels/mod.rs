@@ -83,7 +83,7 @@ pub fn of_dry_run(view: &Store, grant: &Grant, write: &Write) -> Vec<String> {
     );
     let deployed = Vec::from_iter(services.iter().map(|it| concerns(&it.id, &it.spec)));
     all.retain(|problem| deployed.iter().any(|concerns| concerns(problem)));
-    // // A deploy also makes a dry run of each service alone, which prints all warnings except those that involve two services.
+    // A deploy also makes a dry run of each service alone, which prints all warnings except those that involve two services.
     all.retain(|problem| !is_stack || Kind::of(problem) == Some(Kind::ReaderLeftBehind));
     if grant.role == UserRole::Deployer {
         crate::confine(&mut all, &grant.stacks);

@@ -34,7 +34,7 @@ pub(super) fn of_swarm(view: &Store, mounters: &[Mounter<'_>]) -> Vec<Problem> {
             strays.extend(stray(mounter.service, claim, writing, left));
         }
     }
-    // // The caller keeps only the first problem of each volume, so the most severe one must come first.
+    // The caller keeps only the first problem of each volume, so the most severe one must come first.
     all.append(&mut strays);
     all.sort_by_key(|problem| problem.severity);
     all
@@ -55,7 +55,7 @@ fn of_volume(
     about(service, Problem { volume, ..problem })
 }
 
-/// /// The problems of volumes of which each host of the service has its own. If the service asks for backups or
+/// The problems of volumes of which each host of the service has its own. If the service asks for backups or
 /// standbys, a shared volume is reported as a problem of that label instead.
 fn unclaimed(view: &Store, service: &Service) -> Vec<Problem> {
     let (spec, mut all) = (&service.spec, Vec::new());
@@ -94,7 +94,7 @@ fn unclaimed(view: &Store, service: &Service) -> Vec<Problem> {
     all
 }
 
-/// /// The nodes that have data under the name of a volume that is claimed elsewhere, if that data never had the claim.
+/// The nodes that have data under the name of a volume that is claimed elsewhere, if that data never had the claim.
 fn left_behind(view: &Store) -> Hosts<'_> {
     let mut hosts = Hosts::new();
     for node in view.nodes() {

@@ -32,7 +32,7 @@ pub(super) struct PlacementTies<'a> {
     volumes: Arc<[LocalVolume]>,
 }
 
-/// /// What the choice of a node depends on, besides the group. If one task is refused, so are the others with the same likeness.
+/// What the choice of a node depends on, besides the group. If one task is refused, so are the others with the same likeness.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Likeness<'a> {
     /// The node that the task already has.
@@ -45,7 +45,7 @@ struct Likeness<'a> {
 }
 
 impl<'a> PlacementTies<'a> {
-    /// /// Returns `None` if the task's predecessor has generic resources. The task may reuse those, so no other task is like it.
+    /// Returns `None` if the task's predecessor has generic resources. The task may reuse those, so no other task is like it.
     fn likeness(&self, sync_volumes: usize) -> Option<Likeness<'a>> {
         let old = self
             .predecessor
@@ -232,7 +232,7 @@ impl<'a> Placer<'a> {
         let mut refused = BTreeMap::<_, String>::new();
         let earlier_checks = self.checks;
         for ties in tied {
-            // // Each group may make at least one change before the limit applies, so that a large group does not delay
+            // Each group may make at least one change before the limit applies, so that a large group does not delay
             // the others.
             let has_had_turn = self.checks > earlier_checks && self.checks >= MAX_CHECKS;
             if self.claim_bytes >= MAX_CLAIM_BYTES || has_had_turn {
@@ -277,7 +277,7 @@ impl<'a> Placer<'a> {
                 }
             });
             view.count_steps(checks);
-            // // Checks count only if they change something. Otherwise each decision would reach the limit at the same task.
+            // Checks count only if they change something. Otherwise each decision would reach the limit at the same task.
             if choice.as_ref().err() != Some(&ties.task.status.error) {
                 self.checks += checks;
             }

@@ -1,4 +1,4 @@
-//! //! The stamps of disposable stacks; see [`model::stack::disposable`]. While older managers remain, no user can be
+//! The stamps of disposable stacks; see [`model::stack::disposable`]. While older managers remain, no user can be
 //! marked as disposable, so none of this has an effect.
 
 use super::Run;
@@ -8,11 +8,11 @@ use model::{Cluster, Service, ServiceId, stack};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// /// Once a list of stamps is longer than this, the entries without services and volumes are dropped. They are kept
+/// Once a list of stamps is longer than this, the entries without services and volumes are dropped. They are kept
 /// until then, because a node's report of a new volume may come late.
 const KEPT_STAMPS: usize = 200;
 
-/// /// The users after `Change::SetUsers`. Stamps change without a new version of the cluster, so those in `new` may be
+/// The users after `Change::SetUsers`. Stamps change without a new version of the cluster, so those in `new` may be
 /// stale, and the stored ones take precedence.
 pub(super) fn replaced(old: &Users, new: &Users) -> Users {
     let (mut disposable, mut disposed) = (new.disposable.clone(), old.disposed.clone());
@@ -59,7 +59,7 @@ fn turnovers(events: &[Event]) -> BTreeMap<&str, Turnover<'_>> {
 }
 
 impl Run<'_> {
-    /// /// Sets or removes the stamps of the stacks whose services the proposal has changed. The user who gives a stack its first
+    /// Sets or removes the stamps of the stacks whose services the proposal has changed. The user who gives a stack its first
     /// service decides whether it is disposable. A stack also loses its stamp if a service leaves it and lives on.
     pub(super) fn follow_new_stacks(&mut self) {
         let Some(users) = self.tables.cluster().map(|it| &it.users) else {
@@ -77,7 +77,7 @@ impl Run<'_> {
             if has_stamp && (turnover.has_lost_one || first.is_some()) {
                 changes.push((name.to_owned(), None));
             } else if let Some(id) = first {
-                // // The stamp is the ID of the stack's first service: that is unique, and the same on all managers.
+                // The stamp is the ID of the stack's first service: that is unique, and the same on all managers.
                 changes.push((name.to_owned(), Some(id.to_string())));
             }
         }
@@ -89,7 +89,7 @@ impl Run<'_> {
         }
     }
 
-    /// /// Marks the volumes of a removed stack for deletion, if the stack was disposable.
+    /// Marks the volumes of a removed stack for deletion, if the stack was disposable.
     pub(super) fn dispose_of(&mut self, name: &str) {
         let cluster = self.tables.cluster();
         if let Some(stamp) = cluster.and_then(|it| it.users.disposable.get(name).cloned()) {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Handovers = BTreeMap<ServiceId, Handover>;
 
-/// /// The handover of `old` after its update to `spec`. A route that the update adds no longer counts as ceded. A
+/// The handover of `old` after its update to `spec`. A route that the update adds no longer counts as ceded. A
 /// service that changes its stack leaves all handovers.
 pub(super) fn after_update(old: &Service, spec: &ServiceSpec) -> Handover {
     if old.handover.is_empty() || stack::of(&old.spec.labels) != stack::of(&spec.labels) {
@@ -48,7 +48,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// /// Adjusts the handovers after the update or removal of `old`. A route that `old` no longer has returns to a service that
+    /// Adjusts the handovers after the update or removal of `old`. A route that `old` no longer has returns to a service that
     /// ceded it. If there is none, its lenders drop it too, unless `failed` says that `old` only failed to take it over.
     pub(super) fn give_up_routes(&mut self, old: &Service, failed: bool) {
         let mut all = self.handovers();
@@ -75,7 +75,7 @@ impl Run<'_> {
         self.settle(all);
     }
 
-    /// /// Adjusts the handovers after the creation of a service.
+    /// Adjusts the handovers after the creation of a service.
     pub(super) fn settle_handovers(&mut self) {
         self.settle(self.handovers());
     }
@@ -85,9 +85,9 @@ impl Run<'_> {
         all.map(|it| (it.id.clone(), it.handover.clone())).collect()
     }
 
-    /// /// Stores `all`. Each lent route gets the options of its owner's route. If it has no owner, one of its lenders serves it.
+    /// Stores `all`. Each lent route gets the options of its owner's route. If it has no owner, one of its lenders serves it.
     fn settle(&mut self, mut all: Handovers) {
-        // // This first write is for `owner_of`, which reads the ceded routes from the tables.
+        // This first write is for `owner_of`, which reads the ceded routes from the tables.
         self.write_handovers(&all);
         let (mut served, mut awaited) = (BTreeSet::new(), Vec::new());
         for handover in all.values_mut() {

@@ -6,7 +6,7 @@ use model::volume::copies::VolumeCopy;
 use model::volume::moves::{Fault, Leftover, Move, MoveChange, Phase, Progress, Undone};
 use model::{Claim, ClaimState, Feature, Intent, MoveId, NodeId, Refusal};
 
-/// /// The most failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away
+/// The most failed moves of one volume whose receivers are still told to delete their copies. A receiver that is away
 /// during more failures than this keeps its copy.
 const MAX_DISCARDED: usize = 8;
 
@@ -144,7 +144,7 @@ impl Run<'_> {
         };
         ensure(is_next, "the move cannot enter that phase")?;
         match phase {
-            // // A backup that the move has waited for must end here, so that the source is not writing to the repository
+            // A backup that the move has waited for must end here, so that the source is not writing to the repository
             // at the switch.
             Phase::Copying => claim.fail_backup("a move of the volume has begun", self.at),
             Phase::Stopping => moving.stopped_at = is_in_use.then_some(self.at),

@@ -27,7 +27,7 @@ fn change_provider(state: &mut RoutingState, change: &ProviderChange) -> Result<
                     provider.servers.clear();
                 }
                 provider.spec = spec.clone();
-                // // No call has been tried with the new settings, so the outcomes of all calls are reset.
+                // No call has been tried with the new settings, so the outcomes of all calls are reset.
                 provider
                     .calls
                     .iter_mut()

@@ -23,7 +23,7 @@ impl Run<'_> {
         change: &VolumeBackupChange,
     ) -> Result<(), Refusal> {
         match change {
-            // // The swarm's own backups would keep a key that no longer matches the destination's passphrase.
+            // The swarm's own backups would keep a key that no longer matches the destination's passphrase.
             VolumeBackupChange::SetDestination(_) if self.tables.known_cluster()?.backups.use_destination() => {
                 Err(Refusal::NotNow(
                     "the swarm's state is saved to the destination too: change both with 'starling backup set'".into(),
@@ -121,7 +121,7 @@ impl Run<'_> {
             (state.images, state.images_failure) = Default::default();
         }
         let (is_active, now) = (state.active_destination().is_some(), self.at);
-        // // A restored swarm has a backup, namely the one that it came from. In a clone, that backup belongs to the original.
+        // A restored swarm has a backup, namely the one that it came from. In a clone, that backup belongs to the original.
         let is_restored = cluster.backups.recovery.is_some() && old.iter().any(|it| !it.paused);
         cluster.backups.predates_destination |= (cluster.backups.last_good.is_some()
             || is_restored)
@@ -130,7 +130,7 @@ impl Run<'_> {
         if new.is_none() && cluster.backups.use_destination() {
             let backups = &mut cluster.backups;
             (backups.schedule, backups.due, backups.last_run) = Default::default();
-            // // The schedule is gone, and the last backup of the state is still in the destination that it names.
+            // The schedule is gone, and the last backup of the state is still in the destination that it names.
             backups.predates_destination = false;
         }
         self.put(cluster);
@@ -141,7 +141,7 @@ impl Run<'_> {
                     backups.checks = Default::default();
                 }
                 if is_elsewhere {
-                    // // The recorded outcomes concern the former repositories, so they are cleared and a first backup is
+                    // The recorded outcomes concern the former repositories, so they are cleared and a first backup is
                     // due now.
                     (backups.last_good, backups.failure) = (None, None);
                     backups.damage = None;
@@ -276,7 +276,7 @@ impl Run<'_> {
         }
     }
 
-    /// /// Refuses a step while tasks that must stop for the snapshot still run. A run that only pauses the writers
+    /// Refuses a step while tasks that must stop for the snapshot still run. A run that only pauses the writers
     /// always passes, because it begins in [`Phase::Snapshot`].
     fn ensure_tasks_have_stopped(
         &self,
@@ -317,7 +317,7 @@ impl Run<'_> {
         claims.map(|it| Claim::clone(it)).collect()
     }
 
-    /// /// Changes the claim's backups. Unlike `put`, this does not update `Meta::changed`. After a restore, that field tells
+    /// Changes the claim's backups. Unlike `put`, this does not update `Meta::changed`. After a restore, that field tells
     /// whether a claim is still as in the swarm's backup, and backing up the volume does not prove that it has not moved since.
     fn write_backups(&mut self, mut claim: Claim, write: impl FnOnce(&mut ClaimBackups)) {
         let old = claim.backups.clone();

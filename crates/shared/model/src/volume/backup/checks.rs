@@ -1,6 +1,6 @@
 //! Scheduled checks of a volume's backups, and tests of their restores.
 //!
-//! //! A check is a [run](super::Run) of its own, so it never overlaps with pruning. It is canceled if a move or a
+//! A check is a [run](super::Run) of its own, so it never overlaps with pruning. It is canceled if a move or a
 //! requested backup has to wait for it.
 
 use super::outcome::stored_error;
@@ -12,15 +12,15 @@ use std::time::Duration;
 const DEFAULT_EVERY: Duration = Duration::from_secs(7 * 86_400);
 /// The percentage of the data that a check reads by default. Backups read all of it back in a month anyway.
 const DEFAULT_PERCENT: u32 = 10;
-/// /// The delay after the first failed check. It doubles with each failure, up to the interval of checks, because each
+/// The delay after the first failed check. It doubles with each failure, up to the interval of checks, because each
 /// attempt may download the whole volume.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(600);
-/// /// How often a volume's first restore test is repeated with a new backup after a failure. The first backups may have
+/// How often a volume's first restore test is repeated with a new backup after a failure. The first backups may have
 /// been made before the service wrote anything.
 const EARLY_FAILURES: u32 = 3;
-/// /// The delay before the first of these extra backups, so that a database can initialize itself. It doubles with each failure.
+/// The delay before the first of these extra backups, so that a database can initialize itself. It doubles with each failure.
 const EARLY_BACKUP_DELAY: Duration = Duration::from_secs(60);
-/// /// A check is overdue once it is late by its own interval, but not before it is this late.
+/// A check is overdue once it is late by its own interval, but not before it is this late.
 const MIN_GRACE: Duration = Duration::from_secs(3600);
 /// A check that is this late is overdue, however long its interval is.
 const MAX_GRACE: Duration = Duration::from_secs(86_400);
@@ -34,37 +34,37 @@ pub struct CheckPolicy {
     pub percent: u32,
     /// A shell command that must succeed on a restored copy; empty for none.
     pub command: String,
-    /// /// The ID of the service whose label sets `command`. Empty if the label is a standalone container's.
+    /// The ID of the service whose label sets `command`. Empty if the label is a standalone container's.
     pub service: String,
 }
 
 /// The checks of one volume's backups. All times are the leader's.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Checks {
-    /// /// Since when the volume has had all of these: a backup, a schedule of checks, and its present test command.
+    /// Since when the volume has had all of these: a backup, a schedule of checks, and its present test command.
     pub since: Option<Timestamp>,
     /// Whether a user has asked for a check that has not begun.
     pub is_requested: bool,
     /// When the last check that passed began.
     pub passed: Option<Timestamp>,
-    /// /// When the last check began in which the command succeeded on a restored copy.
+    /// When the last check began in which the command succeeded on a restored copy.
     pub restored: Option<Timestamp>,
     /// The number of checks that have passed, which selects the next share of the data.
     pub passes: u32,
-    /// /// The number of checks since the last one that passed, including canceled ones.
+    /// The number of checks since the last one that passed, including canceled ones.
     pub attempts: u32,
-    /// /// When the last failed or canceled check ended; absent if one has passed since.
+    /// When the last failed or canceled check ended; absent if one has passed since.
     pub attempted: Option<Timestamp>,
-    /// /// The error of the last failed check; absent if one has passed since. A canceled check leaves it as it is.
+    /// The error of the last failed check; absent if one has passed since. A canceled check leaves it as it is.
     pub error: Option<String>,
 }
 
 /// A part of a repository's packs, which are divided into 100 by their IDs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Share {
-    /// /// The first hundredth to read, from 0 to 99.
+    /// The first hundredth to read, from 0 to 99.
     pub first: u32,
-    /// /// The number of hundredths to read. After 99 they continue with 0.
+    /// The number of hundredths to read. After 99 they continue with 0.
     pub percent: u32,
 }
 
@@ -113,7 +113,7 @@ impl ClaimBackups {
             .is_some_and(|run| run.phase == Phase::Checking)
     }
 
-    /// /// Replaces the policy. If the test command changes, a running check ends and the new command counts as untested.
+    /// Replaces the policy. If the test command changes, a running check ends and the new command counts as untested.
     /// A recorded error stays, because only a check that passes may clear it.
     pub fn set_policy(&mut self, policy: Policy) {
         if policy.check.command != self.policy.check.command {
@@ -153,7 +153,7 @@ impl ClaimBackups {
         Some((due, every))
     }
 
-    /// /// When the volume's first restore test last failed, if the cause may be a backup from before the service's first writes.
+    /// When the volume's first restore test last failed, if the cause may be a backup from before the service's first writes.
     fn early_failure(&self, now: Timestamp) -> Option<Timestamp> {
         let checks = &self.checks;
         let is_early = !self.policy.check.command.is_empty()
@@ -166,7 +166,7 @@ impl ClaimBackups {
         self.last_good.as_ref().is_some_and(|saved| saved.at > at)
     }
 
-    /// /// When an extra backup is due, so that the first restore test can be repeated with newer data.
+    /// When an extra backup is due, so that the first restore test can be repeated with newer data.
     pub(super) fn backup_for_test(&self, now: Timestamp) -> Option<Timestamp> {
         let failed = self.early_failure(now)?;
         let delay = EARLY_BACKUP_DELAY * 2_u32.pow(self.checks.attempts.saturating_sub(1));
@@ -208,7 +208,7 @@ impl ClaimBackups {
             .is_some_and(|(due, every)| now > due + every.clamp(MIN_GRACE, MAX_GRACE))
     }
 
-    /// /// The entry of the volume `name` in the order for a check.
+    /// The entry of the volume `name` in the order for a check.
     pub fn to_check(&self, name: &str) -> CheckedVolume {
         let percent = self.policy.check_percent().min(100);
         CheckedVolume {
@@ -253,9 +253,9 @@ impl ClaimBackups {
         (checks.attempts, checks.attempted) = (checks.attempts.saturating_add(1), Some(now));
     }
 
-    /// /// The problem of a check that has failed or is overdue, and its remedy. Damage is left to [`super::damage_problem`].
+    /// The problem of a check that has failed or is overdue, and its remedy. Damage is left to [`super::damage_problem`].
     pub fn check_problem(&self, volume: &str, now: Timestamp) -> Option<(String, String)> {
-        // // The first backup may predate the service's data, and the schedule soon makes another, so one failure is not
+        // The first backup may predate the service's data, and the schedule soon makes another, so one failure is not
         // reported.
         let awaits_retest = self.checks.attempts == 1
             && self.policy.every.is_some()

@@ -9,9 +9,9 @@ use crate::volume::copies::MAX_CHAIN;
 use crate::{Labels, Timestamp};
 use std::time::Duration;
 
-/// /// For this long after a volume was replaced or restored, that is treated as a possible mistake.
+/// For this long after a volume was replaced or restored, that is treated as a possible mistake.
 pub(super) const RECENT: Duration = Duration::from_secs(7 * 24 * 3600);
-/// /// The prefix of the lineage of a volume that has no claim.
+/// The prefix of the lineage of a volume that has no claim.
 const LOCAL: &str = "local-";
 
 /// A backup in a repository.
@@ -29,7 +29,7 @@ pub struct StoredBackup {
     pub added: u64,
     /// The volume's labels.
     pub labels: Labels,
-    /// /// The identity of the volume, which tells it from other volumes that had the same name.
+    /// The identity of the volume, which tells it from other volumes that had the same name.
     pub lineage: String,
     /// The lineages whose data the volume continued.
     pub follows: Vec<String>,
@@ -37,7 +37,7 @@ pub struct StoredBackup {
     pub swarm: String,
     /// Why nothing may delete it, if so.
     pub hold: Option<Hold>,
-    /// /// The record of the volume's last restore. Only the backup that was the newest at the time of that restore has it.
+    /// The record of the volume's last restore. Only the backup that was the newest at the time of that restore has it.
     pub restore: Option<Restore>,
 }
 
@@ -77,13 +77,13 @@ pub fn local_lineage(created_at: u64) -> String {
     format!("{LOCAL}{created_at}")
 }
 
-/// /// Formats a time, rounded down to whole seconds.
+/// Formats a time, rounded down to whole seconds.
 pub(super) fn show_time(at: Timestamp) -> String {
     notation::time::format_nanos(at.0 - at.0.rem_euclid(1_000_000_000))
 }
 
 impl StoredBackup {
-    /// /// The ID of the swarm that made the backup, or the host's name if the volume had no claim. Empty for a swarm of 0.4.0.
+    /// The ID of the swarm that made the backup, or the host's name if the volume had no claim. Empty for a swarm of 0.4.0.
     fn maker(&self) -> &str {
         match self.lineage.starts_with(LOCAL) {
             true => &self.host,
@@ -103,7 +103,7 @@ impl StoredBackup {
         is_linked && (self.swarm.is_empty() || !other.is_by_other_swarm(&self.swarm))
     }
 
-    /// /// Whether both backups descend from the same data. This applies only if the volume has moved more often than a
+    /// Whether both backups descend from the same data. This applies only if the volume has moved more often than a
     /// chain of marks can record, so that [`Self::is_related`] may miss the link.
     fn shares_origin(&self, other: &StoredBackup) -> bool {
         self.follows.len() > MAX_CHAIN
@@ -129,7 +129,7 @@ impl Owner {
         self.lineage.contains(&backup.lineage) || own.is_some_and(|it| backup.follows.contains(it))
     }
 
-    /// /// This owner, with its lineage extended by the older marks that only the backups in `all` still record.
+    /// This owner, with its lineage extended by the older marks that only the backups in `all` still record.
     pub(super) fn completed(&self, all: &[StoredBackup]) -> Owner {
         let ours = all.iter().filter(|it| !it.is_by_other_swarm(&self.swarm));
         Owner {
@@ -138,12 +138,12 @@ impl Owner {
         }
     }
 
-    /// /// How much a restore prefers this backup, from 0 to 3. A backup of rank 2 or 3 counts as the owner's own.
+    /// How much a restore prefers this backup, from 0 to 3. A backup of rank 2 or 3 counts as the owner's own.
     pub(super) fn rank(&self, backup: &StoredBackup) -> u8 {
         match self.continues(backup) {
             true if !backup.is_by_other_swarm(&self.swarm) => 3,
             _ if !self.swarm.is_empty() && backup.swarm == self.swarm => 2,
-            // // The backup has this volume's data but comes from another swarm, so this swarm is a clone of that one.
+            // The backup has this volume's data but comes from another swarm, so this swarm is a clone of that one.
             true => 1,
             false => 0,
         }
@@ -188,7 +188,7 @@ impl Owner {
             }
             match other.maker() == backup.maker() {
                 _ if is_same(other) => false,
-                // // The same swarm or host made both, so one volume has replaced the other. An older one may be wanted
+                // The same swarm or host made both, so one volume has replaced the other. An older one may be wanted
                 // if it is larger and was replaced recently.
                 true if *at < position => is_smaller && backup.at.since(other.at) < RECENT,
                 true => !other.maker().is_empty(),

@@ -13,9 +13,9 @@ use crate::Timestamp;
 pub struct Restore {
     /// When.
     pub at: Timestamp,
-    /// /// The ID of the backup that the new files come from or descend from, if that is known.
+    /// The ID of the backup that the new files come from or descend from, if that is known.
     pub from: Option<String>,
-    /// /// Whether `swarm restore` has chosen the backup. It chooses for all volumes by one point in time, which is often
+    /// Whether `swarm restore` has chosen the backup. It chooses for all volumes by one point in time, which is often
     /// a guess.
     pub is_of_swarm: bool,
 }
@@ -25,9 +25,9 @@ pub struct Restore {
 pub struct Departure {
     /// The IDs of the backups to hold before the files are replaced, newest first.
     pub passed: Vec<String>,
-    /// /// The ID of the volume's newest backup, on which `restore` is recorded after the files are replaced.
+    /// The ID of the volume's newest backup, on which `restore` is recorded after the files are replaced.
     pub newest: String,
-    /// /// The IDs of the backups that have the record of an earlier restore, which the new record replaces.
+    /// The IDs of the backups that have the record of an earlier restore, which the new record replaces.
     pub outdated: Vec<String>,
     /// The record.
     pub restore: Restore,
@@ -49,12 +49,12 @@ impl Departure {
 }
 
 impl Owner {
-    /// /// What to write to the repository if the volume gets the files that `restore` describes. Returns `None` if the
+    /// What to write to the repository if the volume gets the files that `restore` describes. Returns `None` if the
     /// volume has no backups, or if the restore leaves its history as it is.
     pub fn depart(&self, all: &[StoredBackup], restore: Restore) -> Option<Departure> {
         let owner = self.completed(all);
         let taken = (all.iter()).position(|backup| Some(&backup.id) == restore.from.as_ref());
-        // // A removed volume has no claim and so no lineage. Its backups are then this swarm's that are related to the
+        // A removed volume has no claim and so no lineage. Its backups are then this swarm's that are related to the
         // restored one.
         let is_own = |backup: &StoredBackup| match owner.rank(backup) {
             2 => owner.lineage.is_empty() && taken.is_some_and(|at| all[at].is_related(backup)),
@@ -69,7 +69,7 @@ impl Owner {
             .as_ref()
             .map_or(Some(&newest.id), |it| it.from.as_ref());
         let stays = taken.is_some() && continued == restore.from.as_ref();
-        // // If an earlier restore is recorded, an operator who names the backup has chosen a history, which must be
+        // If an earlier restore is recorded, an operator who names the backup has chosen a history, which must be
         // recorded too.
         if stays && (restore.is_of_swarm || outdated.is_empty()) {
             return None;
@@ -95,7 +95,7 @@ impl Owner {
 }
 
 impl<'a> Chosen<'a> {
-    /// /// Corrects the choice, which is the newest backup so far: if a restore followed that backup, the restored one is
+    /// Corrects the choice, which is the newest backup so far: if a restore followed that backup, the restored one is
     /// chosen instead. `own` has the volume's backups up to the one chosen so far, newest first.
     pub(super) fn follow_restores(
         &mut self,
@@ -110,7 +110,7 @@ impl<'a> Chosen<'a> {
         let restored = all.iter().find(|backup| Some(&backup.id) == from);
         if let Some(restored) = restored {
             self.backup = restored;
-            // // If the operator has restored another volume's backup, that settles which volume is meant, unless backups
+            // If the operator has restored another volume's backup, that settles which volume is meant, unless backups
             // followed.
             let is_other = own.iter().all(|backup| backup.id != restored.id);
             self.doubt

@@ -1,6 +1,6 @@
 //! Which backups are a volume's own.
 //!
-//! //! A backup records the mark of its claim and the marks before it. A chain of marks has a limited length, so a claim
+//! A backup records the mark of its claim and the marks before it. A chain of marks has a limited length, so a claim
 //! also keeps its first mark, the *origin*, and each backup records that too.
 
 use crate::Claim;
@@ -24,10 +24,10 @@ impl Claim {
     }
 }
 
-/// /// A volume's `lineage`, followed by the older marks that no longer fit into its chain. `backups` has the mark and
+/// A volume's `lineage`, followed by the older marks that no longer fit into its chain. `backups` has the mark and
 /// the earlier marks of each backup of its swarm, oldest first.
 ///
-/// /// A backup with an unknown mark that follows a recent one comes from a copy that a restored swarm has never seen.
+/// A backup with an unknown mark that follows a recent one comes from a copy that a restored swarm has never seen.
 /// Its data may be newer than the volume's, so its mark is not added, and it counts as another volume's backup.
 pub fn whole_lineage<'a>(
     lineage: &'a [String],

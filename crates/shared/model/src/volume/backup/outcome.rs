@@ -34,7 +34,7 @@ pub(super) fn stored_error(text: &str) -> String {
 }
 
 impl RunError {
-    /// /// This error with `change` applied to its text. A cancellation has no text, and stays as it is.
+    /// This error with `change` applied to its text. A cancellation has no text, and stays as it is.
     pub fn map_text(self, change: impl FnOnce(&str) -> String) -> RunError {
         match self {
             RunError::Canceled => RunError::Canceled,

@@ -14,7 +14,7 @@ const MAX_KEPT: u32 = 100_000;
 /// The values of `keep-within`; ten years guard against typos.
 const WITHIN: RangeInclusive<Duration> =
     Duration::from_secs(60)..=Duration::from_secs(3660 * 86_400);
-/// /// The default of `max-shrink`, in percent. A database's logs grow and shrink, but are seldom half of a volume.
+/// The default of `max-shrink`, in percent. A database's logs grow and shrink, but are seldom half of a volume.
 const DEFAULT_MAX_SHRINK: u32 = 50;
 /// The maximum bytes of the command, which each claim stores. A longer one belongs in a script.
 const MAX_COMMAND_BYTES: usize = 4096;
@@ -36,7 +36,7 @@ impl Retention {
         *self == self.unlimited()
     }
 
-    /// /// A retention under which no backup expires. Only `max_shrink` is kept.
+    /// A retention under which no backup expires. Only `max_shrink` is kept.
     #[must_use]
     pub fn unlimited(self) -> Retention {
         Retention {
@@ -90,7 +90,7 @@ impl Policy {
                 ));
             }
         };
-        // // 0 is refused: it reads like "keep none", but without another rule it would keep all backups.
+        // 0 is refused: it reads like "keep none", but without another rule it would keep all backups.
         let count = value.parse().ok().filter(|it| (1..=MAX_KEPT).contains(it));
         *kept = count.ok_or_else(|| {
             format!("{name} is {value:?}: write a number from 1 to {MAX_KEPT}, or leave it out")
@@ -129,7 +129,7 @@ fn percent(name: &str, value: &str) -> Result<u32, String> {
     number.ok_or_else(|| format!("{name} is {value:?}: write a percentage from 1% to 100%"))
 }
 
-/// /// Validates the value of a label with a command. The command may contain a password, so no message repeats it.
+/// Validates the value of a label with a command. The command may contain a password, so no message repeats it.
 fn command(text: &str) -> Result<String, String> {
     let text = text.trim();
     if text.is_empty() || text.len() > MAX_COMMAND_BYTES || text.contains('\0') {

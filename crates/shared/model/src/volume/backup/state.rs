@@ -31,7 +31,7 @@ impl Phase {
 }
 
 impl Destination {
-    /// /// Whether both destinations open the same repositories. A change of the bucket's credentials does not matter.
+    /// Whether both destinations open the same repositories. A change of the bucket's credentials does not matter.
     pub fn has_repositories_of(&self, other: &Destination) -> bool {
         let endpoints = [self, other].map(|it| it.location.s3.as_ref().map(|s3| &s3.endpoint));
         self.location.destination == other.location.destination
@@ -100,7 +100,7 @@ impl Failure {
         })
     }
 
-    /// /// When the next attempt begins, at most `limit` after the failure. Returns `None`, for no wait, if the failure
+    /// When the next attempt begins, at most `limit` after the failure. Returns `None`, for no wait, if the failure
     /// is dated in the future.
     pub fn retry_at(&self, limit: Duration, now: Timestamp) -> Option<Timestamp> {
         (!self.at.is_future(now)).then(|| self.at + self.retry_delay().min(limit))
@@ -129,14 +129,14 @@ impl ClaimBackups {
         requested.into_iter().chain(scheduled).min()
     }
 
-    /// /// Whether a scheduled backup is still missing a whole interval after it was due, which is how long a backup may
+    /// Whether a scheduled backup is still missing a whole interval after it was due, which is how long a backup may
     /// take. If the last backup is dated in the future, its age is unknown, and the next one counts as overdue.
     pub fn is_overdue(&self, now: Timestamp) -> bool {
         (self.due(now))
             .is_some_and(|(due, every)| self.is_misdated(now) || now > due + every.max(MIN_GRACE))
     }
 
-    /// /// Until when the volume's first backup may wait for tasks that are starting. Returns `None` if the volume has a
+    /// Until when the volume's first backup may wait for tasks that are starting. Returns `None` if the volume has a
     /// backup, a request for one, or no schedule.
     pub fn awaits_tasks_until(&self, now: Timestamp) -> Option<Timestamp> {
         let is_first = self.last_good.is_none() && self.requested.is_none();
@@ -151,7 +151,7 @@ impl ClaimBackups {
         self.last_good.iter().any(|it| it.at.is_future(now))
     }
 
-    /// /// Whether the current run was due by the schedule, and the run before it succeeded. Only such a run may be
+    /// Whether the current run was due by the schedule, and the run before it succeeded. Only such a run may be
     /// skipped, because a user who asks for a backup expects a new one.
     pub fn is_routine_run(&self) -> bool {
         let last = self.last_good.as_ref().filter(|_| self.failure.is_none());
@@ -180,7 +180,7 @@ impl ClaimBackups {
         self.damage.is_some() || self.checks.error.is_some()
     }
 
-    /// /// The retention in force: after a failed check, all backups stay. The repository records the failure too, but
+    /// The retention in force: after a failed check, all backups stay. The repository records the failure too, but
     /// that is not enough, because a check may lack the right to write there, and nodes of 0.4.0 ignore the record.
     pub fn retention(&self) -> super::Retention {
         match self.has_failed_check() {
@@ -227,7 +227,7 @@ impl Claim {
         }
     }
 
-    /// /// The claim as it is sent with tasks: without backups and standbys, which only managers need. So a change of
+    /// The claim as it is sent with tasks: without backups and standbys, which only managers need. So a change of
     /// those two does not change what a node gets.
     pub fn for_tasks(self: &Arc<Claim>) -> Arc<Claim> {
         let mut claim = Arc::clone(self);

@@ -1,7 +1,7 @@
 //! Synchronous standbys. Each volume's *server* on the primary streams its changes to them, and answers a commit only when
 //! all that are *in step* have it. `volume_fs::outbox` has the server's rules.
 //!
-//! //! The claim lists the standbys in step. The list changes only at the server's request and never during a failover,
+//! The claim lists the standbys in step. The list changes only at the server's request and never during a failover,
 //! and a standby that is reserved for a failover confirms no commit. So a listed standby has every commit when it takes
 //! over, and the old primary can answer no further commit, whatever the clocks say. Such a failover waits for no lease. A
 //! round of a synchronous standby copies nothing: it only waits for the streams. A manager that may have missed a change
@@ -11,10 +11,10 @@ use super::{Member, Policy, Standbys};
 use crate::StandbyId;
 use std::time::Duration;
 
-/// /// How long both a standby and the leader must have heard nothing from a primary before a failover. It can be short,
+/// How long both a standby and the leader must have heard nothing from a primary before a failover. It can be short,
 /// because a needless failover loses no commit.
 pub const SILENCE: Duration = Duration::from_secs(3);
-/// /// The time between two reports of a node with synchronous standbys. Two reports may be late before [`SILENCE`] has passed.
+/// The time between two reports of a node with synchronous standbys. Two reports may be late before [`SILENCE`] has passed.
 pub const SYNC_REPORTS: Duration = Duration::from_secs(1);
 /// The most bytes of a server's name, which is a random number.
 const MAX_SERVER: usize = 64;
@@ -28,7 +28,7 @@ pub struct InStep {
     pub version: u64,
     /// The server that has asked for it.
     pub server: String,
-    /// /// The IDs of the standby copies that are in step.
+    /// The IDs of the standby copies that are in step.
     pub standbys: Vec<StandbyId>,
 }
 
@@ -41,24 +41,24 @@ pub struct Served {
     pub request: Option<InStep>,
 }
 
-/// /// The order for a volume's server. A node gets no order for a volume that is claimed on another node, so the writers
+/// The order for a volume's server. A node gets no order for a volume that is claimed on another node, so the writers
 /// of that volume go on waiting.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Serve {
     /// The volume's name.
     pub volume: String,
-    /// /// The group's policy. If it is not synchronous, the server waits for no standby, and ends with its last container.
+    /// The group's policy. If it is not synchronous, the server waits for no standby, and ends with its last container.
     pub policy: Policy,
     /// The copies that may get the stream.
     pub members: Vec<StandbyId>,
-    /// /// The members that may not be added to `list` yet, because they lack a complete copy of the group.
+    /// The members that may not be added to `list` yet, because they lack a complete copy of the group.
     pub incomplete: Vec<StandbyId>,
-    /// /// The members that are in step.
+    /// The members that are in step.
     pub list: InStep,
 }
 
 impl Standbys {
-    /// /// The list of standbys in step that is in force. A list of another term counts as empty, and former members are
+    /// The list of standbys in step that is in force. A list of another term counts as empty, and former members are
     /// left out.
     pub fn list(&self) -> InStep {
         let stored = self.in_step.clone().filter(|it| it.term == self.term);
@@ -71,7 +71,7 @@ impl Standbys {
         list
     }
 
-    /// /// Whether a server's request can be accepted: it has the term and version of the list in force, and names only members.
+    /// Whether a server's request can be accepted: it has the term and version of the list in force, and names only members.
     pub fn takes(&self, request: &InStep) -> bool {
         let members = self
             .members

@@ -3,7 +3,7 @@
 //! A primary runs for [`LEASE`] from the time of a request that the leader, or each of its standbys, has granted. A
 //! standby takes over only when both it and the leader have granted nothing for [`EXPIRY`].
 //!
-//! //! This also covers leases that an earlier set of standbys has granted. The primary sends a snapshot only to a
+//! This also covers leases that an earlier set of standbys has granted. The primary sends a snapshot only to a
 //! standby that it knows, so each lease after that snapshot needs this standby's grant. To cover the leases before it,
 //! the standby acts as if it had granted one when it first sees a snapshot of the term, and also after a restart. A new
 //! leader likewise acts as if it had granted one when it took office.
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 /// The length of a lease. It outlasts an election and the restart of a daemon, and is most of a failover's time.
 pub const LEASE: Duration = Duration::from_secs(15);
-/// /// The time after a grant by which the lease has surely ended on the primary, even if the two clocks' rates differ by
+/// The time after a grant by which the lease has surely ended on the primary, even if the two clocks' rates differ by
 /// 5% and pausing the writers takes half a second.
 pub const EXPIRY: Duration = Duration::from_millis(16_500);
 /// The time between two requests. Several can fail within one lease.
@@ -73,7 +73,7 @@ impl Leases {
         }
     }
 
-    /// /// Takes the leader's answer to a call that began at `asked`. The lease counts from then, so an answer that took
+    /// Takes the leader's answer to a call that began at `asked`. The lease counts from then, so an answer that took
     /// 4 s leaves 11 s. The caller must first have replaced any older orders on the disk, because after a restart those
     /// could name too few standbys.
     pub fn follow(&mut self, orders: Orders, asked: Duration) {
@@ -133,7 +133,7 @@ impl Leases {
         is_granted
     }
 
-    /// /// The time since the copy `id` last granted a lease, for a report with this snapshot. The first snapshot of a
+    /// The time since the copy `id` last granted a lease, for a report with this snapshot. The first snapshot of a
     /// term counts as a grant: a standby that was added at 10 s cannot know that its predecessor granted a lease at 9 s.
     pub fn since_grant(
         &mut self,

@@ -1,5 +1,5 @@
 //! What a node and the leader exchange about standbys. The node sends a [`Report`], and the answer has all its
-//! //! [`Orders`]. The leader confirms its quorum first, and a node waits for one answer at a time, so a node never gets
+//! [`Orders`]. The leader confirms its quorum first, and a node waits for one answer at a time, so a node never gets
 //! older orders after newer ones.
 
 use crate::volume::moves::{Image, Pass};
@@ -10,17 +10,17 @@ use std::time::Duration;
 /// What a node has on its disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// /// The terms of the groups of which the node is the primary, and whose volumes it still has.
+    /// The terms of the groups of which the node is the primary, and whose volumes it still has.
     pub intact: Vec<String>,
     /// The volumes that need a lease.
     pub leased: Vec<String>,
     /// Its standby copies, including those that it has not begun.
     pub copies: Vec<CopyReport>,
-    /// /// The groups of which the node is the primary, but whose volumes it cannot use.
+    /// The groups of which the node is the primary, but whose volumes it cannot use.
     pub faults: Vec<Fault>,
     /// Its standbys that have a last round: the host shuts down, and its writers had stopped before the snapshot.
     pub complete: Vec<StandbyId>,
-    /// /// The node's standby copies whose primaries may have shut down since the snapshot. Such a copy has had no round
+    /// The node's standby copies whose primaries may have shut down since the snapshot. Such a copy has had no round
     /// since this daemon started, or since its primary asked for a last round.
     pub unconfirmed: Vec<StandbyId>,
     /// Its volumes that have servers.
@@ -45,9 +45,9 @@ pub struct CopyReport {
     pub snapshot: Option<Snapshot>,
     /// The move or failover for which it is ready to become the volume.
     pub reserved_for: Option<MoveId>,
-    /// /// The time since the copy last granted a lease, or had to assume that it did; see [`super::lease`].
+    /// The time since the copy last granted a lease, or had to assume that it did; see [`super::lease`].
     pub since_grant: Duration,
-    /// /// Why the copy is blocked, or else why its last job has failed; empty if neither is so.
+    /// Why the copy is blocked, or else why its last job has failed; empty if neither is so.
     pub error: String,
     /// Whether it cannot take over, because its host has a volume of the same name that cannot be retired.
     pub is_blocked: bool,
@@ -77,16 +77,16 @@ pub struct Orders {
     pub standbys: Vec<Standby>,
     /// Its leased volumes that no longer need a lease.
     pub release: Vec<String>,
-    /// /// The node's leased volumes that are no longer claimed on it. Their writers must never run again.
+    /// The node's leased volumes that are no longer claimed on it. Their writers must never run again.
     pub revoke: Vec<String>,
     /// Its copies that were dropped while their primary was intact.
     pub delete: Vec<StandbyId>,
     /// Its copies that no claim knows. They may be the last, so they become retired volumes.
     pub retire: Vec<StandbyId>,
-    /// /// The node's retired volumes whose data it has got back as a standby. It deletes each one that has not changed
+    /// The node's retired volumes whose data it has got back as a standby. It deletes each one that has not changed
     /// since its last round.
     pub superseded: Vec<String>,
-    /// /// The node's retired copies of volumes of which it is now a standby in step. It compares each with the standby
+    /// The node's retired copies of volumes of which it is now a standby in step. It compares each with the standby
     /// copy, and deletes it if the standby copy has all of its data.
     pub comparable: Vec<String>,
     /// Its volumes that need servers or have some.
@@ -130,7 +130,7 @@ pub struct Peer {
     pub copy: StandbyId,
     /// The other node.
     pub node: NodeId,
-    /// /// The address at which the other node serves volumes; absent until that node has called this leader.
+    /// The address at which the other node serves volumes; absent until that node has called this leader.
     pub addr: Option<SocketAddr>,
 }
 

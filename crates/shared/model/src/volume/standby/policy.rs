@@ -8,7 +8,7 @@ use std::time::Duration;
 /// The label of a service whose claimed volumes get standby copies.
 pub const STANDBY_LABEL: &str = "starling.standby";
 
-/// /// The values of `copies`. Without a leader, the primary needs a lease from every standby, so many standbys would
+/// The values of `copies`. Without a leader, the primary needs a lease from every standby, so many standbys would
 /// make it less available.
 const COPIES: RangeInclusive<u32> = 1..=4;
 /// The values of `every`. Each round pauses the writers, and beyond a day a backup serves better.
@@ -31,15 +31,15 @@ pub struct Policy {
     pub every: Duration,
     /// Whether the leader begins a failover when the primary is down.
     pub is_automatic: bool,
-    /// /// The maximum age of a copy. An older one is overdue, and does not take over automatically.
+    /// The maximum age of a copy. An older one is overdue, and does not take over automatically.
     pub max_loss: Duration,
     /// How long a snapshot may pause the writers.
     pub max_pause: Duration,
     /// Whether commits wait for the standbys.
     pub is_sync: bool,
-    /// /// Whether every write waits for the standbys, and not only commits.
+    /// Whether every write waits for the standbys, and not only commits.
     pub each_write: bool,
-    /// /// Whether commits wait while no standby is in step, instead of continuing on the primary alone.
+    /// Whether commits wait while no standby is in step, instead of continuing on the primary alone.
     pub needs_standby: bool,
     /// How long a primary must be silent or faulty before an automatic failover. Zero leaves only the usual waits.
     pub failover_after: Duration,

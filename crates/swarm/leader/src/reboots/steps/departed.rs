@@ -70,7 +70,7 @@ impl Turn<'_> {
             .filter(|task| watch::is_awaited(task) && task.job_iteration.is_none())
     }
 
-    /// /// The awaited tasks whose volume has left the host in this run.
+    /// The awaited tasks whose volume has left the host in this run.
     fn moved_tasks(&self) -> impl Iterator<Item = MovedTask<'_>> {
         self.awaited_tasks().filter_map(|task| {
             let volumes = self.view.local_volumes(task);
@@ -90,7 +90,7 @@ impl Turn<'_> {
         watch::failure_since_run(self.view, task, since, self.facts.now)
     }
 
-    /// /// Waits until the tasks of the moved volumes run. A move ends once its tasks have started or are late, so they
+    /// Waits until the tasks of the moved volumes run. A move ends once its tasks have started or are late, so they
     /// may still fail. The host stays in service meanwhile, and gets the volume back if they do.
     pub(super) fn await_moved_tasks(&self, ids: &mut dyn IdSource) -> Result<Option<Action>, Halt> {
         let Some(MovedTask { task, claim, last }) = self.moved_tasks().next() else {
@@ -117,7 +117,7 @@ impl Turn<'_> {
         )))
     }
 
-    /// /// Ends the drain if a service fails on the other nodes. If its volume has moved, the run returns to
+    /// Ends the drain if a service fails on the other nodes. If its volume has moved, the run returns to
     /// [`Step::Moving`], which brings the volume back. Otherwise the run fails.
     pub(super) fn watch_drain(&self) -> Result<Option<Action>, Halt> {
         if self

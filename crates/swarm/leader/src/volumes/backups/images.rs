@@ -16,7 +16,7 @@ use store::Store;
 
 /// The longest time between two attempts, which bounds how long a loss stays unnoticed. Each reads the indexes and a share of the data.
 pub const CHECK_PERIOD: Duration = Duration::from_secs(3600);
-/// /// The shortest time between two attempts. It applies once a volume has been backed up since the last attempt,
+/// The shortest time between two attempts. It applies once a volume has been backed up since the last attempt,
 /// because a restore could not use that backup without its image.
 pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 
@@ -25,7 +25,7 @@ pub const MIN_CHECK_PAUSE: Duration = Duration::from_secs(60);
 pub(crate) struct ImageBackups {
     /// The attempt in progress.
     attempt: Option<Attempt>,
-    /// /// When the last attempt began, or else when this leader first decided.
+    /// When the last attempt began, or else when this leader first decided.
     checked_at: Option<Timestamp>,
 }
 
@@ -36,7 +36,7 @@ struct Attempt {
     destination: Destination,
     /// All images that were pinned when it began.
     images: BTreeSet<String>,
-    /// /// The images that the repository had or the node has. The attempt cannot store the others, so their absence is
+    /// The images that the repository had or the node has. The attempt cannot store the others, so their absence is
     /// not a failure.
     expected: BTreeSet<String>,
     progress: Progress,
@@ -118,7 +118,7 @@ impl ImageBackups {
                 && node.has(Feature::VolumeBackups)
                 && wanted.iter().any(|id| directory.has(&node.id, id))
         });
-        // // The leader and managers come first, because the node gets the repository's key. After a failure, the next
+        // The leader and managers come first, because the node gets the repository's key. After a failure, the next
         // holder is tried.
         holders.sort_by_key(|node| (node.id != *own, node.role != Role::Manager));
         let Some(node) = holders.get(failures as usize % holders.len().max(1)) else {
@@ -187,7 +187,7 @@ impl ImageBackups {
             }
             News::Ended { .. } | News::Checked(_) => return Err(NotOrdered),
         };
-        // // A missing image counts as a failure, which is followed by a pause. Otherwise attempts could repeat at once
+        // A missing image counts as a failure, which is followed by a pause. Otherwise attempts could repeat at once
         // and forever.
         let lacked = attempt.expected.difference(&images).next();
         let error = error.or_else(|| lacked.map(|id| format!("the repository lacks image {id}")));

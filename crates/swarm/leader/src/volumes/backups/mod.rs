@@ -28,9 +28,9 @@ use store::{Changed, Event, Store};
 /// What the loop remembers between passes. These are only hints, which keep it idle in a swarm without backups.
 #[derive(Default)]
 pub(crate) struct Backups {
-    /// /// Whether some service had a label for backups, or some claim a policy, when labels and policies were last compared.
+    /// Whether some service had a label for backups, or some claim a policy, when labels and policies were last compared.
     has_policies: bool,
-    /// /// Whether labels and policies must be compared again.
+    /// Whether labels and policies must be compared again.
     policies_are_dirty: bool,
     /// Whether some claim has a run, a request or a schedule, or may have one.
     has_work: bool,
@@ -101,7 +101,7 @@ impl Backups {
             || (self.policies_are_dirty && view.has(Feature::VolumeBackups))
     }
 
-    /// /// Returns the proposals of one pass. With `everything`, it ignores the hints and examines all claims.
+    /// Returns the proposals of one pass. With `everything`, it ignores the hints and examines all claims.
     pub(crate) fn decide(
         &mut self,
         view: &Store,

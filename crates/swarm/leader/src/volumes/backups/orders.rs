@@ -42,7 +42,7 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
             all.entry(run.node.clone()).or_default().push(order);
             continue;
         }
-        // // The order leaves out the fields that change with progress, so that it stays the same during the run.
+        // The order leaves out the fields that change with progress, so that it stays the same during the run.
         let plain = |claim: &Claim| Claim {
             meta: Meta::default(),
             moved: None,
@@ -72,7 +72,7 @@ pub(crate) fn orders(view: &Store) -> BTreeMap<NodeId, Vec<Order>> {
     all
 }
 
-/// /// The retention for the claim's node. Returns `None`, so that nothing is pruned, for a node of 0.4.0 that would
+/// The retention for the claim's node. Returns `None`, so that nothing is pruned, for a node of 0.4.0 that would
 /// delete what only `keep-within` or a hold keeps.
 fn retention(view: &Store, claim: &Claim) -> Option<Retention> {
     let backups = claim.backups.as_ref()?;
@@ -122,7 +122,7 @@ pub(crate) fn report(
             let mut saved = saved.filter(|it| may_snapshot && is_id(&it.id));
             if let Some(saved) = &mut saved {
                 (saved.shrunk_from).take_if(|id| !is_id(id) || !view.has(Feature::BackupGuards));
-                // // An older node does not report holds, so the recorded one is carried over.
+                // An older node does not report holds, so the recorded one is carried over.
                 if view
                     .node(node)
                     .is_none_or(|it| !it.has(Feature::BackupGuards))
@@ -198,11 +198,11 @@ fn advance(
             return failure(&run.id, &others, &why.into());
         }
     } else if reported == Phase::Pruning {
-        // // A report of pruning needs a commit, and the store refuses an entry that changes nothing. So the counter is raised.
+        // A report of pruning needs a commit, and the store refuses an entry that changes nothing. So the counter is raised.
         progress.steps = (progress.steps).wrapping_add(u64::from(progress == run.progress));
     } else {
         let is_recent = (run.since..run.since + PROGRESS_PAUSE).contains(&now);
-        // // Progress is not recorded while tasks are stopping, because it would extend their time limit.
+        // Progress is not recorded while tasks are stopping, because it would extend their time limit.
         if is_recent || progress == run.progress || phase == Phase::Stopping {
             return changes;
         }

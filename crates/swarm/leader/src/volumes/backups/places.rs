@@ -1,4 +1,4 @@
-//! //! Limits the backups and checks that run on a node at a time. Each run takes one *place*. A command may hang for an
+//! Limits the backups and checks that run on a node at a time. Each run takes one *place*. A command may hang for an
 //! hour, so no user gets all places of a node.
 //!
 //! A run counts for the deployers of its volumes' stacks, so more stacks give a user no more places. All other runs count
@@ -18,7 +18,7 @@ pub const RUNS_PER_USER: usize = 2;
 const RUNS_PER_NODE: usize = RUNS_PER_USER + 1;
 /// How many of a user's runs may be checks, which leaves it room for backups.
 const CHECKS_PER_USER: usize = 1;
-/// /// How many of a node's runs may be checks.
+/// How many of a node's runs may be checks.
 const CHECKS_PER_NODE: usize = CHECKS_PER_USER + 1;
 
 /// A limit on the places of one node.
@@ -60,7 +60,7 @@ type Owner = Rc<[usize]>;
 struct RunPlace<'a> {
     run: BackupRunId,
     is_check: bool,
-    /// /// One volume of the run for each of its owners. Only an admin can tie the volumes of several owners into one run.
+    /// One volume of the run for each of its owners. Only an admin can tie the volumes of several owners into one run.
     volumes: BTreeMap<Owner, &'a String>,
 }
 
@@ -68,20 +68,20 @@ struct RunPlace<'a> {
 pub(super) struct Places<'a> {
     view: &'a Store,
     taken: BTreeMap<&'a NodeId, Vec<RunPlace<'a>>>,
-    /// /// A cache of each stack's owner.
+    /// A cache of each stack's owner.
     owners: RefCell<BTreeMap<&'a str, Owner>>,
 }
 
 /// The runs of which one must end before another can begin.
 pub(super) struct Holders<'a> {
-    /// /// Whether these runs fill the user's share of places. Otherwise they fill the node's limit.
+    /// Whether these runs fill the user's share of places. Otherwise they fill the node's limit.
     pub(super) are_own: bool,
-    /// /// One volume of each of these runs.
+    /// One volume of each of these runs.
     pub(super) volumes: Vec<&'a String>,
 }
 
 impl<'a> Places<'a> {
-    /// /// Counts the places that are taken. `claims` must include every claim that has a run.
+    /// Counts the places that are taken. `claims` must include every claim that has a run.
     pub(super) fn of(view: &'a Store, claims: &[&'a Claim]) -> Places<'a> {
         let mut places = Places {
             view,
@@ -96,7 +96,7 @@ impl<'a> Places<'a> {
         places
     }
 
-    /// /// The stack that a volume counts for. The node's report comes first, because it outlasts the stack's services,
+    /// The stack that a volume counts for. The node's report comes first, because it outlasts the stack's services,
     /// so a deployer cannot escape the limit by removing one.
     fn stack_of(&self, claim: &Claim) -> Option<&'a str> {
         let view = self.view;
@@ -157,7 +157,7 @@ impl<'a> Places<'a> {
         })
     }
 
-    /// /// Whether the check of `checked` is canceled for a requested backup of `asked`, which is on the same node. A
+    /// Whether the check of `checked` is canceled for a requested backup of `asked`, which is on the same node. A
     /// check always yields to its own user. It yields to another user only if the node is full and that user has no
     /// place, because requests could otherwise keep all checks from passing.
     pub(super) fn gives_way(&self, checked: &Claim, asked: &Claim) -> bool {

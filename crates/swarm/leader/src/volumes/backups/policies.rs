@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use store::Store;
 
-/// /// The most policies in one proposal. Each has up to 8 KiB of commands, and services can tie more volumes together
+/// The most policies in one proposal. Each has up to 8 KiB of commands, and services can tie more volumes together
 /// than one log entry has room for.
 const POLICIES_PER_PROPOSAL: usize = 100;
 
-/// /// A stack's volumes share one snapshot only if their backups are at least this frequent. Such snapshots are short,
+/// A stack's volumes share one snapshot only if their backups are at least this frequent. Such snapshots are short,
 /// so the shared pause is too.
 const FREQUENT: Duration = Duration::from_secs(5 * 60);
 
-/// /// A slot of a service that mounts local volumes.
+/// A slot of a service that mounts local volumes.
 struct Slot<'a> {
     service: &'a Service,
     /// The policy of the service's labels.
@@ -78,7 +78,7 @@ impl<'a> Writers<'a> {
 
     /// The other groups of tied volumes that are saved with `tied`, so that a stack's volumes on a node have one moment.
     ///
-    /// /// No group may impose anything on another. So all must be the stack's own, have the same interval and options,
+    /// No group may impose anything on another. So all must be the stack's own, have the same interval and options,
     /// and neither stop a task nor run a command. A group whose last backup has failed is saved alone, so that it does
     /// not fail the others.
     pub(super) fn of_same_stack(&self, view: &Store, tied: &[&'a Claim]) -> Vec<Vec<&'a Claim>> {
@@ -132,7 +132,7 @@ impl<'a> Writers<'a> {
         claims
     }
 
-    /// /// The policies of the services that write to one of `claims` and whose labels satisfy `has`, sorted by the
+    /// The policies of the services that write to one of `claims` and whose labels satisfy `has`, sorted by the
     /// service's name.
     fn policies(&self, claims: &[&Claim], has: fn(&VolumeLabels) -> bool) -> Vec<Policy> {
         let slots = claims.iter().flat_map(|claim| self.slots_of(claim));
@@ -218,7 +218,7 @@ fn keep_both(a: Retention, b: Retention) -> Retention {
 
 /// Proposes the policies that differ from the recorded ones. Returns whether there are any labels or policies.
 ///
-/// /// New policies also apply to a run in progress, so that it prunes nothing that the labels now keep.
+/// New policies also apply to a run in progress, so that it prunes nothing that the labels now keep.
 pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
     let none = Policy::default();
     let has = |claim: &Claim, policy: &Policy| {
@@ -243,7 +243,7 @@ pub(super) fn record(view: &Store, decided: &mut Decided) -> bool {
         let mut changes = Vec::new();
         for claim in tied {
             let mut policy = writers.policy(claim, snapshot.clone());
-            // // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
+            // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
             if policy.has_guards() && !view.has(Feature::BackupGuards) {
                 (policy.retention, policy.check) = Default::default();
             }

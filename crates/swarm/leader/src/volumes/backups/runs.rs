@@ -14,7 +14,7 @@ use store::Store;
 
 /// How long work may go without progress while the tasks run. It includes a dump, and nodes notice stalls earlier.
 pub const STALL_LIMIT: Duration = Duration::from_secs(30 * 60);
-/// /// How long a run continues after its node is declared down. A short fault of the network must not undo hours of work.
+/// How long a run continues after its node is declared down. A short fault of the network must not undo hours of work.
 pub const DOWN_LIMIT: Duration = Duration::from_secs(60);
 
 /// The claims of each run.
@@ -95,7 +95,7 @@ fn is_in_the_way<'a>(
             || writers.tied(first).into_iter().any(is_requested))
 }
 
-/// /// Whether the claim's check must be canceled, because a move waits for it, or its node is down or being rebooted.
+/// Whether the claim's check must be canceled, because a move waits for it, or its node is down or being rebooted.
 /// The check is repeated later.
 fn displaces_check(view: &Store, claim: &Claim) -> bool {
     claim.moving().is_some()

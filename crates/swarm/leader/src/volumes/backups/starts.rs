@@ -74,7 +74,7 @@ pub fn obstacle(view: &Store, claim: &Claim) -> Option<String> {
     refusal(view, claim).or_else(|| delay(view, claim))
 }
 
-/// /// Why no check of this volume begins now. A restore test waits for a running task only until it is overdue. It then
+/// Why no check of this volume begins now. A restore test waits for a running task only until it is overdue. It then
 /// runs and fails, which keeps the older backups from being pruned.
 pub fn check_obstacle(view: &Store, claim: &Claim, now: Timestamp) -> Option<String> {
     obstacle(view, claim).or_else(|| {
@@ -102,7 +102,7 @@ fn check_of(claim: &Claim) -> Option<&CheckPolicy> {
         .map(|it| &it.policy.check)
 }
 
-/// /// The volumes to check together with `claim`, if the check may begin now. A test command needs all volumes of its task.
+/// The volumes to check together with `claim`, if the check may begin now. A test command needs all volumes of its task.
 fn to_check<'a>(
     view: &Store,
     claim: &'a Claim,
@@ -182,14 +182,14 @@ pub(super) fn begin(
     due.sort_by_key(|it| (it.is_check || !is_requested(it.claim), it.at));
     let writers = LazyCell::new(|| Writers::of(view));
     let mut begun = BTreeSet::new();
-    // // If one volume has to wait, so do those that are tied to it. This set saves finding that out again for each.
+    // If one volume has to wait, so do those that are tied to it. This set saves finding that out again for each.
     let mut waiting = BTreeSet::new();
     for DueRun {
         claim, is_check, ..
     } in due
     {
         if let Some(why) = refusal(view, claim) {
-            // // Only a request fails. A scheduled backup just waits, so that no retry delay holds it up when the node is back.
+            // Only a request fails. A scheduled backup just waits, so that no retry delay holds it up when the node is back.
             if !is_check && is_requested(claim) && claim.moving().is_none() {
                 decided.proposals.push(match claim.state {
                     ClaimState::New => vec![VolumeBackupChange::Cancel(claim.volume.clone())],
@@ -241,7 +241,7 @@ pub(super) fn begin(
         };
         let others = writers.of_same_stack(view, &tied).into_iter();
         let others = Vec::from_iter(others.filter(|group| group.iter().all(is_ready)).flatten());
-        // // The stack's other volumes join only while one is in use. If all are stopped, a restore may be replacing them
+        // The stack's other volumes join only while one is in use. If all are stopped, a restore may be replacing them
         // one by one.
         let is_in_use = |it: &&Claim| view.tasks_using(it).any(Task::is_wanted);
         if tied.iter().chain(&others).any(is_in_use) {

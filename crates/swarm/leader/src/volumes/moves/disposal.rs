@@ -29,7 +29,7 @@ fn original(view: &Store, claim: &Claim, copy: &Leftover) -> Original {
         return Original::Lost;
     };
     if copy.mark != claim.mark.as_str() {
-        // // The claim has changed since. A later move has taken every write along, but a failover may have lost some.
+        // The claim has changed since. A later move has taken every write along, but a failover may have lost some.
         let is_moved = (claim.moved.as_ref())
             .is_some_and(|moved| moved.id.as_str() == claim.mark.as_str())
             && VolumeCopy::of(claim).follows.first() == Some(&copy.mark);
@@ -42,13 +42,13 @@ fn original(view: &Store, claim: &Claim, copy: &Leftover) -> Original {
     if node.copies.is_reported && own.is_none() {
         return Original::Lost;
     }
-    // // No task runs during a last pass, so a running task has started after the receiver sealed its copy.
+    // No task runs during a last pass, so a running task has started after the receiver sealed its copy.
     let runs = (view.tasks_using(claim)).any(|task| task.status.state == TaskState::Running);
     // The proof for a later move counts for the earlier ones too.
     let later = claim.discarded.iter().take_while(|it| it.id != copy.id);
     let mut proofs = later.chain([copy]).map(|it| it.id.to_string());
     let is_proven = own.is_some_and(|own| proofs.any(|id| own.follows.contains(&id)));
-    // // A node whose data root has failed reports a full disk and keeps its last list of copies, so that list then
+    // A node whose data root has failed reports a full disk and keeps its last list of copies, so that list then
     // proves nothing.
     let has_it = runs || (is_proven && !node.disk_nearly_full());
     match has_it && node.status.state == NodeState::Ready {
@@ -57,7 +57,7 @@ fn original(view: &Store, claim: &Claim, copy: &Leftover) -> Original {
     }
 }
 
-/// /// Whether the node can retire a sealed copy. Nodes of 0.4.0 and earlier retire only installed volumes.
+/// Whether the node can retire a sealed copy. Nodes of 0.4.0 and earlier retire only installed volumes.
 fn retires_sealed(node: &Node) -> bool {
     node.features().has_all(Release::V0_5.features())
 }
@@ -80,7 +80,7 @@ pub(super) fn order(view: &Store, claim: &Claim, copy: &Leftover) -> Option<Orde
     }
 }
 
-/// /// The chain that the claim's node is to record. If the volume's state since the last failed move is unknown, the ID
+/// The chain that the claim's node is to record. If the volume's state since the last failed move is unknown, the ID
 /// of that move is added, room permitting. A node that reports the longer chain has proven that it still has the volume.
 pub(super) fn chain_to_record(view: &Store, claim: &Claim) -> Vec<String> {
     let last = claim.discarded.first();

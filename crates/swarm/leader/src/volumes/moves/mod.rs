@@ -31,7 +31,7 @@ pub const PAUSE_LIMIT: Duration = Duration::from_secs(60);
 /// How long the first pass may go without progress. It includes the pull of an image, and nodes notice stalls earlier.
 const COPY_LIMIT: Duration = Duration::from_secs(30 * 60);
 
-/// /// The `when` of [`must_keep_running`] for a move: its tasks restart on the source only if it fails.
+/// The `when` of [`must_keep_running`] for a move: its tasks restart on the source only if it fails.
 pub(crate) const IF_FAILED: &str = "if the move failed";
 
 /// The steps to propose, each on its own, and when to decide again without an event.
@@ -312,7 +312,7 @@ impl Group<'_> {
             task.is_wanted() && (view.local_volumes(task).iter()).any(|it| ours.contains(&it.name))
         });
         let mut tasks = Vec::from_iter(self.moving.stopped_at.map(|_| tasks).into_iter().flatten());
-        // // Any of the tasks may still crash until the slowest has started, so the longest limit applies to all.
+        // Any of the tasks may still crash until the slowest has started, so the longest limit applies to all.
         let limit = tasks
             .iter()
             .map(|task| watch::limit(task))

@@ -49,7 +49,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 add(&copy.node, order);
             }
         }
-        // // `Order::Own` lets containers use a volume again after a last pass. It is withheld while the tasks are
+        // `Order::Own` lets containers use a volume again after a last pass. It is withheld while the tasks are
         // stopped for a move, and for a claim from a backup: neither a deposed leader nor a backup can tell whether the
         // receiver's copy has become the volume.
         let is_leaving = matches!(claim.paused_for(), Some(Operation::Move(_)));
@@ -71,7 +71,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
         };
         let send = Order::Send {
             id: moving.id.clone(),
-            // // The order leaves out the fields that change with progress, so that it stays the same during the pass.
+            // The order leaves out the fields that change with progress, so that it stays the same during the pass.
             claim: Arc::new(Claim {
                 meta: Meta::default(),
                 moved: None,
@@ -85,7 +85,7 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
             pass,
         };
         add(&claim.node, send);
-        // // A receiver that is a standby gets the passes as rounds, through its orders about standbys.
+        // A receiver that is a standby gets the passes as rounds, through its orders about standbys.
         if claim.standby_on(&moving.receiver).is_some() {
             continue;
         }

@@ -8,7 +8,7 @@ use model::{Change, Claim, Feature, IdSource, Task, Timestamp};
 use std::time::Duration;
 use store::Store;
 
-/// /// If a service failed on the source within this time before its stop, it would fail there again, so the move is not undone.
+/// If a service failed on the source within this time before its stop, it would fail there again, so the move is not undone.
 const RECENT: Duration = Duration::from_secs(60);
 
 /// The change that undoes the claim's last move, after which `task` has failed with `error`. There is none if the source

@@ -14,11 +14,11 @@ use store::Store;
 
 /// How long a primary's report allows a deletion: until its next one is due.
 const CONFIRMATION_LIFE: Duration = RENEWAL;
-/// /// How much the ages that two standbys report for the same snapshot may differ, because of the delays of calls. A
+/// How much the ages that two standbys report for the same snapshot may differ, because of the delays of calls. A
 /// primary's snapshots are at least five times as far apart.
 const SAME_SNAPSHOT: Duration = Duration::from_millis(100);
 
-/// /// Whether the member's copy may be newer than the claimed volumes, because those do not succeed it. That happens if
+/// Whether the member's copy may be newer than the claimed volumes, because those do not succeed it. That happens if
 /// a restored swarm does not know the copy's source.
 pub(super) fn is_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
     let copies = |node| view.node(node).into_iter().flat_map(|it| &*it.copies.list);
@@ -32,7 +32,7 @@ pub(super) fn is_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool
     })
 }
 
-/// /// Whether the member [is ahead](is_ahead), or its node has not reported its copies since a restore of the swarm.
+/// Whether the member [is ahead](is_ahead), or its node has not reported its copies since a restore of the swarm.
 pub(super) fn may_be_ahead(view: &Store, claims: &[&Claim], member: &Member) -> bool {
     let is_awaited = view.recovery().is_some()
         && view.has(Feature::Copies)
@@ -48,7 +48,7 @@ fn is_settled(view: &Store, claim: &Claim) -> bool {
 }
 
 impl Coordinator {
-    /// /// Decides whether to retire or delete the standby copies that a node has reported, but of whose groups it is not
+    /// Decides whether to retire or delete the standby copies that a node has reported, but of whose groups it is not
     /// a member.
     pub(super) fn dispose(
         &self,
@@ -116,7 +116,7 @@ impl Coordinator {
         group.claims.iter().filter_map(name).collect()
     }
 
-    /// /// The retired volumes that a member in step may compare with its standby copy, which has the primary's data. The copy
+    /// The retired volumes that a member in step may compare with its standby copy, which has the primary's data. The copy
     /// that the last move has left is excluded unless that move went to a standby, so that an operator can still undo the move.
     pub(super) fn comparable(
         &self,
@@ -145,9 +145,9 @@ impl Coordinator {
         names
     }
 
-    /// /// Whether a dropped copy can be deleted, because the group has all of its writes elsewhere.
+    /// Whether a dropped copy can be deleted, because the group has all of its writes elsewhere.
     ///
-    /// /// The primary may lose its volumes just after it has confirmed them. So if the group has members, one of them
+    /// The primary may lose its volumes just after it has confirmed them. So if the group has members, one of them
     /// must also have a copy that is at least as young.
     fn is_spare(
         &self,
@@ -183,7 +183,7 @@ impl Coordinator {
         age: Duration,
         now: Duration,
     ) -> Vec<Change> {
-        // // A primary that still reports may send another round at any time, so no other copy is then known to be older.
+        // A primary that still reports may send another round at any time, so no other copy is then known to be older.
         let condition = self.condition(view, group, now);
         let is_quiet = matches!(condition, Condition::Down | Condition::Silent);
         let reported_in = std::mem::take(&mut self.notes(group).reported_in);

@@ -22,10 +22,10 @@ use store::Store;
 
 /// How long a standby has to reserve its copy, for which it may have to finish applying a round.
 const RESERVE_LIMIT: Duration = Duration::from_secs(60);
-/// /// Replaces [`RESERVE_LIMIT`] for a standby that reports no error, if no other standby could be faster. Reserving
+/// Replaces [`RESERVE_LIMIT`] for a standby that reports no error, if no other standby could be faster. Reserving
 /// links each file, and a copy may have millions.
 const LONG_RESERVE_LIMIT: Duration = Duration::from_secs(15 * 60);
-/// /// The least time from the failure of one failover to the next automatic one, so that a waiting client can see the failure.
+/// The least time from the failure of one failover to the next automatic one, so that a waiting client can see the failure.
 const BEGIN_AGAIN: Duration = Duration::from_secs(5);
 
 impl Coordinator {
@@ -73,7 +73,7 @@ impl Coordinator {
             match misfit.map_or_else(|| self.eligible_age(pass, group, member), Err) {
                 Ok(age) => ranked.push((
                     has_failed(member),
-                    // // Having all commits ranks above the verdict on whether the services can start, because lost
+                    // Having all commits ranks above the verdict on whether the services can start, because lost
                     // writes weigh more.
                     !self.has_all(view, group, member, now),
                     rank,
@@ -117,7 +117,7 @@ impl Coordinator {
                 _ if now < since + group.state.policy.failover_after => false,
                 Condition::Broken(_) => true,
                 _ if self.has_lost_stream(view, group, now) => true,
-                // // A primary that the leader does not hear keeps running as long as all standbys grant it leases.
+                // A primary that the leader does not hear keeps running as long as all standbys grant it leases.
                 Condition::Silent => members().any(has_expired),
                 Condition::Down => self.since_grant(group, now) >= EXPIRY,
             }
@@ -193,7 +193,7 @@ impl Coordinator {
         if !is_in_step && !group.state.policy.allows_older_copies() {
             return Err(not_in_step(member));
         }
-        // // Even a standby in step waits for a host that shuts down, whose disk also has the writes that were not synced.
+        // Even a standby in step waits for a host that shuts down, whose disk also has the writes that were not synced.
         if let Some(why) = self.awaited_reboot(pass, group, member) {
             return Err(why);
         }
@@ -238,7 +238,7 @@ impl Coordinator {
                 let claims = group.claims.iter();
                 let tasks = claims.flat_map(|claim| view.tasks_using(claim));
                 let tasks = BTreeMap::from_iter(tasks.map(|it| (&it.id, it)));
-                // // The tasks are dismissed here. If the primary returned before the orchestrator's next pass, they
+                // The tasks are dismissed here. If the primary returned before the orchestrator's next pass, they
                 // would otherwise run on.
                 let wanted = tasks.values().filter(|it| it.is_wanted());
                 let mut changes = Vec::from_iter(wanted.map(|it| dismiss(it)));
@@ -345,7 +345,7 @@ impl Coordinator {
         let works = self.condition(view, group, now) == Condition::Up && is_ready(view, group);
         let mut claims = group.claims.iter();
         let is_in_use = claims.any(|claim| view.tasks_using(claim).next().is_some());
-        // // A disk that hangs causes no fault, but it stops the rounds. So an overdue copy counts as a sign of it.
+        // A disk that hangs causes no fault, but it stops the rounds. So an overdue copy counts as a sign of it.
         let snapshot = self.report_of(&failover.to, now).and_then(|it| it.snapshot);
         let is_overdue = snapshot.is_some_and(|it| it.age > group.state.policy.max_loss);
         let loses_no_commit = self.is_in_step(view, group.state, &failover.to, now);

@@ -9,7 +9,7 @@ use store::Store;
 /// The claims that have the same standbys.
 pub(super) struct Group<'a> {
     pub(super) state: &'a Standbys,
-    /// /// The group's claims; never empty. A volume in `state` is missing here if its claim was given up or replaced.
+    /// The group's claims; never empty. A volume in `state` is missing here if its claim was given up or replaced.
     pub(super) claims: Vec<&'a Claim>,
 }
 
@@ -23,7 +23,7 @@ impl<'a> Group<'a> {
     }
 }
 
-/// /// The claim's standbys, if it has members, its policy asks for some, or dropped copies have yet to be deleted.
+/// The claim's standbys, if it has members, its policy asks for some, or dropped copies have yet to be deleted.
 pub(super) fn active(claim: &Claim) -> Option<&Standbys> {
     (claim.standbys.as_deref())
         .filter(|it| it.policy.copies > 0 || !it.members.is_empty() || !it.dropped.is_empty())
@@ -33,7 +33,7 @@ pub(super) fn recorded(view: &Store) -> Vec<Group<'_>> {
     let mut groups = BTreeMap::new();
     for claim in view.claims() {
         if let Some(state) = active(claim) {
-            // // Groups with different volumes have different terms, except after a restore. Only then are the whole
+            // Groups with different volumes have different terms, except after a restore. Only then are the whole
             // lists compared.
             let volumes = state.is_restored().then_some(&state.volumes);
             let group = groups.entry((state.volumes.first(), &state.term, volumes));
@@ -124,7 +124,7 @@ pub(super) fn wanted<'a>(view: &'a Store, mounters: &'a [Mounter<'a>]) -> Vec<Wa
             .iter()
             .filter_map(|at| slots[*at].mounter.protection.standby)
             .reduce(Policy::and)
-            // // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
+            // Releases up to 0.3.0 accepted any label, so a spec may ask for options that some managers do not know yet.
             .filter(|it| !it.is_sync || view.has(Feature::SyncStandbys))
             .filter(|it| !it.has_failover_options() || view.has(Feature::FailoverOptions));
         if policy.is_some() || claims.iter().any(|it| active(it).is_some()) {

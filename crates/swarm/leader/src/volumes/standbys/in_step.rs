@@ -21,7 +21,7 @@ pub(crate) fn is_listed(view: &Store, state: &Standbys, member: &Member) -> bool
             .all(|volume| of(volume).is_some_and(|it| it.lists(member)))
 }
 
-/// /// The changes that empty all lists of standbys in step, for a manager that forces a new cluster. The lost majority
+/// The changes that empty all lists of standbys in step, for a manager that forces a new cluster. The lost majority
 /// may have let a primary go on alone, so no standby counts as in step until its server asks again.
 pub fn empty_lists(view: &Store) -> Vec<Change> {
     let mut changes = Vec::new();
@@ -58,7 +58,7 @@ pub(super) fn order(claim: &Claim) -> Option<Serve> {
 }
 
 impl Coordinator {
-    /// /// Records a server's request for a new list. If the volume has no synchronous standbys and need not wait for
+    /// Records a server's request for a new list. If the volume has no synchronous standbys and need not wait for
     /// any, returns the order that lets the server run alone.
     pub(super) fn take_served(
         &mut self,
@@ -88,7 +88,7 @@ impl Coordinator {
         None
     }
 
-    /// /// One proposal for each list that a server has requested. A lost request needs no retry here, because the server
+    /// One proposal for each list that a server has requested. A lost request needs no retry here, because the server
     /// repeats it.
     pub(super) fn requested_lists(&mut self) -> Vec<Vec<Change>> {
         let requests = std::mem::take(&mut self.requests).into_iter();
@@ -137,7 +137,7 @@ impl Coordinator {
             .collect()
     }
 
-    /// /// Whether a member that is in step hears nothing from its primary.
+    /// Whether a member that is in step hears nothing from its primary.
     pub(super) fn has_lost_stream(&self, view: &Store, group: &Group<'_>, now: Duration) -> bool {
         let restarts = view
             .node(group.node())

@@ -16,12 +16,12 @@ use store::Store;
 
 /// How long a standby may be away before another node gets a copy. It outlasts a reboot.
 const REPLACE_AFTER: Duration = Duration::from_secs(300);
-/// /// Replaces [`REPLACE_AFTER`] for a standby whose return is not worth waiting for. It outlasts a daemon's restart.
+/// Replaces [`REPLACE_AFTER`] for a standby whose return is not worth waiting for. It outlasts a daemon's restart.
 /// Such a standby is replaced even sooner if its node is declared down.
 const REPLACE_SOON: Duration = Duration::from_secs(10);
-/// /// The most members of a group, including those that are being replaced: twice the most that a policy asks for.
+/// The most members of a group, including those that are being replaced: twice the most that a policy asks for.
 const MAX_MEMBERS: usize = 8;
-/// /// The most dropped members that are remembered. The copy of an earlier one is retired instead of deleted.
+/// The most dropped members that are remembered. The copy of an earlier one is retired instead of deleted.
 const MAX_DROPPED: usize = 16;
 
 /// The context of one decision about all groups.
@@ -56,7 +56,7 @@ pub(crate) fn misfit<'a>(
     scheduler::misfit_of(view, &Vec::from_iter(labelled), node)
 }
 
-/// /// What `node` has answered about starting those of `mounters` that ask for standbys.
+/// What `node` has answered about starting those of `mounters` that ask for standbys.
 pub(crate) fn verdict<'a>(
     view: &Store,
     mounters: impl Iterator<Item = &'a Mounter<'a>>,
@@ -111,7 +111,7 @@ impl<'a> Pass<'a> {
         verdict(self.view, wanted.mounters.iter().copied(), node)
     }
 
-    /// /// Whether the services cannot start on `node`, but can on enough other nodes to replace it. Without those, a
+    /// Whether the services cannot start on `node`, but can on enough other nodes to replace it. Without those, a
     /// copy on `node` is better than none.
     fn is_outdone(&self, wanted: &Wanted<'_>, node: &Node) -> bool {
         let is_able = |other: &Node| {
@@ -141,7 +141,7 @@ impl<'a> Pass<'a> {
             let mut state = claim.standbys.iter().filter(|it| it.policy.is_sync);
             state.any(|it| !it.members.is_empty() || it.failover.is_some() || claim.moved.is_some())
         };
-        // // A group above the limit is exempt, because only an earlier release can have accepted it.
+        // A group above the limit is exempt, because only an earlier release can have accepted it.
         let is_exempt = wanted.claims.iter().any(has_had_one)
             || wanted.policy.is_some_and(|it| it.needs_standby)
             || volumes > scheduler::MAX_SYNC_VOLUMES;
@@ -155,7 +155,7 @@ impl<'a> Pass<'a> {
         lack
     }
 
-    /// /// Whether another node should take the member's place. `is_urgent` says that writers wait for the member, or
+    /// Whether another node should take the member's place. `is_urgent` says that writers wait for the member, or
     /// that it has no copy which would make its return useful.
     fn needs_replacing(&self, wanted: &Wanted<'_>, member: &Member, is_urgent: bool) -> bool {
         let Some(node) = self.view.node(&member.node) else {
@@ -183,7 +183,7 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// /// Chooses a new member among the nodes that fit. The criteria, most important first:
+    /// Chooses a new member among the nodes that fit. The criteria, most important first:
     ///
     /// 1. The services can start on the node.
     /// 2. The node is not rebooted after the primary in the current run.
@@ -249,7 +249,7 @@ impl<'a> Pass<'a> {
 }
 
 impl Coordinator {
-    /// /// Keeps the former policy with rounds for a group that now asks for `sync`, while a task uses one of its volumes
+    /// Keeps the former policy with rounds for a group that now asks for `sync`, while a task uses one of its volumes
     /// without a server. No stream could begin yet, so the group would otherwise have no standby at all.
     pub(super) fn defer_sync(&self, view: &Store, wanted: &mut Wanted<'_>) {
         let Some(Group { state, claims }) = wanted.recorded() else {
@@ -299,7 +299,7 @@ impl Coordinator {
             None if is_intact => regrouped(claims),
             None => return Vec::new(),
         };
-        // // The term changes only with these. Standbys in step need no lease, and a needless new term would empty their list.
+        // The term changes only with these. Standbys in step need no lease, and a needless new term would empty their list.
         let of_term = |state: &Standbys| {
             (
                 state.policy.allows_older_copies(),
@@ -332,7 +332,7 @@ impl Coordinator {
         claims.iter().map(set).map(Change::Standbys).collect()
     }
 
-    /// /// Adds, replaces and drops members in `state`. Returns why there are too few, if so.
+    /// Adds, replaces and drops members in `state`. Returns why there are too few, if so.
     fn adjust_members(
         &self,
         pass: &mut Pass<'_>,
@@ -352,7 +352,7 @@ impl Coordinator {
             .retain(|it| view.node(&it.node).is_some() && !self.deleted.contains(&it.id));
         (state.members).retain(|it| !disposal::is_ahead(view, &wanted.claims, it));
         let mut kept = state.members.clone();
-        // // After a failed reboot, its host may have no room for a standby copy beside the retired one. It is replaced
+        // After a failed reboot, its host may have no room for a standby copy beside the retired one. It is replaced
         // if its copy fails.
         let failed = view
             .reboots()
@@ -392,7 +392,7 @@ impl Coordinator {
             state.dropped.truncate(MAX_DROPPED);
         }
         let room = MAX_MEMBERS.saturating_sub(state.members.len());
-        // // Each new member reads the whole volume. The attempts are limited, so that a volume that fits nowhere is not
+        // Each new member reads the whole volume. The attempts are limited, so that a volume that fits nowhere is not
         // sent to every node.
         let attempts = (2 * copies).saturating_sub(kept.len() + failing.len());
         for _ in 0..room.min(attempts).min(copies - kept.len()) {
@@ -405,7 +405,7 @@ impl Coordinator {
     }
 }
 
-/// /// The new state for claims that were in other groups or in none. All former members are dropped, because their
+/// The new state for claims that were in other groups or in none. All former members are dropped, because their
 /// copies have another set of volumes.
 fn regrouped(claims: &[&Claim]) -> Standbys {
     let states = claims.iter().filter_map(|it| it.standbys.as_deref());

@@ -31,7 +31,7 @@ use store::Store;
 const REPORT_LIFE: Duration = Duration::from_secs(10);
 /// The time between decisions without an event, since reports and time limits cause none.
 const DECIDE_AGAIN: Duration = Duration::from_secs(5);
-/// /// Replaces [`DECIDE_AGAIN`] while a failover is under way or may begin, because this time adds to the outage.
+/// Replaces [`DECIDE_AGAIN`] while a failover is under way or may begin, because this time adds to the outage.
 const DECIDE_SOON: Duration = Duration::from_millis(200);
 
 const REGROUPED: &str = "the services have changed since the last copy";
@@ -39,7 +39,7 @@ const REGROUPED: &str = "the services have changed since the last copy";
 /// What one leader has heard and granted.
 #[derive(Debug, Default)]
 pub(crate) struct Coordinator {
-    /// /// The notes about each group, by its term.
+    /// The notes about each group, by its term.
     groups: BTreeMap<String, Notes>,
     /// The last report of each member, with its time.
     copies: BTreeMap<StandbyId, TimedReport>,
@@ -62,14 +62,14 @@ struct Notes {
     intact: Option<Duration>,
     /// The dropped members at the primary's last report.
     dropped: Vec<Member>,
-    /// /// The dropped members at the primary's report before the last. A node makes one call at a time, so its last
+    /// The dropped members at the primary's report before the last. A node makes one call at a time, so its last
     /// report has checked the volumes after these were dropped.
     outlived: Vec<Member>,
     /// The failover during which each member has last reported.
     reported_in: BTreeMap<StandbyId, MoveId>,
-    /// /// The last failover.
+    /// The last failover.
     failover: Option<SeenFailover>,
-    /// /// Whether a standby has taken too long to reserve its copy. The others have as many files, so they get a longer limit.
+    /// Whether a standby has taken too long to reserve its copy. The others have as many files, so they get a longer limit.
     was_too_slow: bool,
     images: Vec<Image>,
     /// See [`Status::shortage`].
@@ -135,7 +135,7 @@ impl Coordinator {
             return decided;
         }
         for group in &groups {
-            // // `begin_failover` replaces this obstacle below, unless the group no longer matches what the services ask for.
+            // `begin_failover` replaces this obstacle below, unless the group no longer matches what the services ask for.
             let is_waiting = group.state.needs_lease() && is_down(view, group.node());
             self.notes(group).obstacle = is_waiting.then(|| REGROUPED.into());
         }
@@ -220,7 +220,7 @@ impl Coordinator {
         }
     }
 
-    /// /// Assumes that reports have arrived without a gap until `now`. For simulations that skip time.
+    /// Assumes that reports have arrived without a gap until `now`. For simulations that skip time.
     pub(crate) fn skip_to(&mut self, now: Duration) {
         self.reception.assume_until(now);
     }

@@ -14,7 +14,7 @@ use store::Store;
 /// How long a primary must report a fault. A volume is briefly missing while a move or an import puts it in place.
 const FAULT_PATIENCE: Duration = Duration::from_secs(5);
 
-/// /// If no node reports for this long, a standby in step has missed a report. That shows a lost quorum or a stall of
+/// If no node reports for this long, a standby in step has missed a report. That shows a lost quorum or a stall of
 /// the leader itself.
 const REPORT_GAP: Duration = SYNC_REPORTS.saturating_mul(2);
 
@@ -38,9 +38,9 @@ pub(super) struct Heard {
     at: Option<Duration>,
     /// Since when its node is ready. A daemon that has just connected gets time for its first report.
     ready_since: Option<Duration>,
-    /// /// The fault in its last report.
+    /// The fault in its last report.
     fault: Option<ReportedFault>,
-    /// /// The last round in its last report.
+    /// The last round in its last report.
     complete: Option<LastRound>,
     /// The volumes that have servers.
     served: BTreeSet<String>,
@@ -64,7 +64,7 @@ struct LastRound {
     standbys: Vec<StandbyId>,
 }
 
-/// /// The period in which reports have reached the leader without a gap. Each report needs a quorum, so a primary's
+/// The period in which reports have reached the leader without a gap. Each report needs a quorum, so a primary's
 /// silence before this period says nothing about the primary.
 #[derive(Debug, Default)]
 pub(super) struct Reception {
@@ -172,9 +172,9 @@ impl Coordinator {
         }
     }
 
-    /// /// Whether the member has all writes of a primary that has shut down, and has thereby given up its leases.
+    /// Whether the member has all writes of a primary that has shut down, and has thereby given up its leases.
     ///
-    /// /// A primary that starts again gets a lease from the leader only by a report, which also clears the record of its
+    /// A primary that starts again gets a lease from the leader only by a report, which also clears the record of its
     /// last round. Without the leader it needs a grant of this member, which the member's report shows. This assumes that
     /// no call is in transit for longer than a reboot takes.
     pub(super) fn has_last_round(

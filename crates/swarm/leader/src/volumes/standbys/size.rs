@@ -1,6 +1,6 @@
 //! The limit of a group's size. Each of its claims stores the names of all, so its cost is the square of its size.
 //!
-//! //! A request is refused if one service exceeds the limit. Several services can tie more volumes together, and these
+//! A request is refused if one service exceeds the limit. Several services can tie more volumes together, and these
 //! then get no standbys. A larger group that an earlier release has accepted keeps its standbys.
 
 use super::groups::{self, Wanted};
@@ -10,9 +10,9 @@ use scheduler::Mounter;
 use std::collections::BTreeSet;
 use store::Store;
 
-/// /// The most volumes of a group. With the longest names, its proposal has 2.5 MB.
+/// The most volumes of a group. With the longest names, its proposal has 2.5 MB.
 pub const MAX_GROUP: usize = 100;
-/// /// The most bytes of names in the proposal for a larger group that an earlier release has accepted. No log entry holds more.
+/// The most bytes of names in the proposal for a larger group that an earlier release has accepted. No log entry holds more.
 const MAX_NAME_BYTES: usize = 8 << 20;
 
 /// The most volumes that the slots of one service tie together.
