@@ -265,13 +265,14 @@ impl Store {
             created_at: clock::now(),
             owner,
         };
-        // A volume that was added manually since startup keeps its record.
+        let has = |file| disk::exists(&directory.join(file)).map_err(io_error(&directory));
+        // A volume that was added manually since startup keeps its record, also if that cannot be read.
         let volume = match read(&directory) {
             Ok(found) => found,
-            Err(_)
-                if disk::exists(&directory.join(DOCKER_OPTIONS))
-                    .map_err(io_error(&directory))? =>
-            {
+            Err(error) if has(META)? || has(COPY)? => {
+                return Err(io_error(directory.join(META))(error));
+            }
+            Err(_) if has(DOCKER_OPTIONS)? => {
                 let text =
                     "this is a Docker volume whose options would be lost: choose another name";
                 return Err(io_error(&directory)(io::Error::other(text)));

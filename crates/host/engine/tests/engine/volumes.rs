@@ -172,6 +172,19 @@ async fn a_damaged_volume_record_loses_no_data() {
 }
 
 #[tokio::test]
+async fn an_unreadable_record_that_appears_after_the_start_is_not_replaced() {
+    let host = Host::new().await;
+    for (name, file) in [("first", "volume.json"), ("second", "volume.json.copy")] {
+        let directory = host.path(&format!("data/volumes/{name}"));
+        std::fs::create_dir_all(directory.join("_data")).unwrap();
+        std::fs::write(directory.join(file), "{}").unwrap();
+        let config = with_mount(&host, name, "true", volume(name, "/d"));
+        host.engine().create(config).await.unwrap_err();
+        assert_eq!(std::fs::read(directory.join(file)).unwrap(), b"{}");
+    }
+}
+
+#[tokio::test]
 async fn an_empty_volume_is_filled_from_the_image() {
     let host = Host::new().await;
     let script = "ls /etc; stat -c %a /etc";

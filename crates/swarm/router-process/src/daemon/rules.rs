@@ -49,7 +49,7 @@ impl Rules {
 
     /// Removes the rules. After a failure they stay for the next daemon, and affect nothing but routers.
     pub(super) async fn remove(&mut self) {
-        if !std::mem::take(&mut self.may_exist) || !self.mark.exists() {
+        if !std::mem::take(&mut self.may_exist) || matches!(self.mark.try_exists(), Ok(false)) {
             return;
         }
         let removed = async {

@@ -315,11 +315,6 @@ impl Engine {
             match Frame::read(&mut input).map_err(mirror::explain)? {
                 Frame::Working => step(transfer)?,
                 Frame::Header(header) => break serde_json::from_slice(&header)?,
-                Frame::Failed(why) => {
-                    return Err(io::Error::other(
-                        notation::text::printable(&why).to_string(),
-                    ));
-                }
                 _ => return Err(mirror::invalid()),
             }
         };

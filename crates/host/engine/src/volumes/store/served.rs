@@ -165,7 +165,12 @@ impl Store {
     /// A volume's server, if it has one. This does not touch the content of a volume without a server, which may be a share
     /// that hangs.
     pub(crate) fn server_of(&self, name: &str) -> Option<Server> {
-        entries(&self.servers.directory.join(name)).next()?;
+        // If the listing fails, as it does without a free descriptor, the server's own directory decides.
+        match fs::read_dir(self.servers.directory.join(name)).map(|mut it| it.next()) {
+            Ok(None) => return None,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
+            Ok(Some(_)) | Err(_) => {}
+        }
         let is_absent = |server: &Server| matches!(disk::exists(&server.0), Ok(false));
         self.server_for(name).ok().filter(|it| !is_absent(it))
     }
