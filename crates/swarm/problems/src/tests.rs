@@ -92,6 +92,26 @@ fn said(store: &Store, after: Duration) -> [String; 2] {
 }
 
 #[test]
+fn a_volume_that_waits_for_a_standby_is_not_told_to_replace_its_label() {
+    let mut store = swarm();
+    let advises_label = |store: &Store| {
+        let all = list(store, &Facts::default(), HOUR);
+        let note = all
+            .iter()
+            .find(|it| Kind::of(it) == Some(Kind::VolumeUnprotected));
+        note.unwrap().remedy.contains("copies=1")
+    };
+    assert!(advises_label(&store));
+    let change = model::volume::standby::StandbyChange::Set {
+        volume: "data".into(),
+        mark: store.claim("data").unwrap().mark.clone(),
+        standbys: Box::default(),
+    };
+    apply(&mut store, vec![Change::Standbys(change)]);
+    assert!(!advises_label(&store));
+}
+
+#[test]
 fn failed_and_overdue_backups_count_and_missing_ones_are_notes() {
     let mut store = swarm();
     let bare = "volume data has neither a backup nor a standby, so it is lost with its host";

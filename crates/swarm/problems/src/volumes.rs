@@ -87,7 +87,7 @@ pub(crate) fn of_swarm(
             && is_unprotected(claim)
             && !view.has_disposable_data(claim)
         {
-            own.push(unprotected(&claim.volume, state));
+            own.push(unprotected(claim, state));
         }
         own.into_iter().for_each(|it| add(&claim.volume, it));
     }
@@ -138,16 +138,21 @@ pub fn is_unprotected(claim: &Claim) -> bool {
     claim.state != ClaimState::New && !is_backed_up && !has_standby(claim)
 }
 
-fn unprotected(volume: &str, state: &VolumeBackups) -> Problem {
+fn unprotected(claim: &Claim, state: &VolumeBackups) -> Problem {
+    let volume = &claim.volume;
     let text =
         format!("volume {volume} has neither a backup nor a standby, so it is lost with its host");
     let first = match state.destination {
         Some(_) => String::new(),
         None => format!("{SET_DESTINATION}, and "),
     };
-    let remedy = format!(
-        "{first}label its service {BACKUP_LABEL}=every=1h,keep-last=24; for a standby, label it {STANDBY_LABEL}=copies=1"
-    );
+    // A new label for standbys would replace the options of the one that the service has.
+    let standby = match claim.standbys {
+        Some(_) => "the standby that it asks for needs another active node".into(),
+        None => format!("for a standby, label it {STANDBY_LABEL}=copies=1"),
+    };
+    let remedy =
+        format!("{first}label its service {BACKUP_LABEL}=every=1h,keep-last=24; {standby}");
     Kind::VolumeUnprotected.note(volume, text, remedy)
 }
 

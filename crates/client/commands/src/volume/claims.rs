@@ -221,9 +221,12 @@ pub(crate) fn table(
             copy,
             claim: Some(claim),
         });
-        // Nodes of 0.3.0 report no copies.
+        // Nodes of 0.3.0 report no copies. A lost host's copy is listed under the volume's name, which it still has.
         for old in &claim.retired {
-            let mut named = ours.copies.iter().filter(|it| it.name == old.volume);
+            let is_named = |name: &String| {
+                *name == old.volume || (*name == claim.volume && old.host != claim.host)
+            };
+            let mut named = ours.copies.iter().filter(|it| is_named(&it.name));
             if !named.any(|it| it.host == old.host) {
                 local.remove(&old.volume);
                 lines.push(Line {
