@@ -17,6 +17,11 @@ use cluster_tests::hosts::manual::{Page, Reader};
 use cluster_tests::hosts::{Cluster, eventually};
 use test_support::DEADLINE;
 
+#[test]
+fn a_standby_in_step_has_each_commit() -> Result<()> {
+    cluster_tests::hosts::manual::run_page("docs/guides/sync-standby.md")
+}
+
 /// A reader whose updates watch their new tasks only briefly.
 fn quick_reader(cluster: &Cluster) -> Result<Reader<'_>> {
     let mut reader = Reader::new(cluster)?;

@@ -26,16 +26,16 @@ const CHAIN_HEADER: &str = "starling-chain";
 const ARRIVES_HEADER: &str = "starling-claim-arrives";
 
 /// The node that a request is for, and the volume's claim on any node.
-struct Destination {
+struct ChosenNode {
     node: Arc<Node>,
     claim: Option<Arc<Claim>>,
     /// The claims and copies; empty if the request ignores them.
     found: Found,
 }
 
-impl Destination {
+impl ChosenNode {
     /// Finds the node and the claim for a request. Returns `None` if this host handles the request without consulting the swarm.
-    async fn of(call: &Call, name: &str) -> Result<Option<Destination>, ApiError> {
+    async fn of(call: &Call, name: &str) -> Result<Option<ChosenNode>, ApiError> {
         let (local, named) = (call.api.swarm.local(), call.query.get("node"));
         let ignores_claim = call.query.flag("noClaim");
         if matches!(call.peer, Peer::Manager { .. })
@@ -72,7 +72,7 @@ impl Destination {
             (named, _) => named,
         };
         let node = nodes::find(&call.api, reference).await?.node;
-        Ok(Some(Destination { node, claim, found }))
+        Ok(Some(ChosenNode { node, claim, found }))
     }
 
     fn is_remote(&self, api: &Api) -> bool {
@@ -109,7 +109,7 @@ impl Destination {
 
 /// The node that has the volume of a request, unless that is this host.
 pub(super) async fn remote_node(call: &Call, name: &str) -> Result<Option<Arc<Node>>, ApiError> {
-    let to = Destination::of(call, name).await?;
+    let to = ChosenNode::of(call, name).await?;
     Ok(to.filter(|to| to.is_remote(&call.api)).map(|to| to.node))
 }
 
@@ -129,7 +129,7 @@ pub(super) fn loss(found: &Found, claim: &Claim) -> Option<&'static str> {
 /// - Response 200 (`application/x-tar`)
 pub(crate) async fn export(call: Call, name: &str) -> Result<Response<Body>, ApiError> {
     let max_pause = max_pause(call.query.get("maxPause"))?;
-    if let Some(to) = Destination::of(&call, name)
+    if let Some(to) = ChosenNode::of(&call, name)
         .await?
         .filter(|to| to.is_remote(&call.api))
     {
@@ -191,7 +191,7 @@ pub(crate) async fn import(mut call: Call, name: &str) -> Result<Response<Body>,
 pub(super) struct Import {
     api: Api,
     name: String,
-    to: Option<Destination>,
+    to: Option<ChosenNode>,
     /// The mark of the claim that is made afterwards.
     new_mark: Option<Mark>,
     answer: VolumeImported,
@@ -217,7 +217,7 @@ impl Import {
         let mut import = Import {
             api: call.api.clone(),
             name: name.into(),
-            to: Destination::of(call, name).await?,
+            to: ChosenNode::of(call, name).await?,
             new_mark: None,
             answer: VolumeImported::default(),
         };

@@ -58,7 +58,7 @@ pub const OLDER_COMMANDS: [OlderCommand; 12] = [
     older(
         "volume failover",
         "volume use VOLUME HOST:standby",
-        "It can choose the standby itself.",
+        "It can choose the standby itself. With `--force`, it also replaces a primary that is up, as when its disk hangs.",
     ),
 ];
 

@@ -43,7 +43,7 @@ pub struct ExportArgs {
     /// Read the files while containers write to them, without a snapshot; the copy may be inconsistent
     #[arg(long)]
     live: bool,
-    /// Fail if the snapshot would pause the volume's writers for longer (default: their label, or 5s)
+    /// Fail if the snapshot would pause the volume's writers for longer (default: a container's label, or 5s)
     #[arg(long, value_name = "DURATION", value_parser = notation::units::parse_positive_duration, conflicts_with = "live")]
     max_pause: Option<i64>,
 }
