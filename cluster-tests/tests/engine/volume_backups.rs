@@ -83,6 +83,15 @@ fn a_label_schedules_backups_whose_retention_outlasts_the_daemon() -> Result<()>
     assert_eq!(host.cli_words(&read, &[])?.trim(), "second");
     let warnings = warnings(host)?;
     ensure!(!warnings.contains("volume data"), "{warnings}");
+
+    host.cli_words(
+        "swarm init --advertise-addr",
+        &[&host.address().to_string()],
+    )?;
+    host.cli_words("backup rm --local", &[])?;
+    host.cli_words("swarm leave --force", &[])?;
+    let shown = host.cli_refuses("backup show", &[])?;
+    ensure!(shown.contains("run 'starling backup set'"), "{shown}");
     Ok(())
 }
 

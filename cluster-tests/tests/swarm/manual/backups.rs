@@ -26,8 +26,7 @@ fn has_rows(host: &Host, volume: &str, expected: &str) -> Result<()> {
 
 /// Waits until the newest state has these contents, without asking for a backup.
 fn is_saved(reader: &Reader, contents: &str) -> Result<()> {
-    let inspect =
-        "sleep 0.5; starling swarm backup inspect /mnt/backups --passphrase-file passphrase.txt";
+    let inspect = "sleep 0.5; starling backup verify /mnt/backups --passphrase-file passphrase.txt";
     eventually("the deploy is saved", DEADLINE, || {
         has(&reader.sh(inspect)?, contents)
     })
@@ -72,8 +71,7 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         )?;
         reader.follows(&volumes, "Label the service")?;
         is_saved(&reader, "1 services, 0 secrets")?;
-        reader.follows(&backup, "Check it")?;
-        reader.follows(&backup, "Use keys of age instead")
+        reader.follows(&backup, "Check it")
     })?;
     story.step(
         "a volume is saved, and restored beside itself and in its place",
@@ -95,13 +93,10 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
     )?;
     story.step("a clone can neither save nor read states", || {
         // The switch has made both kinds of backup due, and the restores must not depend on how far those are.
-        reader.sh("starling volume backup create shop_data; starling swarm backup schedule run")?;
+        reader.sh("starling volume backup create shop_data; starling backup create")?;
         reader.follows(&restore, "Rehearse")?;
         has_rows(m4, "shop_data", "good")?;
-        has(
-            &m4.cli_refuses("swarm backup schedule run", &[])?,
-            "not found",
-        )?;
+        has(&m4.cli_refuses("backup create", &[])?, "has no destination")?;
         let passphrase = reader.dir().join("passphrase.txt");
         let set = format!(
             "backup set {} --passphrase-file {}",
@@ -131,7 +126,7 @@ fn the_guides_bring_back_a_volume_a_manager_and_all_hosts() -> Result<()> {
         is_saved(&reader, "1 services, 1 secrets")?;
 // The state and the backup that are restored are from before this.
 reader.follows(&backup, "Change the passphrase")?;
-ensure!(reader.sh("starling swarm backup inspect /mnt/backups --passphrase-file passphrase.txt").is_err());
+ensure!(reader.sh("starling backup verify /mnt/backups --passphrase-file passphrase.txt").is_err());
 reader.sh("mv new.txt passphrase.txt; starling volume backup create shop_data")?;
 m2.crash()?;
         w1.crash()?;

@@ -25,12 +25,12 @@ const STATES: Layout = Layout {
 /// The text below the subcommands.
 pub const HELP: &str = "\
 Run this on a manager. The swarm's state has its services, secrets, configs, networks, users and keys.
-A host without a swarm has only volumes to save, and takes 'set', 'show' and 'rm'.
+A host without a swarm has only volumes to save, and takes 'set', 'show', 'passphrase' and 'rm'.
 'starling volume backup' lists and restores volumes, and 'starling swarm restore' the whole swarm.";
 
 const SET_HELP: &str = "\
 The swarm's state is saved now, regularly, and after each deploy. A volume is saved if its service has the label starling.backup.
-Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups. It needs 16 characters or more.
+Keep the passphrase elsewhere: after the loss of all hosts, nothing else opens the backups. A swarm needs 16 characters or more.
 The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from --s3-credentials-file.
 
 Examples:
@@ -47,14 +47,14 @@ pub enum BackupCommand {
         /// The destination and the passphrase.
         #[command(flatten)]
         target: Box<SetArgs>,
-        /// The longest time between two backups of the state
+        /// The longest time between two backups of the swarm's state
         #[arg(long, value_name = "DURATION", default_value = "12h", value_parser = parse_positive_duration)]
         every: i64,
     },
     /// Display the destination, and the last and next backup of the state
     #[command(visible_alias = "inspect")]
     Show {
-        /// Format the output: 'json', or a Go TEMPLATE such as '{{.LastGood}}'
+        /// Format the output: 'json', or a Go TEMPLATE such as '{{.LastGood}}'; without a swarm, '{{.Destination}}'
         #[arg(long, value_name = "FORMAT")]
         format: Option<String>,
     },
@@ -96,7 +96,7 @@ pub fn run<'a>(session: &'a mut Session, command: &'a BackupCommand) -> BoxedFut
         match command {
             BackupCommand::Set { target, every } => set(session, target, *every).await,
             BackupCommand::Show { format } => show(session, format.as_deref()).await,
-            BackupCommand::Create => schedule::run_now(session).await,
+            BackupCommand::Create => create(session).await,
             BackupCommand::Verify(args) => verify(session, args).await,
             BackupCommand::Ls { format } => list(session, format.clone()).await,
             BackupCommand::Passphrase { passphrase_file } => {
@@ -150,6 +150,26 @@ async fn set(session: &mut Session, args: &SetArgs, every: i64) -> Result<()> {
     schedule::report_run(session, None).await
 }
 
+/// Refuses a command about the swarm's state on a host without a swarm.
+async fn ensure_swarm(session: &Session) -> Result<()> {
+    match is_alone(session).await? {
+        true => Err(Error::Failed(
+            "this host is in no swarm, so it has no state to save: 'starling volume backup' has the backups of its volumes".into(),
+        )),
+        false => Ok(()),
+    }
+}
+
+async fn create(session: &mut Session) -> Result<()> {
+    ensure_swarm(session).await?;
+    if schedule::status(session).await?.schedule.is_none() {
+        return Err(Error::Failed(
+            "the swarm's state has no destination: run 'starling backup set'".into(),
+        ));
+    }
+    schedule::run_now(session).await
+}
+
 async fn change_passphrase(session: &mut Session, file: &std::path::Path) -> Result<()> {
     let new = NewPassphrase {
         passphrase: read_passphrase(file)?.into(),
@@ -189,6 +209,7 @@ async fn show(session: &mut Session, format: Option<&str>) -> Result<()> {
 }
 
 async fn list(session: &mut Session, format: Option<String>) -> Result<()> {
+    ensure_swarm(session).await?;
     let listed = session.client.get("/swarm/backup/states", &[]).await;
     let states: Vec<SavedState> = listed.map_err(unless_older)?;
     let describe = |state: SavedState| {
@@ -209,7 +230,7 @@ async fn list(session: &mut Session, format: Option<String>) -> Result<()> {
 async fn remove(session: &mut Session, is_local: bool) -> Result<()> {
     if is_local || is_alone(session).await? {
         target::remove(session, is_local).await?;
-        let text = "This host's own destination is removed. The backups stay.";
+        let text = "This host has no destination of its own now. The backups stay.";
         return session.console.line(text);
     }
     let status = schedule::status(session).await?;

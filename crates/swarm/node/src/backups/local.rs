@@ -166,9 +166,9 @@ impl Backups {
         )
     }
 
-    /// Applies a client's change. Blocks.
+    /// Applies a client's change. In a swarm, it can only remove the destination that this host had before. Blocks.
     pub(super) fn change(&self, change: VolumeBackupChange) -> Result<(), Error> {
-        if self.is_in_swarm() {
+        if self.is_in_swarm() && !matches!(change, VolumeBackupChange::RemoveDestination) {
             let text = "this host is in a swarm, whose managers decide on backups of volumes: run the command on a manager";
             return Err(Error::Status(StatusCode::CONFLICT, text.into()));
         }

@@ -33,7 +33,7 @@ command continues it. The credentials for S3 come from AWS_ACCESS_KEY_ID and AWS
 
 Examples:
   starling swarm restore /mnt/backups --passphrase-file pass.txt --dry-run
-  starling swarm restore /mnt/backups --passphrase-file pass.txt --advertise-addr eth0
+  starling swarm restore /mnt/backups --passphrase-file pass.txt
   starling swarm restore /mnt/backups --passphrase-file pass.txt --clone --at 2h
   starling swarm restore s3://backups/shop --passphrase-file pass.txt \\
       --hosts-lost --s3-endpoint https://s3.example.com";
