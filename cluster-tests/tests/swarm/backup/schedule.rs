@@ -50,7 +50,7 @@ fn the_schedule_survives_the_leader_and_prunes_only_its_own() -> Result<()> {
         passphrase(host, &files)
     })?;
     story.step("a missing directory is refused", || {
-        has(&host.cli_refuses(&set, &[])?, "No such file or directory")?;
+        has(&host.cli_refuses(&set, &[])?, "does not exist: create it")?;
         ensure!(host.api().get(SCHEDULE)?["Schedule"] == Value::Null);
         fs::create_dir(&dir)?;
         Ok(fs::write(format!("{dir}/{FOREIGN}"), "")?)

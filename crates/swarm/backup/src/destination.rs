@@ -99,6 +99,15 @@ impl DestinationClient {
     /// # Errors
     /// If one of these fails.
     pub async fn probe(&self, cluster: &str) -> Result<()> {
+        // It is not created, because a share that is not mounted looks the same.
+        if let Kind::Directory(directory) = &self.0
+            && !on_disk("find", directory.clone(), disk::exists).await?
+        {
+            let directory = directory.display();
+            return Err(DestinationError(format!(
+                "the directory {directory} does not exist: create it, or mount the share there"
+            )));
+        }
         let name = format!("{PROBE}{cluster}");
         self.put(&name, name.clone().into_bytes()).await?;
         let (read, listed) = (self.get(&name, name.len()).await, self.list(PROBE).await);

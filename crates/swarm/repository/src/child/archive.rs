@@ -47,7 +47,7 @@ fn find(session: &'static Session, id: &str, path: &str) -> Result<(Blobs, Node)
             Error::new(
                 ErrorKind::NoBackup,
                 format!(
-                    "the backup has no {path}: paths begin at the volume's root, and follow no symlink"
+                    "the backup has no {path}: paths begin at the volume's root, and follow no symlink; if it was deleted, choose an earlier backup with --at or --id"
                 ),
             )
         };

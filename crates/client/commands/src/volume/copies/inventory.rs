@@ -83,7 +83,16 @@ impl Inventory {
         let standbys = claim.and_then(|claim| claim.standbys.as_ref());
         let is_sync = standbys.is_some_and(|it| !it.sync.is_empty());
         let members = standbys.into_iter().flat_map(|it| &it.members);
-        entries.extend(members.map(|member| of_standby(member, is_sync, now)));
+        let current = entries.iter().find(|it| it.kind == Kind::Current);
+        let current_size = current.and_then(|it| it.size);
+        entries.extend(members.map(|member| {
+            let mut entry = of_standby(member, is_sync, now);
+            // The size that a standby reports is that of its last catching up.
+            if member.in_step {
+                entry.size = current_size.or(entry.size);
+            }
+            entry
+        }));
         name_all(&mut entries, volume);
         let mut inventory = Inventory {
             volume: volume.into(),

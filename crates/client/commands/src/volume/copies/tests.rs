@@ -215,6 +215,7 @@ fn only_a_synchronous_standby_that_is_not_in_step_needs_force() {
             is_in_step
         );
         assert_eq!(inventory.entries[1].note == "not in step", !is_in_step);
+        assert_eq!(inventory.entries[1].size == Some(5), is_in_step);
         assert_eq!(
             operation(&inventory, "w2:standby", true),
             Ok(Operation::FailOver)

@@ -18,7 +18,8 @@ const CLAIM_LABEL: &str = "starling.claim";
 /// The database is unknown, and may not sync its commits.
 const SYNC: &str = "sync=write,failover=auto";
 const ROUNDS: &str = "every=1m,failover=auto";
-const BACKUPS: &str = "every=1h,keep-hourly=24,keep-daily=14,keep-weekly=8";
+/// Without `keep-within`, the next backup of the same hour would delete one that a user has just made by hand.
+const BACKUPS: &str = "every=1h,keep-within=24h,keep-hourly=24,keep-daily=14,keep-weekly=8";
 
 /// The round trip from which hosts get rounds, in nanoseconds. With `sync`, a client would get under 100 writes a second.
 const DISTANT: i64 = 10_000_000;
