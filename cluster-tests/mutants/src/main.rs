@@ -37,15 +37,20 @@ fn main() -> Result<()> {
     );
     let (paths, suites) = read_selection()?;
     let mut mutants = copy_checkout(&tree, &paths)?;
-    let mut accepted = read_survivors()?;
-    let is_selected = |name: &str| texts.is_empty() || texts.iter().any(|it| name.contains(it));
-    mutants.retain(|it| is_selected(&it.name));
-    accepted.retain(|name| is_selected(name));
-    ensure!(
-        !mutants.is_empty(),
-        "no mutant's name contains one of {texts:?}"
+    let explained = read_survivors()?;
+    let names = BTreeSet::from_iter(mutants.iter().map(|it| it.name.clone()));
+    for name in explained.difference(&names) {
+        println!("{HOME}/survivors lists a mutant that no longer exists: {name}");
+    }
+    mutants.retain(|mutant| texts.is_empty() || texts.iter().any(|it| mutant.name.contains(it)));
+    let selected = mutants.len();
+    ensure!(selected > 0, "no mutant's name contains one of {texts:?}");
+    // Survivors take most of the time.
+    mutants.retain(|it| !explained.contains(&it.name));
+    println!(
+        "{selected} mutants, of which {} have a reason to survive",
+        selected - mutants.len()
     );
-    println!("{} mutants", mutants.len());
 
     let tests = suites::build(&tree, &suites)?;
     fs::create_dir_all(&cache)?;
@@ -68,21 +73,20 @@ fn main() -> Result<()> {
         .iter()
         .zip(are_caught)
         .filter(|(_, is_caught)| !is_caught);
-    let survivors = BTreeSet::from_iter(survivors.map(|(mutant, _)| mutant.name.clone()));
+    let survivors = Vec::from_iter(survivors.map(|(mutant, _)| mutant.name.as_str()));
     println!(
         "the tests caught {} of {} mutants",
         mutants.len() - survivors.len(),
         mutants.len()
     );
-    for name in accepted.difference(&survivors) {
-        println!("listed in {HOME}/survivors, but caught or gone: {name}");
-    }
-    let unexplained = Vec::from_iter(survivors.difference(&accepted).map(String::as_str));
     ensure!(
-        unexplained.is_empty(),
-        "{} survivors need a test, or a reason in {HOME}/survivors:\n{}",
-        unexplained.len(),
-        unexplained.join("\n")
+        survivors.is_empty(),
+        "these need a test, or a reason in {HOME}/survivors:\n{}",
+        survivors.join("\n")
+    );
+    ensure!(
+        passing.len() == tests.len(),
+        "some tests fail without a mutant"
     );
     Ok(())
 }

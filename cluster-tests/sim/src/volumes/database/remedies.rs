@@ -261,7 +261,11 @@ impl World {
         let host = (words.iter()).find_map(|it| it.strip_prefix("host")?.parse().ok());
         let (kind, result) = match (&words[..], host) {
             (["volume", "use", _, "standby", _], Some(host)) => self.use_standby(host, force)?,
-            (["volume", "use", _, "copy", _], Some(host)) => {
+            // For the current copy, the client only renews the claim, and stops nothing.
+            (["volume", "use", _, _], Some(host)) if self.primary() == Some(host) => {
+                ("remedy: claim", self.choose(host))
+            }
+            (["volume", "use", _, "copy", _] | ["volume", "use", _, _], Some(host)) => {
                 let (node, copies) = (&self.hosts[host].node, self.store.copies_of(VOLUME));
                 copies
                     .iter()
