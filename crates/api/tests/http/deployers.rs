@@ -2,8 +2,10 @@
 
 use crate::client::Server;
 use crate::fake::{self, Fake, NOW};
-use api::events::{EventHub, event, of_service};
+use api::events::{EventHub, event, of_leader, of_service};
 use model::actor::{Actor, Grant, STACK_LABEL, UserRole};
+use model::one_off::ONE_OFF_LABEL;
+use model::replicas::Replicas;
 use model::task::ContainerStatus;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -41,14 +43,18 @@ pub(crate) async fn start() -> (Server, Fake, EventHub) {
             ..ContainerStatus::default()
         });
     }
-    let mut grant = Grant::of(UserRole::Deployer);
-    grant.stacks.insert("shop".into());
-    api.actor = Arc::new(Actor {
-        name: "ci".into(),
-        grant,
-    });
+    api.actor = Arc::new(deployer());
     let events = api.events.clone();
     (Server::start(api, own), fake, events)
+}
+
+fn deployer() -> Actor {
+    let mut grant = Grant::of(UserRole::Deployer);
+    grant.stacks.insert("shop".into());
+    Actor {
+        name: "ci".into(),
+        grant,
+    }
 }
 
 #[tokio::test]
@@ -179,6 +185,9 @@ async fn the_tasks_of_a_service_that_left_the_stack_are_not_found() {
     fake.state().services.remove(0);
     server.get("/tasks/shop").await.expect(200);
     server.post(exec, json!({})).await.expect(403);
+    // The tasks of another stack stay hidden without their service.
+    fake.state().services.clear();
+    server.get("/tasks/bank").await.expect(404);
 }
 
 #[tokio::test]
@@ -227,6 +236,10 @@ async fn the_claims_and_copies_of_other_stacks_are_not_listed() {
         "{list}"
     );
     assert!(list.contains(r#""Shortage":"ask an admin"#), "{list}");
+    let listed: Value = serde_json::from_str(&list).expect("JSON");
+    let standbys = &listed["Starling"]["Claims"][0]["Standbys"];
+    assert_eq!(standbys["Volumes"], json!(["shop_claimed"]));
+    assert_eq!(standbys.get("Obstacle"), None);
     assert_eq!(list.matches("volume backup ls").count(), 3, "{list}");
     server
         .post("/swarm/claims/shop_claimed/failover", json!({}))
@@ -262,4 +275,128 @@ async fn a_backup_that_waits_names_no_volume_of_another_stack() {
         listed["Starling"]["Claims"][0]["Backups"]["WaitsFor"],
         "all places are taken (volume shop_b)"
     );
+}
+
+#[tokio::test]
+async fn the_events_of_nodes_are_shown() {
+    let (server, fake, hub) = start().await;
+    hub.begin_after(0);
+    hub.publish(of_leader(&fake.state().nodes[0].node, true, NOW));
+    let path = format!("/events?until={}", NOW / 1_000_000_000);
+    let shown = server.get(&path).await.expect(200).json();
+    assert_eq!(shown["Actor"]["ID"], "n1");
+}
+
+#[tokio::test]
+async fn only_its_own_one_off_tasks_are_reached_by_their_ids() {
+    let (server, fake, _) = start().await;
+    fake.state().node_answer = Some(String::new());
+    let resize = async |task: &str| {
+        let path = format!("/nodes/n1/engine/tasks/{task}/resize?h=24&w=80");
+        server.post(&path, json!({})).await
+    };
+    resize("shop").await.expect(404);
+    for found in &mut fake.state().tasks {
+        let spec = Arc::make_mut(&mut Arc::make_mut(&mut found.task).spec);
+        let labels = &mut spec.container.labels;
+        labels.insert(ONE_OFF_LABEL.into(), "x".into());
+    }
+    resize("bank").await.expect(404);
+    assert!(fake.state().node_requests.is_empty());
+    resize("shop").await.expect(200);
+}
+
+#[tokio::test]
+async fn an_exec_is_reached_only_by_a_valid_id_that_its_node_confirms() {
+    let (server, fake, _) = start().await;
+    fake.state().node_answer = Some(json!({"ContainerID": "shop"}).to_string());
+    let start = async |id: &str| {
+        let path = format!("/nodes/n1/engine/exec/{id}/start");
+        server.post(&path, json!({})).await
+    };
+    // Decoded, this ID would end the path of the manager's own request.
+    start("e1%3F").await.expect(404);
+    assert!(fake.state().node_requests.is_empty());
+
+    fake.state().node_status = http::StatusCode::INTERNAL_SERVER_ERROR;
+    start("e1").await.expect(404);
+    let state = fake.state();
+    let asked = Vec::from_iter(state.node_requests.iter().map(|it| it.0.as_str()));
+    assert_eq!(asked, ["/exec/e1/json"]);
+}
+
+#[tokio::test]
+async fn only_the_images_that_were_built_for_its_stacks_are_found() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let (mut api, _) = fake::api(directory.path());
+    let mut actor = deployer();
+    actor.grant.builds = true;
+    api.actor = Arc::new(actor);
+    let images = api.images.clone();
+    let server = Server::start(api, directory);
+    for (stack, status) in [("shop", 200), ("bank", 404)] {
+        let config = json!({
+            "architecture": "amd64",
+            "os": "linux",
+            "comment": stack,
+            "rootfs": {"type": "layers", "diff_ids": []},
+        });
+        let bundle = images::Bundle {
+            config: config.to_string().into_bytes(),
+            layers: Vec::new(),
+        };
+        let id = images
+            .create_for_deployer(&bundle, stack)
+            .expect("an image");
+        let path = format!("/images/{id}/json");
+        server.get(&path).await.expect(status);
+    }
+}
+
+#[tokio::test]
+async fn the_info_shows_that_the_swarm_has_an_error_but_not_which() {
+    let (server, fake, _) = start().await;
+    let error = async || {
+        let info = server.get("/info").await.expect(200).json();
+        info["Swarm"]["Error"].as_str().expect("a text").to_owned()
+    };
+    assert_eq!(error().await, "");
+    fake.state().local = Some(api::backend::Local {
+        error: "cannot read /srv/bank".into(),
+        ..Default::default()
+    });
+    let shown = error().await;
+    assert!(!shown.is_empty() && !shown.contains("bank"), "{shown}");
+}
+
+#[tokio::test]
+async fn its_services_are_listed_with_the_counts_of_the_leader() {
+    let (server, fake, _) = start().await;
+    let counts = Replicas {
+        running: 3,
+        ..Replicas::default()
+    };
+    let id = fake.service("shop_x").id.clone();
+    fake.state().replicas.insert(id, counts);
+    let listed = server.get("/services?status=1").await.expect(200).json();
+    assert_eq!(listed[0]["ServiceStatus"]["RunningTasks"], 3);
+}
+
+#[tokio::test]
+async fn a_dry_run_shows_only_the_tasks_of_its_own_services() {
+    let (server, fake, _) = start().await;
+    let mut spec = crate::spec("shop_y", json!({}));
+    spec["Labels"] = json!({STACK_LABEL: "shop"});
+    // The fake plan has one task of `web` in each list.
+    Arc::make_mut(&mut Arc::make_mut(&mut fake.state().services[1]).spec).name = "web".into();
+    for count in [0, 1] {
+        let plan = server.post("/services/create?dryRun=1", spec.clone()).await;
+        let plan = plan.expect(200).json();
+        for list in ["Start", "Stop", "Replace", "Unplaced"] {
+            let shown = plan[list].as_array().map_or(0, Vec::len);
+            assert_eq!(shown, count, "{list}: {plan}");
+        }
+        let shop = fake.service("shop_x").spec.labels.clone();
+        Arc::make_mut(&mut Arc::make_mut(&mut fake.state().services[1]).spec).labels = shop;
+    }
 }

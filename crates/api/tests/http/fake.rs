@@ -58,6 +58,8 @@ pub(crate) struct FakeState {
     pub(crate) backup_waits: Vec<model::volume::backup::Wait>,
     /// The body with which a node answers every request. Without it, the nodes are down.
     pub(crate) node_answer: Option<String>,
+    pub(crate) node_status: StatusCode,
+    pub(crate) replicas: BTreeMap<ServiceId, model::replicas::Replicas>,
     pub(crate) writes: Vec<Write>,
     pub(crate) volumes: BTreeMap<String, Volume>,
     /// `None` simulates a leader that is too old to produce a diagnosis.
@@ -423,6 +425,9 @@ impl FakeState {
                     |s| s.spec.name.clone(),
                 );
             }
+            Query::Replicas(_) if !self.replicas.is_empty() => {
+                found.replicas.clone_from(&self.replicas);
+            }
             // This and the narrower selectors of tasks are answered as a leader of 0.2.0 does.
             Query::Replicas(_) => found.tasks.clone_from(&self.tasks),
             Query::Tasks(wanted) => {
@@ -624,7 +629,8 @@ impl Swarm for Fake {
             async move {
                 let body = request.into_body().collect().await.unwrap_or_default();
                 fake.state().node_requests.push((uri, body.to_bytes()));
-                http::Response::builder().body(answer)
+                let status = fake.state().node_status;
+                http::Response::builder().status(status).body(answer)
             }
         });
         let (near, far) = tokio::io::duplex(4096);

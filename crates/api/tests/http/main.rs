@@ -7,6 +7,7 @@ mod docker;
 mod doctor;
 mod events;
 mod fake;
+mod imports;
 mod limits;
 #[allow(dead_code, reason = "it is shared with the registry's own tests")]
 #[path = "../../../host/registry/tests/client/mock.rs"]

@@ -185,6 +185,71 @@ fn an_interruption_at_any_step_leaves_the_old_tree_or_the_new_one() {
 }
 
 #[test]
+fn a_crash_just_before_the_journal_is_removed_leaves_the_new_tree() {
+    let copy = in_memory();
+    let mut replica = Replica::new(copy.path().join("content"), copy.path().join("scratch"));
+    let paths = &replica.paths;
+    let (mut session, _, new) = nearly_caught_up(paths);
+    session.complete(paths, &|| false, &mut || Ok(())).unwrap();
+    paths.commit(&[]).unwrap();
+    replica.settle(Instant::now()).unwrap();
+    assert!(fs::read(copy.path().join("content/file")).unwrap() == new);
+}
+
+#[test]
+fn a_committed_tree_is_kept_while_its_journal_cannot_be_read() {
+    let copy = in_memory();
+    let path = |name| copy.path().join(name);
+    let mut replica = Replica::new(path("content"), path("scratch"));
+    let (mut session, _, new) = nearly_caught_up(&replica.paths);
+    // From here on, the only copy of the files is in the scratch directory.
+    let mut step = || match path("content").try_exists()? {
+        true => Ok(()),
+        false => Err(io::Error::other("interrupted")),
+    };
+    let completed = session.complete(&replica.paths, &|| false, &mut step);
+    completed.unwrap_err();
+
+    let (journal, aside) = (path("scratch/journal"), path("aside"));
+    fs::rename(&journal, &aside).unwrap();
+    fs::create_dir(&journal).unwrap();
+    replica.settle(Instant::now()).unwrap_err();
+
+    fs::remove_dir(&journal).unwrap();
+    fs::rename(&aside, &journal).unwrap();
+    replica.settle(Instant::now()).unwrap();
+    assert!(fs::read(path("content/file")).unwrap() == new);
+}
+
+#[test]
+fn a_patched_file_survives_a_power_cut() {
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+    let directory = in_memory();
+    let sh = |script| {
+        let mut command = std::process::Command::new("sh");
+        command.args(["-ec", script]).current_dir(&directory);
+        assert!(command.status().unwrap().success(), "{script}");
+    };
+    let replica_in = |name| {
+        let disk = directory.path().join(name);
+        Replica::new(disk.join("content"), disk.join("scratch"))
+    };
+    sh("mount --make-rprivate /; mkdir before after
+        truncate -s 32M image; mkfs.ext4 -q -b 4096 image; mount -o loop image before");
+    let paths = replica_in("before").paths;
+    let (mut session, _, new) = nearly_caught_up(&paths);
+    session.complete(&paths, &|| false, &mut || Ok(())).unwrap();
+    drop(session);
+
+    // A copy of the image has only what has reached the disk.
+    sh("cp image cut; mount -o loop cut after");
+    replica_in("after").settle(Instant::now()).unwrap();
+    let found = fs::read(directory.path().join("after/content/file")).unwrap();
+    sh("umount -l before after");
+    assert!(found == new);
+}
+
+#[test]
 fn a_round_syncs_only_the_files_that_have_changed() {
     let copy = in_memory();
     let paths = Replica::new(copy.path().join("content"), copy.path().join("scratch")).paths;
