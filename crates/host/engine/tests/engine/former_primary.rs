@@ -1,7 +1,8 @@
 //! What becomes of a primary's volumes after a standby has taken over.
 
+use crate::fixtures;
 use crate::snapshots::writer;
-use crate::standbys::{assert_fails, file, fresh, hosts, round};
+use crate::standbys::{assert_fails, begin_stream, file, fresh, hosts, round};
 use crate::support::Host;
 use engine::{RoundOptions, Transfer};
 use std::fs;
@@ -121,4 +122,35 @@ async fn a_copy_stays_if_it_has_had_no_last_round_or_a_container_has_it() {
         !old.path(&format!("data/volumes/{retired}/last-round"))
             .exists()
     );
+}
+
+#[tokio::test]
+async fn a_last_round_proves_nothing_on_a_file_system_whose_times_may_hide_a_write() {
+    let (old, new, source) = hosts().await;
+    let disk = fixtures::mount("ramfs", old.path("data/volumes/data/_data"));
+    assert!(!rooted::has_reliable_times(fs::File::open(&disk.0).unwrap()).unwrap());
+    round(&source, &new, "one", last()).await.unwrap();
+    assert!(!old.path("data/volumes/data/last-round").exists());
+}
+
+#[tokio::test]
+async fn only_an_unmarked_retired_copy_whose_data_a_synchronous_standby_has_is_removed() {
+    let (_primary, host, source) = hosts().await;
+    round(&source, &host, "one", fresh()).await.unwrap();
+    begin_stream(&host, "one");
+    for (name, content) in [
+        ("ahead", "data and more"),
+        ("marked", "da"),
+        ("behind", "da"),
+    ] {
+        fixtures::create(&host, fixtures::retired(name)).await;
+        fs::write(file(&host, name), content).unwrap();
+    }
+    host.engine().mark_volume("marked", "claim").unwrap();
+    let remove = |name, id: &str| host.engine().remove_contained(name, |_| Some(id.into()));
+    remove("behind", "../standbys/one").unwrap_err();
+    for (name, is_removed) in [("ahead", false), ("marked", false), ("behind", true)] {
+        assert_eq!(remove(name, "one").unwrap(), is_removed, "{name}");
+        assert_eq!(file(&host, name).exists(), !is_removed, "{name}");
+    }
 }

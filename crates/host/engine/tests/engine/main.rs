@@ -3,8 +3,11 @@
 
 mod create;
 mod damaged_copies;
+mod filling;
+mod fixtures;
 mod former_primary;
 mod health;
+mod keeping;
 mod leases;
 mod life;
 mod limits;
@@ -13,11 +16,14 @@ mod moves;
 mod older_kernels;
 mod options;
 mod records;
+mod replacing;
 mod restart;
 mod runs;
 mod snapshots;
+mod stamps;
 mod standbys;
 mod support;
+mod takeovers;
 mod volume_archives;
 mod volumes;
 

@@ -1,5 +1,6 @@
 //! The states of a volume that moves between two engines, with the stream of 0.4.0. `live_moves` has the rounds.
 
+use crate::fixtures::restart;
 use crate::support::Host;
 use engine::contents::{CopyIn, VolumeImport};
 use engine::{
@@ -57,11 +58,6 @@ fn refusal<T>(result: Result<T, impl ToString>) -> String {
 async fn leave(host: &Host) {
     let is_free = || host.engine().prepare_leaving("data", true).is_ok();
     eventually("the volume is free", is_free).await;
-}
-
-async fn restart(host: &mut Host) {
-    host.close();
-    host.open().await;
 }
 
 #[tokio::test]
@@ -377,6 +373,8 @@ async fn an_upload_into_a_stopped_container_counts_as_a_writer() {
         ] {
             assert!(refused.contains("'cp' is writing"), "{refused}");
         }
+        engine.mark_volume("data", "claim").unwrap();
+        engine.make_vacant("data").unwrap_err();
         client.write_all(&[0; 1024]).unwrap();
         drop(client);
     };

@@ -47,7 +47,7 @@ async fn with_writer() -> Host {
     host
 }
 
-async fn take(host: &Host, stop: bool, before: &str) -> Result<Snapshot, FilesError> {
+pub(crate) async fn take(host: &Host, stop: bool, before: &str) -> Result<Snapshot, FilesError> {
     let options = SnapshotOptions {
         stop,
         max_pause: Duration::from_secs(300),

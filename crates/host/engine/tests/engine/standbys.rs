@@ -445,7 +445,7 @@ async fn only_a_damaged_record_of_a_whole_synchronous_copy_is_replaced_and_its_f
 }
 
 /// Makes the copy synchronous, with a stream that ends at once.
-fn begin_stream(to: &Host, id: &str) {
+pub(crate) fn begin_stream(to: &Host, id: &str) {
     let (socket, _) = UnixStream::pair().unwrap();
     let received = to
         .engine()

@@ -74,7 +74,7 @@ async fn export(host: &Host, live: bool) -> Result<TarStream, FilesError> {
 }
 
 /// A tar with the file `file`.
-fn small(host: &Host, text: &str) -> Cursor<Vec<u8>> {
+pub(crate) fn small(host: &Host, text: &str) -> Cursor<Vec<u8>> {
     Cursor::new(shell(
         &host.path(text),
         &format!("echo {text} >file; tar -c file"),

@@ -1,6 +1,7 @@
 //! These tests change owners and mount, so they need root.
 
 pub(crate) mod random;
+mod seals;
 
 use super::metadata::Metadata;
 use super::*;
