@@ -84,6 +84,8 @@ struct Index {
     users: BTreeMap<String, BTreeSet<String>>,
     /// Names of volumes that exist but cannot be read.
     unreadable: BTreeSet<String>,
+    /// The running containers that mount each volume whose record was missing when the daemon started.
+    mounted_without_record: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// All volumes.
@@ -282,6 +284,8 @@ impl Store {
         self.emit(event(&volume.name, "create", None));
         let entry = Arc::new(Entry::new(volume));
         let name = entry.volume.name.clone();
+        let running = index.mounted_without_record.remove(&name);
+        lock(&entry.mounted_for).extend(running.into_iter().flatten());
         index.entries.insert(name, Arc::clone(&entry));
         Ok(entry)
     }
@@ -545,9 +549,13 @@ impl Store {
     /// Registers a running container that an earlier daemon started.
     pub(crate) fn adopt(&self, names: impl Iterator<Item = String>, container: &str) {
         for name in names {
-            let entry = lock(&self.index).entries.get(&name).cloned();
-            if let Some(entry) = entry {
+            let mut index = lock(&self.index);
+            if let Some(entry) = index.entries.get(&name).cloned() {
+                drop(index);
                 lock(&entry.mounted_for).insert(container.into());
+            } else {
+                let running = index.mounted_without_record.entry(name).or_default();
+                running.insert(container.into());
             }
         }
     }
@@ -555,10 +563,14 @@ impl Store {
     /// Releases the mounts of a container that has stopped.
     pub(crate) fn unmount(&self, names: impl Iterator<Item = String>, container: &str) {
         for name in names {
-            let entry = lock(&self.index).entries.get(&name).cloned();
-            let Some(entry) = entry else {
+            let mut index = lock(&self.index);
+            let Some(entry) = index.entries.get(&name).cloned() else {
+                if let Some(running) = index.mounted_without_record.get_mut(&name) {
+                    running.remove(container);
+                }
                 continue;
             };
+            drop(index);
             if !lock(&entry.mounted_for).remove(container) {
                 continue;
             }

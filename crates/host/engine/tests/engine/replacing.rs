@@ -102,6 +102,32 @@ async fn an_import_fails_if_a_container_starts_meanwhile() {
 }
 
 #[tokio::test]
+async fn a_volume_that_has_lost_its_records_is_not_replaced_under_a_running_container() {
+    let mut host = Host::new().await;
+    create(&host, request("data")).await;
+    let user = writer(&host, "user", "data", "exec sleep 1000");
+    host.engine().create(user).await.unwrap();
+    host.engine().start("user").await.unwrap();
+    for record in RECORDS {
+        fs::remove_file(at(&host, "data").join(record)).unwrap();
+    }
+    restart(&mut host).await;
+    for has_record_again in [false, true] {
+        if has_record_again {
+            host.engine().create_volume(request("data")).await.unwrap();
+        }
+        let refused = import(&host, "data", forced()).await;
+        assert!(
+            matches!(refused, Err(FilesError::Conflict(_))),
+            "{refused:?}"
+        );
+        assert_eq!(text(&host, "data"), "data");
+    }
+    host.engine().remove("user", true).await.unwrap();
+    import(&host, "data", forced()).await.unwrap();
+}
+
+#[tokio::test]
 async fn an_import_closes_the_volume_to_other_users_only_with_remapping() {
     let host = Host::new().await;
     for (is_remapped, mode) in [(false, 0o701), (true, 0o710)] {

@@ -61,6 +61,10 @@ impl Store {
                 "has a record that cannot be read: move its directory away, and restart the daemon",
             );
         }
+        let running = index.mounted_without_record.get(name);
+        if let Some(container) = running.and_then(|it| it.first()) {
+            return Err(in_use(name, container));
+        }
         if !content.try_exists()? {
             return Ok(false);
         }
