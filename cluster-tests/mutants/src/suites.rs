@@ -4,14 +4,11 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::PermissionsExt;
-use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
 use serde_json::Value;
 
 use crate::guards::Mutant;
@@ -118,14 +115,15 @@ impl Test {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        let (mut child, began) = (command.process_group(0).spawn()?, Instant::now());
+        // It stays in our process group, which `scripts/slow` ends with all that tests have left behind.
+        let (mut child, began) = (command.spawn()?, Instant::now());
         while began.elapsed() < limit {
             if let Some(status) = child.try_wait()? {
                 return Ok(status.success());
             }
             std::thread::sleep(POLL);
         }
-        killpg(Pid::from_raw(child.id().try_into()?), Signal::SIGKILL)?;
+        child.kill()?;
         child.wait()?;
         Ok(false)
     }
