@@ -92,6 +92,11 @@ pub fn in_own_scope(
     Some(command)
 }
 
+/// Logs that the command of [`in_own_scope`] has failed. The caller then starts `process` directly, which is better than not at all.
+pub fn warn_of_missing_scope(process: &str, error: &dyn std::fmt::Display) {
+    tracing::warn!(%error, "systemd-run cannot create a scope for {process}: it stays in the daemon's unit, and ends with `systemctl kill`");
+}
+
 fn own_unit(suffix: &str) -> Option<String> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     unit_in(&groups, suffix).map(str::to_owned)

@@ -16,7 +16,7 @@ use rustix::io::Errno;
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, UnmountFlags, fsconfig_create, fsmount, fsopen,
 };
-use sandbox::systemd::in_own_scope;
+use sandbox::systemd::{in_own_scope, warn_of_missing_scope};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
@@ -133,9 +133,10 @@ impl Server {
         ) {
             scoped.env_clear();
             scoped.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-            // If systemd refuses the scope, a server without one is better than none. Any other error recurs below.
-            if self.start_with(scoped, content).is_ok() {
-                return Ok(());
+            match self.start_with(scoped, content) {
+                Ok(()) => return Ok(()),
+                // If the scope was not the cause, the error recurs below.
+                Err(error) => warn_of_missing_scope("a volume's server", &error),
             }
         }
         let mut direct = Command::new(program);

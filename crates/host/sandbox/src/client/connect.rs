@@ -229,7 +229,7 @@ async fn start(config: &SupervisorConfig, dir: &Path) -> Result<Connected, Attem
         None => directly().await?,
         Some(scoped) => match spawn(scoped, config, dir).await {
             Err(Attempt::Failed(error)) => {
-                tracing::warn!(%error, "systemd-run cannot create a scope for the supervisor: it stays in the daemon's unit");
+                systemd::warn_of_missing_scope("the supervisor", &error);
                 directly().await?;
             }
             other => other?,

@@ -7,6 +7,7 @@ use model::NodeId;
 use model::volume::standby::Orders;
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) const NAME: &str = "standby-orders";
 
@@ -42,11 +43,18 @@ pub(super) fn read(path: &Path, node: &NodeId) -> Option<Orders> {
 /// Stores the orders, and returns true. If that fails, as on a full disk, removes the file instead and returns false.
 pub(super) fn write(path: &Path, node: &NodeId, orders: &Orders) -> io::Result<bool> {
     let body = wire::standbys::encode_orders(orders);
-    match disk::replace(path, disk::PRIVATE).write([header(node, &body).as_bytes(), &body].concat())
-    {
-        Ok(()) => Ok(true),
-        Err(_) => remove(path).map(|()| false),
+    let written =
+        disk::replace(path, disk::PRIVATE).write([header(node, &body).as_bytes(), &body].concat());
+    // Each answer of the leader tries again, so only the first failure in a row is logged.
+    static IS_FAILING: AtomicBool = AtomicBool::new(false);
+    let was_failing = IS_FAILING.swap(written.is_err(), Ordering::Relaxed);
+    let Err(error) = written else {
+        return Ok(true);
+    };
+    if !was_failing {
+        tracing::warn!(%error, "cannot store the orders for standbys: after a restart, this node needs a leader to go on");
     }
+    remove(path).map(|()| false)
 }
 
 pub(super) fn remove(path: &Path) -> io::Result<()> {
