@@ -158,12 +158,11 @@ impl Test {
         }))
     }
 
+    /// Whether it fails twice with the mutant. Once could be the fault of a busy machine.
     pub(crate) fn catches(&self, mutant: &Mutant, baseline: &Baseline) -> Result<bool> {
         let forced = format!("{} {}", mutant.guard, mutant.value);
-        Ok(!self.passes(
-            switch::FORCED,
-            &forced,
-            baseline.duration * SLOWDOWN + MARGIN,
-        )?)
+        let limit = baseline.duration * SLOWDOWN + MARGIN;
+        let passes = || self.passes(switch::FORCED, &forced, limit);
+        Ok(!passes()? && !passes()?)
     }
 }
