@@ -94,6 +94,11 @@ async fn text(session: &Session, plan: &DryRunPlan, of: &str, apply: &str) -> Re
 /// Formats a difference on one line.
 pub fn changed(difference: &Difference) -> String {
     let Difference { path, old, new } = difference;
+    // The name of a secret or config comes last in its reference, where it would be cut off.
+    let field = path.strip_prefix("TaskTemplate.ContainerSpec.");
+    if matches!(field, Some("Secrets" | "Configs")) {
+        return crate::going_back::described(difference);
+    }
     // The options at the end of a route decide who may use it.
     let is_route = path.strip_prefix("Labels.").and_then(route_name).is_some();
     let short = |value: &Value| match is_route {
@@ -103,6 +108,8 @@ pub fn changed(difference: &Difference) -> String {
     match (old.is_null(), new.is_null()) {
         (true, _) => format!("+ {path}: {}", short(new)),
         (_, true) => format!("- {path}: {}", short(old)),
+        // The two sides of a difference are equal only if their values were redacted.
+        _ if old == new => format!("~ {path}: {} (the hidden value changes)", short(new)),
         _ => format!("~ {path}: {} -> {}", short(old), short(new)),
     }
 }
@@ -206,6 +213,26 @@ mod tests {
             json!(null),
             json!("x".repeat(100)),
             &format!("+ A.B: \"{}…", "x".repeat(58)),
+        );
+    }
+
+    #[test]
+    fn a_changed_secret_is_not_shown_as_two_equal_texts() {
+        let line = |field: &str, old: Value, new: Value| {
+            let path = format!("TaskTemplate.ContainerSpec.{field}");
+            changed(&Difference { path, old, new })
+        };
+        let file = json!({"Name": "password", "UID": "0", "GID": "0", "Mode": 292});
+        for (field, key) in [("Secrets", "SecretName"), ("Configs", "ConfigName")] {
+            let used = |name: &str| json!([{"File": file, key: name}]);
+            assert_eq!(
+                line(field, used("key"), used("key.v2")),
+                format!(r#"~ TaskTemplate.ContainerSpec.{field}: ["key"] -> ["key.v2"]"#)
+            );
+        }
+        assert_eq!(
+            line("Env", json!(["KEY=..."]), json!(["KEY=..."])),
+            r#"~ TaskTemplate.ContainerSpec.Env: ["KEY=..."] (the hidden value changes)"#
         );
     }
 

@@ -2,7 +2,7 @@
 
 use api_types::Filters;
 use api_types::service::Service;
-use api_types::stack::StackService;
+use api_types::stack::{StackRevision, StackService};
 use api_types::task::Task;
 
 use super::{filtered, history, parts};
@@ -54,6 +54,21 @@ async fn table(session: &Session, stack: &str) -> Result<String> {
             _ => "",
         };
         table.push('\n');
+    }
+    // Services to prune stay until a revision succeeds, but only the first one that removes them names them.
+    for Service { spec, .. } in &services {
+        let name = &spec.name;
+        let has_it = |revision: &StackRevision| {
+            let mut members = revision.services.iter();
+            members.any(|it| it.name == *name && it.action != "remove")
+        };
+        if has_it(&last) || !history.revisions.iter().any(has_it) {
+            continue;
+        }
+        let container = spec.task_template.container_spec.as_ref();
+        let image = console::reference::display(container.map_or("", |it| it.image.as_str()));
+        let all = running(session, Filters::new().add("service", name)).await?;
+        table += &format!("{name}\tnot removed\t{image}\t{all} running\n");
     }
     let advice = String::from_iter(history::rollback_advice(stack, &history).map(|it| it + "\n"));
     Ok(format!(

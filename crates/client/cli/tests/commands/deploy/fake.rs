@@ -23,6 +23,8 @@ pub(super) struct Fake {
     failure: Option<(&'static str, u16)>,
     /// The history of every stack. Without one, the daemon has no `/stacks`, like that of 0.3.0.
     pub(super) history: Option<Value>,
+    /// Replaces the history at the next write to `/stacks`.
+    pub(super) next_history: Option<Value>,
     /// The part `Swarm` of its `/info`.
     pub(super) swarm: Option<Value>,
     /// The writes that were carried out, as `VERB NAME`.
@@ -98,7 +100,9 @@ impl Fake {
                 return Ok(history);
             }
             self.changes.push(line);
-            return Ok(json!({"Revision": 1}));
+            let number = history["Revisions"].as_array().map_or(0, Vec::len) + 1;
+            self.history = self.next_history.take().or(Some(history));
+            return Ok(json!({"Revision": number}));
         }
         if request.method == "GET" {
             self.check(&format!("GET {path}"))?;

@@ -263,3 +263,34 @@ fn an_atomic_deploy_that_is_refused_as_a_whole_creates_nothing() {
         assert_eq!(shop.deploy("--atomic shop", 1, "injected failure"), NOTHING);
     }
 }
+
+#[test]
+fn the_table_of_a_failed_deploy_has_the_services_that_were_not_pruned() {
+    let shop = Shop::new("services: {old: {image: 'app:1'}}");
+    shop.deploy("shop", 0, "");
+    shop.define("services: {new: {image: 'app:2'}}");
+    let first = json!({"Number": 1, "Outcome": "succeeded", "Services": [
+        {"Name": "shop_gone", "Action": "create", "Image": "app:1"},
+        {"Name": "shop_old", "Action": "create", "Image": "app:1"},
+    ]});
+    let failure = json!({"Service": "shop_new", "Message": "it crashes"});
+    let second = json!({"Number": 2, "Outcome": "failed", "Failure": failure, "Services": [
+        {"Name": "shop_gone", "Action": "remove", "Image": "app:1"},
+        {"Name": "shop_new", "Action": "create", "Image": "app:2", "Runs": 2},
+        {"Name": "shop_old", "Action": "remove", "Image": "app:1", "Runs": 1},
+    ]});
+    let third = json!({"Number": 3, "Outcome": "failed", "Failure": failure, "Services": [
+        {"Name": "shop_new", "Action": "update", "Image": "app:2", "Runs": 3},
+    ]});
+    shop.fake().history = Some(json!({"Revisions": [first]}));
+    for (number, revisions) in [
+        (2, json!([first, second])),
+        (3, json!([first, second, third])),
+    ] {
+        shop.fake().next_history = Some(json!({"Revisions": revisions}));
+        let table = format!(
+            "TASKS\nshop_new   {number} (new)       app:2     0 running\nshop_old   not removed   app:1     0 running\n"
+        );
+        shop.deploy("--atomic --prune --quiet shop", 1, &table);
+    }
+}
