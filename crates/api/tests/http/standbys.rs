@@ -136,3 +136,20 @@ async fn a_deploy_prints_the_problems_of_its_labels_and_a_lone_host_refuses_them
         .await
         .expect(400);
 }
+
+#[tokio::test]
+async fn a_deploy_warns_of_host_files_without_a_named_volume() {
+    let (server, fake) = crate::start();
+    fake.state().problems = vec![model::problem::Problem {
+        service: "web".into(),
+        ..problems::Kind::HostFiles.warning("web", "web writes to /srv", "use a volume")
+    }];
+    let mut spec = crate::spec("web", json!({}));
+    spec["TaskTemplate"]["ContainerSpec"]["Mounts"] =
+        json!([{"Type": "bind", "Source": "/srv", "Target": "/data"}]);
+    let created = server.post("/services/create", spec).await.expect(201);
+    assert_eq!(
+        created.json()["Warnings"],
+        json!(["WARNING: web writes to /srv; use a volume"])
+    );
+}

@@ -401,4 +401,35 @@ mod tests {
         assert!(note.ends_with("volume rm --node m1 wal.old"), "{note}");
         assert_eq!(retired(&StarlingVolumeList::default()), None);
     }
+
+    #[test]
+    fn the_copy_of_a_lost_host_is_listed_once_after_a_failover() {
+        let claim = VolumeClaim {
+            volume: "data".into(),
+            node_id: "w2".into(),
+            host: "w2".into(),
+            status: "ready".into(),
+            service: "db".into(),
+            retired: vec![api_types::starling::RetiredCopy {
+                host: "w1".into(),
+                volume: "data.old".into(),
+            }],
+            ..VolumeClaim::default()
+        };
+        let lost = VolumeCopy {
+            name: "data".into(),
+            state: "released".into(),
+            node_id: "w1".into(),
+            host: "w1".into(),
+            status: "down".into(),
+            ..VolumeCopy::default()
+        };
+        let ours = StarlingVolumeList {
+            claims: vec![claim],
+            copies: vec![lost],
+        };
+        let text = table(&[], &ours, false, Timestamp::new(0, 0)).unwrap();
+        assert!(text.contains("released on w1 (down)"), "{text}");
+        assert_eq!(text.matches("on w1").count(), 1, "{text}");
+    }
 }

@@ -305,6 +305,19 @@ fn labels_in_the_file_win_for_all_services_of_a_volume() {
 }
 
 #[test]
+fn a_backup_made_by_hand_outlasts_the_next_scheduled_one() {
+    let mut swarm = Swarm::with(&[]);
+    swarm
+        .deploy(&service("db", "named:/d"), "--protect")
+        .unwrap();
+    let labels = model::VolumeLabels::of(&swarm.spec("db").labels);
+    let policy = labels.backups.unwrap().unwrap();
+    // The rules for hours, days and weeks keep only the newest backup of each period.
+    let (every, within) = (policy.every.unwrap(), policy.retention.within);
+    assert!(within > every, "{policy:?}");
+}
+
+#[test]
 fn distant_hosts_get_rounds_but_no_measurement_takes_sync_away() {
     let (mut swarm, db) = (Swarm::with(&[]), service("db", "named:/d"));
     for (millis, flags, standby, said) in [

@@ -2,7 +2,7 @@
 
 use super::untrusted;
 use crate::protocol::{Program, READY};
-use sandbox::systemd::in_own_scope;
+use sandbox::systemd::{in_own_scope, warn_of_missing_scope};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -25,9 +25,7 @@ pub(super) async fn launch(dir: &Path, name: &str) -> io::Result<Child> {
         scoped.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         match spawn(scoped, &dir, name).await {
             Ok(child) => return Ok(child),
-            Err(error) => {
-                tracing::warn!(%error, "systemd-run cannot create a scope for the router: it stays in the daemon's unit");
-            }
+            Err(error) => warn_of_missing_scope("the router", &error),
         }
     }
     let mut direct = Command::new(program);
