@@ -403,10 +403,12 @@ impl Shared {
         let mut secure = Some(self.secure_tunnels(state, plan).await);
         let tunnels = |encrypted| match encrypted {
             false => self.tunnels(),
-            true if let Some(Ok(Some(tunnels))) = secure => Ok(tunnels),
-            true => match secure.take() {
-                Some(Err(error)) => Err(PlaneError::Insecure(Box::new(error))),
-                _ => Err(PlaneError::NoEncryption),
+            true => match secure {
+                Some(Ok(Some(tunnels))) => Ok(tunnels),
+                _ => match secure.take() {
+                    Some(Err(error)) => Err(PlaneError::Insecure(Box::new(error))),
+                    _ => Err(PlaneError::NoEncryption),
+                },
             },
         };
         host::follow(
