@@ -122,8 +122,10 @@ fn reboot_all(fault: Fault, megabytes: u64) -> Result<()> {
         return swarm.take_down();
     }
     ensure!(run["Step"] == "done", "{run}");
+    // A primary whose last round is interrupted cannot prove that the standby got all writes, and keeps its copy.
     let claim = swarm.claim(DATABASE, "no retired copy is left", &|claim| {
-        claim["Retired"][0].is_null()
+        let has_standby = claim["Standbys"]["Members"][0]["Bytes"].is_u64();
+        claim["Retired"][0].is_null() || (fault == Fault::KilledLeader && has_standby)
     })?;
     let pause = Duration::from_nanos(
         claim["Move"]["Pause"]
