@@ -24,6 +24,17 @@ jobs:
           scripts/lib/fetch-advisories "$STARLING_ADVISORY_DB"
           cargo test --locked -p tidy --test tidy dependencies::
 
+  # The version that Cargo.toml and the README name.
+  oldest-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.91.0-bookworm
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: RUSTUP_TOOLCHAIN="$RUST_VERSION" cargo check --locked --workspace --all-targets
+
   cases:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
