@@ -228,7 +228,7 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
             predicted = Some(Cell::predicted(&swarm, victim, role)?);
         }
         story.step(&format!("{} fails", victim.name()), || match role {
-            Role::All => restart_all(&swarm, primary, standby, &client),
+            Role::All => restart_all(&swarm, &shop, primary, standby, &client),
             _ => cause(&swarm, fault, victim),
         })?;
         story.step("the site answers without any command", || {
@@ -247,7 +247,9 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
             story.step("the problems are listed", || {
                 lists(&swarm, victim, &cell.problems, &ALSO_TRUE)
             })?;
-            story.step("the host is repaired", || repair(&swarm, fault, victim))?;
+            story.step("the host is repaired", || {
+                repair(&swarm, &shop, fault, victim)
+            })?;
         }
         client.writes_again()?;
         Ok(victim)
@@ -262,6 +264,19 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
         })?;
     }
     story.step("only lost writes still need a person", || {
+        // The errors of a long outage are listed until good answers outnumber them, or for two idle minutes.
+        eventually(
+            "the route no longer counts as failing",
+            2 * DEADLINE,
+            || {
+                let problems = swarm.cluster.leader()?.api().get("/swarm/problems")?;
+                if problems.to_string().contains("route-failing") {
+                    shop.ask("GET", "/", client::PATIENCE)?;
+                    anyhow::bail!("{problems}");
+                }
+                Ok(())
+            },
+        )?;
         let lasting = cell
             .problems
             .iter()
@@ -346,7 +361,7 @@ fn cause(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
     }
 }
 
-fn repair(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
+fn repair(swarm: &Swarm, shop: &Shop<'_>, fault: Fault, host: &Host) -> Result<()> {
     match fault {
         Fault::OneWay => drop(sh(host, "nft delete table ip deaf")?),
         Fault::DeadDisk => {
@@ -357,12 +372,19 @@ fn repair(swarm: &Swarm, fault: Fault, host: &Host) -> Result<()> {
         Fault::PowerCut | Fault::Shutdown | Fault::DeadDaemon => {}
         Fault::DeadRouter | Fault::HungRouter | Fault::StaleRouter => {}
     }
+    shop.launch(host)?;
     host.start()?;
     swarm.cluster.wait_all_ready()
 }
 
 /// The worst order: the primary writes on after its standby and the managers have stopped, and it returns last.
-fn restart_all(swarm: &Swarm, primary: &Host, standby: &Host, client: &Client<'_>) -> Result<()> {
+fn restart_all(
+    swarm: &Swarm,
+    shop: &Shop<'_>,
+    primary: &Host,
+    standby: &Host,
+    client: &Client<'_>,
+) -> Result<()> {
     standby.shut_down()?;
     client.writes_again()?;
     let others = || {
@@ -375,10 +397,11 @@ fn restart_all(swarm: &Swarm, primary: &Host, standby: &Host, client: &Client<'_
         .filter(|it| it.is_up())
         .try_for_each(Host::shut_down)?;
     primary.shut_down()?;
-    others().try_for_each(Host::launch)?;
+    others().try_for_each(|it| shop.launch(it))?;
     let waiting = ["host-down", "failover-blocked", "volume-stranded"].map(String::from);
     let also_true = [&ALSO_TRUE[..], &["service-replicas"]].concat();
     lists(swarm, primary, &waiting.into(), &also_true)?;
+    shop.launch(primary)?;
     primary.start()?;
     swarm.cluster.wait_all_ready()
 }

@@ -27,6 +27,7 @@ pub(super) fn has_driver() -> bool {
 
 pub(super) struct Shop<'a> {
     pub(super) browser: Browser<'a>,
+    has_own_link: bool,
 }
 
 impl<'a> Shop<'a> {
@@ -47,7 +48,9 @@ impl<'a> Shop<'a> {
         set(standby, "pause")?;
         write_files(leader)?;
         // Distant hosts do not hear each other's announcements. A link in front of them stands in for their provider.
-        let address = match has_own_link || crate::standbys::hosts::is_distant() {
+        let has_own_link =
+            (has_own_link || crate::standbys::hosts::is_distant()) && !has_provider();
+        let address = match has_own_link {
             _ if has_provider() => cloud::ADDRESS,
             true => add_link(cluster)?,
             false => spare_address(cluster),
@@ -80,7 +83,20 @@ impl<'a> Shop<'a> {
             address: address.into(),
             roots: route_ca(cluster, leader)?,
         };
-        Ok(Shop { browser })
+        Ok(Shop {
+            browser,
+            has_own_link,
+        })
+    }
+
+    /// As [`Host::launch`]. A host that was off has lost its second device, and gets it again.
+    pub(super) fn launch(&self, host: &Host) -> Result<()> {
+        let was_off = !host.is_up();
+        host.launch()?;
+        match was_off && self.has_own_link {
+            true => connect(self.browser.cluster, host),
+            false => Ok(()),
+        }
     }
 
     /// Waits until another host has the address. One without a daemon has it too.
@@ -108,23 +124,28 @@ fn ip(words: &str) -> Result<()> {
 
 /// Connects each host to a second bridge outside, and returns a free address there.
 fn add_link(cluster: &Cluster) -> Result<Ipv4Addr> {
-    let outside = cluster.in_outside_network(|| Ok(fs::File::open("/proc/thread-self/ns/net")?))?;
-    let namespace = format!("/proc/{}/fd/{}", std::process::id(), outside.as_raw_fd());
     cluster.in_outside_network(|| {
         ip("link add front up address 02:00:00:00:ff:01 type bridge")?;
         ip("address add 198.51.100.1/24 dev front")
     })?;
-    for (number, host) in (2..).zip(cluster.hosts()) {
-        let port = format!("front-{}", host.name());
-        host.in_network(|| {
-            ip(&format!(
-                "link add eth1 up type veth peer name {port} netns {namespace}"
-            ))?;
-            ip(&format!("address add 198.51.100.{number}/24 dev eth1"))
-        })?;
-        cluster.in_outside_network(|| ip(&format!("link set {port} up master front")))?;
-    }
+    cluster.hosts().try_for_each(|it| connect(cluster, it))?;
     Ok(Ipv4Addr::new(198, 51, 100, 200))
+}
+
+fn connect(cluster: &Cluster, host: &Host) -> Result<()> {
+    let outside = cluster.in_outside_network(|| Ok(fs::File::open("/proc/thread-self/ns/net")?))?;
+    let namespace = format!("/proc/{}/fd/{}", std::process::id(), outside.as_raw_fd());
+    let earlier = cluster.hosts().take_while(|it| it.name() != host.name());
+    let (number, port) = (2 + earlier.count(), format!("front-{}", host.name()));
+    // The kernel removes the port of the host's last boot only some time after its namespace.
+    let _ = cluster.in_outside_network(|| ip(&format!("link delete {port}")));
+    host.in_network(|| {
+        ip(&format!(
+            "link add eth1 up type veth peer name {port} netns {namespace}"
+        ))?;
+        ip(&format!("address add 198.51.100.{number}/24 dev eth1"))
+    })?;
+    cluster.in_outside_network(|| ip(&format!("link set {port} up master front")))
 }
 
 /// Sets the host's port on the second bridge `up` or `down`.
