@@ -264,7 +264,7 @@ fn drill(fault: Fault, role: Role) -> Result<()> {
         })?;
     }
     story.step("only lost writes still need a person", || {
-        // The errors of a long outage are listed until good answers outnumber them, or for two idle minutes.
+        // The errors of a long outage are listed until their share is below a quarter, or for two idle minutes.
         eventually(
             "the route no longer counts as failing",
             2 * DEADLINE,

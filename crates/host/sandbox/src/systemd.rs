@@ -94,7 +94,7 @@ pub fn in_own_scope(
 
 /// Logs that the command of [`in_own_scope`] has failed. The caller then starts `process` directly, which is better than not at all.
 pub fn warn_of_missing_scope(process: &str, error: &dyn std::fmt::Display) {
-    tracing::warn!(%error, "systemd-run cannot create a scope for {process}: it stays in the daemon's unit, and ends with `systemctl kill`");
+    tracing::warn!(%error, "systemd-run cannot create a scope for {process}: it stays in the daemon's unit");
 }
 
 fn own_unit(suffix: &str) -> Option<String> {
