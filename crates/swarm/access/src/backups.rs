@@ -91,7 +91,8 @@ pub(crate) fn command(
     let check = || -> Verdict {
         volumes::were_checked(stack, &spec.task)?;
         let tasks = old.into_iter().flat_map(|it| view.tasks_of_service(&it.id));
-        for task in tasks.filter(|it| it.is_wanted() && it.may_run()) {
+        // A node may choose any running container of the service, also one in its stop delay or grace period.
+        for task in tasks.filter(|it| it.may_run()) {
             service::template(stack, &task.service_name, &task.spec)?;
             references::check(view, grant, stack, &task.spec)?;
             volumes::were_checked(stack, &task.spec)?;
