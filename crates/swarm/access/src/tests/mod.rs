@@ -3,10 +3,12 @@
 mod backups;
 mod routes;
 mod rules;
+mod stacks;
 mod ways_out;
 
 use crate::{admit, admit_exec};
 use model::actor::{Grant, STACK_LABEL, UserRole};
+use model::cluster::{JoinSecret, RootCa};
 use model::container::{Mount, MountKind, VolumeOptions};
 use model::control::{ControlError, Found, Write};
 use model::network::{OVERLAY, Port, Protocol, PublishMode};
@@ -14,6 +16,7 @@ use model::secret_or_config::{FileTarget, SecretRef};
 use model::service::{EndpointSpec, RevisionCause};
 use model::stack::SHARED_LABEL;
 use model::task::NetworkAttachment;
+use model::user::{Fingerprint, User, UserCertificate, Users};
 use model::{
     Actor, Change, ContainerSpec, DesiredState, Driver, Labels, Meta, Network, NetworkSpec,
     NewTask, Proposal, SecretOrConfig, SecretOrConfigKind, SecretOrConfigSpec, ServiceSpec,
@@ -55,6 +58,13 @@ fn deployer() -> Actor {
     }
 }
 
+fn admin() -> Actor {
+    Actor {
+        name: "ann".into(),
+        ..Actor::root()
+    }
+}
+
 /// The service `STACK_NAME` after `edit`.
 fn service(stack: &str, name: &str, edit: impl FnOnce(&mut ServiceSpec)) -> Arc<ServiceSpec> {
     let mut spec = ServiceSpec {
@@ -69,6 +79,10 @@ fn service(stack: &str, name: &str, edit: impl FnOnce(&mut ServiceSpec)) -> Arc<
 
 fn web(edit: impl FnOnce(&mut ServiceSpec)) -> Arc<ServiceSpec> {
     service("shop", "web", edit)
+}
+
+fn privileged() -> Arc<ServiceSpec> {
+    web(|s| container(s).privileged = true)
 }
 
 fn task(spec: &mut ServiceSpec) -> &mut TaskSpec {
@@ -93,6 +107,12 @@ fn mount(spec: &mut ServiceSpec, kind: MountKind, source: &str) {
 
 fn volume(spec: &mut ServiceSpec, name: &str) {
     mount(spec, MountKind::Volume(None), name);
+}
+
+/// Adds a volume as a deployer does, so that the node checks it.
+fn checked(spec: &mut ServiceSpec) {
+    volume(spec, "shop_data");
+    task(spec).volumes_of = Some("shop".into());
 }
 
 fn volume_with(spec: &mut ServiceSpec, driver: Option<Driver>, labels: Labels) {
@@ -174,7 +194,7 @@ impl World {
             ("proxy", labels(&[(SHARED_LABEL, "blog, shop")])),
             ("vault", labels(&[(SHARED_LABEL, "bank")])),
         ];
-        for (vni, (name, labels)) in (5000..).zip(objects) {
+        for (name, labels) in objects {
             let kinds = [
                 ("id", SecretOrConfigKind::Secret),
                 ("config", SecretOrConfigKind::Config),
@@ -192,16 +212,7 @@ impl World {
                 };
                 world.apply(Change::CreateSecretOrConfig(Box::new(object)));
             }
-            world.apply(Change::CreateNetwork(Box::new(Network {
-                id: format!("id-{name}").into(),
-                meta: Meta::default(),
-                spec: Arc::new(network(name, labels)),
-                subnets: Vec::new(),
-                vni,
-                data_port: 4789,
-                hosts: Vec::new(),
-                standalone_containers: Default::default(),
-            })));
+            world.add_network(name, labels);
         }
         world.put(service("bank", "db", |_| {}));
         world
@@ -212,6 +223,82 @@ impl World {
         let mut world = World::new();
         specs.into_iter().for_each(|spec| world.put(spec));
         world
+    }
+
+    /// Adds the cluster with the users [`admin`] and [`deployer`], and the node `n1` with the host name `db`.
+    fn in_cluster(mut self) -> World {
+        let user = |Actor { name, grant }| User {
+            id: format!("id-{name}"),
+            name,
+            grant,
+            certificate: UserCertificate {
+                fingerprint: Fingerprint([0; 32]),
+                expires_at: Timestamp(1),
+                host: String::new(),
+            },
+            version: 0,
+            reductions: 0,
+            created_at: Timestamp(0),
+        };
+        self.apply(Change::CreateCluster(Box::new(model::Cluster {
+            id: "c".into(),
+            meta: Meta::default(),
+            spec: model::ClusterSpec {
+                volume_claims: true,
+                ..Default::default()
+            },
+            ca: RootCa {
+                cert_pem: String::new(),
+                key_pem: String::new(),
+            },
+            users: Users {
+                list: vec![user(admin()), user(deployer())],
+                ..Users::default()
+            },
+            trust: Default::default(),
+            backups: Default::default(),
+            volume_backups: Default::default(),
+            receivers: Vec::new(),
+            reboots: Default::default(),
+            encryption: Default::default(),
+            routing: Default::default(),
+            worker_token: JoinSecret("w".into()),
+            manager_token: JoinSecret("m".into()),
+            tokens: Vec::new(),
+        })));
+        self.apply(Change::CreateNode(Box::new(model::Node {
+            id: "n1".into(),
+            meta: Meta::default(),
+            spec: Default::default(),
+            role: model::Role::Worker,
+            description: Some(model::NodeDescription {
+                hostname: "db".into(),
+                ..Default::default()
+            }),
+            status: Default::default(),
+            certificate: None,
+            manager: None,
+            copies: Default::default(),
+        })));
+        self
+    }
+
+    fn add_network(&mut self, name: &str, labels: Labels) {
+        let vni = 5000 + u32::try_from(self.0.index()).unwrap();
+        self.apply(Change::CreateNetwork(Box::new(Network {
+            id: format!("id-{name}").into(),
+            meta: Meta::default(),
+            spec: Arc::new(network(name, labels)),
+            subnets: Vec::new(),
+            vni,
+            data_port: 4789,
+            hosts: Vec::new(),
+            standalone_containers: Default::default(),
+        })));
+    }
+
+    fn web(&self) -> &model::Service {
+        self.0.service_by_name("shop_web").expect("the service")
     }
 
     fn apply(&mut self, change: Change) {
@@ -299,6 +386,13 @@ impl World {
             .task(&format!("task-{service}").into())
             .expect("a task");
         admit_exec(&deployer(), task, &found)
+    }
+}
+
+fn written(write: Result<Write, ControlError>) -> Arc<ServiceSpec> {
+    match write {
+        Ok(Write::CreateService(spec) | Write::UpdateService { spec, .. }) => spec,
+        other => panic!("{other:?}"),
     }
 }
 

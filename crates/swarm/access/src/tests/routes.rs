@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::resolve_routes;
+use model::provider::ProviderChange;
 use model::route::Route;
 use model::routing::RoutingWrite;
 use model::site_certificate::CertificateChange;
@@ -11,10 +12,11 @@ fn routed(texts: &[&str]) -> Arc<ServiceSpec> {
     web(|spec| spec.routes = texts.iter().enumerate().map(route).collect())
 }
 
-/// Whether a deployer with `*.shop.test` may make the write.
+/// Whether a deployer with `*.shop.test` and the second stack `blog` may make the write.
 fn may(world: &World, write: Write) -> bool {
     let mut actor = deployer();
     actor.grant.hosts.insert("*.shop.test".into());
+    actor.grant.stacks.insert("blog".into());
     admit(&world.0, &actor, write).is_ok()
 }
 
@@ -121,29 +123,58 @@ fn a_later_secret_of_the_stack_does_not_replace_an_admins() {
 }
 
 #[test]
-fn addresses_are_for_admins_and_certificates_for_managers() {
+fn a_new_name_or_route_gets_only_a_secret_that_its_author_may_use_and_means() {
+    let mut world = World::new();
+    let admins = "https://bank.test,auth=plain";
+    write(&mut world, routed(&[admins]));
+    for (actor, texts, id) in [
+        (deployer(), vec![admins], Some("id-plain")),
+        (deployer(), vec![admins, "https://a.test,auth=plain"], None),
+        (
+            deployer(),
+            vec!["https://a.test,auth=own"],
+            Some("id-shop_own"),
+        ),
+        (deployer(), vec!["https://a.test,auth=bank_own"], None),
+        // `shop_eu_own` belongs to the stack `shop_eu`.
+        (admin(), vec!["https://a.test,auth=eu_own"], None),
+    ] {
+        let mut routes = resolve_routes(&world.0, &actor.grant, Some(world.web()), &routed(&texts));
+        let secret = routes.pop().unwrap().auth.unwrap();
+        assert_eq!(secret.id, id.map(Into::into), "{texts:?}");
+    }
+}
+
+#[test]
+fn addresses_are_for_admins_and_certificates_and_calls_to_providers_for_managers() {
     let world = World::new();
     let is_admitted = |actor: &Actor, write: &RoutingWrite| {
         admit(&world.0, actor, Write::Routing(Box::new(write.clone()))).is_ok()
     };
-    let admin = Actor {
-        name: "ann".into(),
-        ..Actor::root()
-    };
+    let admin = admin();
     let renew = RoutingWrite::Renew("a.shop.test".into());
     assert!(is_admitted(&admin, &renew) && !is_admitted(&deployer(), &renew));
     let (expected, host) = (1, "a.shop.test".into());
     let remove = RoutingWrite::Certificate(CertificateChange::Remove { expected, host });
-    assert!(is_admitted(&Actor::root(), &remove) && !is_admitted(&admin, &remove));
+    let (name, calls) = ("cloud".into(), Vec::new());
+    let record = RoutingWrite::Provider(ProviderChange::Record { name, calls });
+    for write in [remove, record] {
+        assert!(is_admitted(&Actor::root(), &write) && !is_admitted(&admin, &write));
+    }
 }
 
 #[test]
 fn a_deployer_names_only_a_server_for_forward_auth_that_its_stack_may_reach() {
     let mut world = World::new();
-    for (name, network) in [("hidden", "id-bank_own"), ("login", "id-proxy")] {
+    for (stack, name, network) in [
+        ("bank", "hidden", "id-bank_own"),
+        ("bank", "login", "id-proxy"),
+        ("bank_eu", "sso", "id-proxy"),
+        ("blog", "users", "id-plain"),
+    ] {
         world.apply(Change::CreateService {
             id: name.into(),
-            spec: service("bank", name, |it| join(it, network, &[])),
+            spec: service(stack, name, |it| join(it, network, &[])),
         });
     }
     for (server, is_allowed) in [
@@ -152,6 +183,8 @@ fn a_deployer_names_only_a_server_for_forward_auth_that_its_stack_may_reach() {
         ("login@bank", true),
         ("hidden@bank", false),
         ("later@bank", false),
+        ("eu_sso@bank", false),
+        ("users@blog", true),
     ] {
         let spec = routed(&[&format!("https://a.shop.test,forward-auth={server}:80")]);
         assert_eq!(

@@ -1,13 +1,7 @@
 //! What is allowed, and what the leader adds to it.
 
 use super::*;
-
-fn written(write: Result<Write, ControlError>) -> Arc<ServiceSpec> {
-    match write {
-        Ok(Write::CreateService(spec) | Write::UpdateService { spec, .. }) => spec,
-        other => panic!("{other:?}"),
-    }
-}
+use model::dependency::{Condition, Dependency};
 
 #[test]
 fn an_ordinary_service_is_allowed_and_can_be_entered() {
@@ -23,6 +17,7 @@ fn an_ordinary_service_is_allowed_and_can_be_entered() {
         join(s, "proxy", &["web"]);
         publish(s, 8099, PublishMode::Ingress);
         container(s).labels = of_stack("shop");
+        container(s).privileges.get_or_insert_default().selinux = Some(Default::default());
         container(s).cap_add.push("CAP_NET_BIND_SERVICE".into());
         container(s).sysctls = labels(&[("net.core.somaxconn", "4096")]);
         task(s).log_driver = Some(driver("local", &[("max-size", "1m")]));
@@ -98,10 +93,15 @@ fn a_deployer_takes_pins_only_from_its_own_stacks() {
         pin(spec);
         container(spec).privileged = true;
     });
-    refused(
-        World::with([privileged]).create(web(pin)),
-        "belongs to an admin",
-    );
+    let world = World::with([privileged]);
+    refused(world.create(web(pin)), "belongs to an admin");
+    world.create(web(|_| {})).unwrap();
+    let before_move = service("shop", "other", |spec| {
+        pin(spec);
+        spec.labels = of_stack("bank").into();
+    });
+    let moved = World::with([before_move, service("shop", "other", |_| {})]);
+    refused(moved.create(web(pin)), "belongs to an admin");
 }
 
 #[test]
@@ -190,6 +190,22 @@ fn only_a_volume_that_another_stack_may_create_is_taken() {
         let world = World::with([web(|s| volume(s, theirs))]);
         let create = Write::CreateService(service("shop_eu", "db", |s| volume(s, ours)));
         assert_eq!(admit(&world.0, &actor, create).is_err(), is_taken, "{ours}");
+    }
+}
+
+#[test]
+fn a_volume_is_not_taken_by_an_own_service_a_stack_that_cannot_create_it_or_a_bind() {
+    let source = "{{.Service.Name}}_data";
+    let bind = |s: &mut ServiceSpec| mount(s, MountKind::Bind(None), source);
+    let mut actor = deployer();
+    actor.grant.stacks = ["shop_eu".to_owned()].into();
+    for other in [
+        service("shop_eu", "api", |s| volume(s, "shop_eu_data")),
+        service("bank", "api", |s| volume(s, "shop_eu_data")),
+        service("shop", "eu", bind),
+    ] {
+        let create = Write::CreateService(service("shop_eu", "db", |s| volume(s, "shop_eu_data")));
+        admit(&World::with([other]).0, &actor, create).unwrap();
     }
 }
 
@@ -284,4 +300,60 @@ fn a_pattern_covers_no_stack_that_could_form_the_names_of_another() {
         ["*", "p*", "pr-*", "pr-7", "pr-a*", "prod", "qa-*"].map(sees),
         [true, true, true, true, true, false, false]
     );
+}
+
+#[test]
+fn a_dependency_that_does_not_exist_yet_needs_the_name_of_an_own_stack() {
+    let mut actor = deployer();
+    actor.grant.stacks.insert("pr-*".into());
+    let may = |name: &str| {
+        let (service, condition) = (name.into(), Condition::Started);
+        let spec = web(|s| s.depends_on.push(Dependency { service, condition }));
+        admit(&World::new().0, &actor, Write::CreateService(spec)).is_ok()
+    };
+    assert_eq!(
+        ["shop_db", "SHOP_db", "pr-7_db", "blog_db"].map(may),
+        [true, true, true, false]
+    );
+}
+
+#[test]
+fn a_rollback_of_the_code_marks_a_deployers_new_template_with_volumes() {
+    let code_of = |actor: Actor, source: &str, to| {
+        let world = World::with(["app:1", "app:2", "app:3"].map(|image| {
+            web(|s| {
+                container(s).image = image.into();
+                volume(s, source);
+            })
+        }));
+        let spec = crate::code_of(&actor.grant, world.web(), Some(to)).unwrap();
+        assert_eq!(spec.task.container.image, format!("app:{to}"));
+        spec.task.volumes_of.clone()
+    };
+    assert_eq!(code_of(deployer(), "shop_data", 2).as_deref(), Some("shop"));
+    assert_eq!(code_of(deployer(), "shop_data", 3), None);
+    assert_eq!(code_of(deployer(), "", 2), None);
+    assert_eq!(code_of(admin(), "shop_data", 2), None);
+}
+
+#[test]
+fn a_deployer_keeps_the_labels_that_an_admin_gave_its_secret() {
+    let mut world = World::new();
+    let shared = labels(&[(STACK_LABEL, "shop"), (SHARED_LABEL, "bank")]);
+    let id = model::SecretOrConfigId::from("id-shop_own");
+    let version = world.0.secret_or_config(&id).unwrap().meta.version;
+    world.apply(Change::UpdateSecretOrConfig {
+        id: id.clone(),
+        if_version: version,
+        labels: shared.clone(),
+    });
+    let (kind, spec) = (SecretOrConfigKind::Secret, secret_spec("", shared));
+    world
+        .write(Write::UpdateSecretOrConfig {
+            id,
+            kind,
+            version,
+            spec,
+        })
+        .unwrap();
 }

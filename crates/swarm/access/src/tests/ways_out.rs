@@ -32,10 +32,6 @@ fn privileges(spec: &mut ServiceSpec) -> &mut Privileges {
     container(spec).privileges.get_or_insert_default()
 }
 
-fn privileged() -> Arc<ServiceSpec> {
-    web(|s| container(s).privileged = true)
-}
-
 settings! {
     read_only_bind: "bind mount of /run", |s| mount(s, MountKind::Bind(None), "/run");
     volume_option_bind: "volume-opt", |s| options(s, &[("o", "bind"), ("device", "/")]);
@@ -104,6 +100,7 @@ settings! {
     foreign_network_by_id: "network id-bank_own", |s| join(s, "id-bank_own", &[]);
     container_label_of_another_stack: "the label", |s| container(s).labels = of_stack("bank");
     container_label_of_a_compose_project: "the label", |s| container(s).labels = labels(&[("com.docker.compose.project", "x")]);
+    service_label_of_a_compose_project: "the label", |s| s.labels.insert("com.docker.compose.project".into(), "x".into());
     foreign_dependency: "dependency on bank_db",
         |s| s.depends_on.push(Dependency { service: "bank_db".into(), condition: Condition::Started });
 }
@@ -116,6 +113,14 @@ fn foreign_network_by_name_or_id_prefix() {
             "does not exist in your stacks",
         );
     }
+}
+
+#[test]
+fn foreign_network_with_the_id_of_the_bridge_as_its_name() {
+    let (mut world, bridge) = (World::new(), model::task::BRIDGE_NETWORK_ID);
+    world.add_network(bridge, of_stack("bank"));
+    let spec = written(world.create(web(|s| join(s, bridge, &[]))));
+    assert_eq!(spec.task.networks[0].target, bridge);
 }
 
 #[test]
@@ -185,6 +190,17 @@ fn rollback_to_a_privileged_revision() {
 }
 
 #[test]
+fn rollback_of_a_privileged_service_or_of_its_code() {
+    let world = World::with([web(|_| {}), privileged()]);
+    let (id, version, to) = ("id-shop_web".into(), 0, None);
+    refused(
+        world.write(Write::RollbackCode { id, version, to }),
+        "only an admin may change",
+    );
+    refused(world.roll_back(None), "only an admin may change");
+}
+
+#[test]
 fn exec_into_a_privileged_or_foreign_container() {
     refused(World::new().exec("bank_db"), "one of your stacks");
     let exec = |spec| World::with([spec]).exec("shop_web");
@@ -213,11 +229,7 @@ fn a_one_off_task_is_allowed_exactly_where_an_exec_is() {
         let (id, asked) = (format!("id-{service}").into(), Default::default());
         world.write(Write::RunOneOff { id, asked })
     };
-    refused(run(&World::new(), "bank_db"), "one of your stacks");
-    let checked = |s: &mut ServiceSpec| {
-        volume(s, "shop_data");
-        task(s).volumes_of = Some("shop".into());
-    };
+    refused(run(&World::new(), "bank_db"), "not in one of your stacks");
     for (spec, is_allowed) in [
         (web(|_| {}), true),
         (web(checked), true),
@@ -275,6 +287,7 @@ fn stack_label_that_is_missing_foreign_or_changed() {
         "not in one of your stacks",
     );
     refused(relabel("id-shop_own", of_stack("bank")), STACK_LABEL);
+    refused(relabel("id-shop_own", Labels::new()), STACK_LABEL);
     refused(
         relabel(
             "id-shop_own",
@@ -291,14 +304,16 @@ fn stack_label_that_is_missing_foreign_or_changed() {
 
 #[test]
 fn name_of_another_stack() {
-    let world = World::new();
+    let world = World::with([web(|_| {})]);
     for (name, reason) in [
         ("bank_web", "start it with shop_"),
         ("shopping", "start it with shop_"),
+        ("SHOP_web", "start it with shop_"),
         ("shop_EU_web", "stack shop_eu"),
     ] {
         refused(world.create(web(|s| s.name = name.into())), reason);
         refused(world.create(web(|s| volume(s, name))), reason);
+        refused(world.update(web(|s| volume(s, name))), reason);
         refused(
             world.write(Write::CreateNetwork(Arc::new(network(
                 name,
@@ -406,6 +421,7 @@ fn only_the_slot_matches_any_number() {
         "{{.Task.Name}}",
         "{{.Service.Name}}{{.Task.Slot}}",
         "pr2{{.Task.Slot}}_web",
+        "pr{{.Task.Slot}}13_web",
     ] {
         world.create(with_host_name(name)).unwrap();
     }
@@ -428,6 +444,26 @@ fn platform_in_a_host_name() {
 }
 
 #[test]
+fn name_of_a_node_in_a_host_name() {
+    let spec = with_host_name("bank_{{.Node.Hostname}}");
+    World::new().create(spec.clone()).unwrap();
+    refused(
+        World::new().in_cluster().create(spec),
+        "service of another stack",
+    );
+}
+
+#[test]
+fn an_alias_shadows_another_stack_only_if_a_query_can_be_so_long() {
+    let create = |length: usize| {
+        let alias = format!("{:x<length$}", "bank_db.");
+        World::new().create(web(|s| join(s, "shop_own", &[&alias])))
+    };
+    refused(create(255), "service of another stack");
+    create(256).unwrap();
+}
+
+#[test]
 fn stored_names_stay_until_a_network_is_added() {
     let on = |networks: &[&str], host_name: &str, aliases: &[&str]| {
         web(|s| {
@@ -443,12 +479,18 @@ fn stored_names_stay_until_a_network_is_added() {
         ("", vec!["db.bank_own"]),
         (computed, vec![]),
     ] {
-        let world = World::with([on(&["id-shop_own"], name, &aliases)]);
-        world.update(on(&["shop_own"], name, &aliases)).unwrap();
-        refused(
-            world.update(on(&["shop_own", "proxy"], name, &aliases)),
-            "host name",
-        );
+        for [stored, sent] in [["id-shop_own", "shop_own"], ["shop_own", "id-shop_own"]] {
+            let world = World::with([on(&[stored], name, &aliases)]);
+            world.update(on(&[sent], name, &aliases)).unwrap();
+            refused(
+                world.update(on(&[sent, "proxy"], name, &aliases)),
+                "host name",
+            );
+            refused(
+                world.update(on(&[sent], name, &["bank_db"])),
+                "name bank_db",
+            );
+        }
     }
 }
 
@@ -513,6 +555,32 @@ fn credentials_in_a_rollback_to_a_revision() {
 }
 
 #[test]
+fn credentials_for_a_task_from_another_registry() {
+    let stable = from("mine.example/app", "mine");
+    let mut canary = from("registry.example/app", "admin's");
+    Arc::make_mut(&mut canary).update_canary = 1;
+    let world = World::with([stable.clone(), canary.clone()]);
+    let sent = |spec: &ServiceSpec| crate::registry_auth(world.web(), &spec.task);
+    assert_eq!(sent(&stable), stable.registry_auth);
+    assert_eq!(sent(&canary), canary.registry_auth);
+    assert_eq!(sent(&from("third.example/app", "")), None);
+}
+
+#[test]
+fn rollback_that_adds_a_volume_with_the_name_of_another_stack() {
+    let reserved = |force_update| {
+        web(|s| {
+            checked(s);
+            volume(s, "shop_eu_data");
+            task(s).force_update = force_update;
+        })
+    };
+    let roll_back = |current| World::with([reserved(0), current]).roll_back(None);
+    refused(roll_back(web(checked)), "reserved for stack shop_eu");
+    roll_back(reserved(1)).unwrap();
+}
+
+#[test]
 fn rollback_to_a_volume_that_no_node_checks() {
     let with_data = |mark: Option<&str>| {
         web(|s| {
@@ -528,6 +596,9 @@ fn rollback_to_a_volume_that_no_node_checks() {
     // Naming the volume again does not help, because the node may reject that template.
     world.put(marked.clone());
     refused(world.roll_back(Some(1)), "an admin chose the volume");
+    // The revisions before the target do not count.
+    let world = World::with([without.clone(), of_admin.clone(), marked.clone()]);
+    world.roll_back(Some(2)).unwrap();
     for specs in [[of_admin, marked.clone()], [marked, without]] {
         let world = World::with(specs);
         world.roll_back(None).unwrap();
@@ -537,7 +608,7 @@ fn rollback_to_a_volume_that_no_node_checks() {
 
 #[test]
 fn exec_into_a_task_whose_service_was_moved() {
-    let mut world = World::with([web(|_| {})]);
+    let mut world = World::with([web(|_| {}), service("shop", "db", |_| {})]);
     world.exec("shop_web").unwrap();
     world.put(web(|s| s.labels = of_stack("bank").into()));
     refused(world.exec("shop_web"), "no longer in one of your stacks");
@@ -557,6 +628,8 @@ fn stored_credentials_for_another_registry() {
         .update(from("registry.example/app:2", "admin's"))
         .unwrap();
     world.update(from("mine.example/app", "mine")).unwrap();
+    let public = web(|s| container(s).image = "mine.example/app".into());
+    World::with([web(|_| {})]).update(public).unwrap();
 }
 
 #[test]
