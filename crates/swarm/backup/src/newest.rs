@@ -107,6 +107,7 @@ mod tests {
         let others = [
             "starling-abc-by-hand.age",
             "starling-abc-19700231T000000Z.age",
+            "starling-old/starling-abc-19700101T000000Z.age",
         ];
         assert_eq!(chosen(&others, 9, None).unwrap(), None);
         let all = [&*future, &old, &newest];

@@ -59,6 +59,7 @@ mod tests {
         let mut names = [4, 1, 3, 2].map(ours).to_vec();
         names.extend([file_name("other", 0), format!("{}.new", ours(0))]);
         names.extend(["starling-abc-before-upgrade.age", "notes"].map(String::from));
+        names.push(stem("abc", 0) + ".copy.age");
         let expired = |verified, keep| expired("abc", names.clone(), &ours(verified), keep);
         assert_eq!(expired(4, 2), [1, 2].map(ours));
         assert_eq!(expired(1, 1), [2, 3, 4].map(ours));

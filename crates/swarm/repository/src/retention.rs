@@ -198,6 +198,16 @@ mod tests {
     }
 
     #[test]
+    fn the_backup_that_was_just_made_stays_wherever_it_is_listed() {
+        let backups = ["new", "a", "b", "c"].map(|id| Backup {
+            id: id.into(),
+            ..Backup::default()
+        });
+        let expired = expired(&backups, "", &[String::new()], LAST_TWO, "new");
+        assert_eq!(expired, ["a"]);
+    }
+
+    #[test]
     fn backups_expire_after_their_marks_have_left_the_chain() {
         let recent = (0..=model::volume::copies::MAX_CHAIN).map(|number| format!("m{number}"));
         let lineage = Vec::from_iter(recent.chain(["first".to_owned()]));

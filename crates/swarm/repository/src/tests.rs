@@ -241,6 +241,10 @@ async fn the_key_of_one_volume_does_not_open_another() {
     assert_eq!(kind(it.list().await), Some(ErrorKind::WrongKey));
     assert_eq!(kind(it.bytes(&made).await), Some(ErrorKind::WrongKey));
     assert_eq!(kind(it.back_up().await), Some(ErrorKind::WrongKey));
+    let lifted = hold(it.access.clone(), vec![made.id.clone()], false).await;
+    assert_eq!(kind(lifted), Some(ErrorKind::WrongKey));
+    let passed = pass_over(it.access.clone(), vec![made.id]).await;
+    assert_eq!(kind(passed), Some(ErrorKind::WrongKey));
     assert_eq!(it.stored("").len(), before);
     it.access.name = "../data".into();
     assert_eq!(kind(it.list().await), Some(ErrorKind::Other));

@@ -13,6 +13,8 @@ pub(super) struct State {
     /// How many more writes and deletions succeed; all if absent.
     pub(super) changes_left: Option<usize>,
     pub(super) refuses_lists: bool,
+    /// What the names of the files that cannot be read begin with.
+    pub(super) unreadable: Option<&'static str>,
 }
 
 pub(super) struct Bucket(Arc<Mutex<State>>, pub(super) Location);
@@ -95,6 +97,9 @@ fn answer(head: &str, body: Vec<u8>, state: &mut State) -> (u16, Vec<u8>) {
         }
         let status = if state.refuses_lists { 403 } else { 200 };
         return (status, (list + "</ListBucketResult>").into());
+    }
+    if state.unreadable.is_some_and(|it| key.starts_with(it)) {
+        return (403, Vec::new());
     }
     let range = between(head, "range: bytes=", "\r").and_then(|it| it.split_once('-'));
     match (state.files.get(key), range) {

@@ -1,6 +1,8 @@
 //! No good backup is given up for a bad one, and a damaged repository can be repaired.
 
+use super::bucket::Bucket;
 use super::*;
+use std::collections::BTreeSet;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const DAMAGED: Option<ErrorKind> = Some(ErrorKind::Damaged);
@@ -37,6 +39,24 @@ impl Fixture {
     fn largest_pack(&self) -> PathBuf {
         let packs = self.stored("data").into_iter();
         packs.max_by_key(|it| it.metadata().unwrap().len()).unwrap()
+    }
+
+    fn store_pack(&self, id: &str, bytes: &[u8]) -> PathBuf {
+        let folder = self.dir.path().join("data/data").join(&id[..2]);
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join(id), bytes).unwrap();
+        folder.join(id)
+    }
+
+    /// Gives a pack another ID in the only index.
+    fn rename_in_index(&self, old: &str, new: &str) {
+        let key = backup::RepositoryKey::new(&self.access.master_key.0).unwrap();
+        let file = self.stored("index").remove(0);
+        let plain = key.decrypt(&fs::read(&file).unwrap()).unwrap();
+        let json = String::from_utf8(zstd::decode_all(&plain[1..]).unwrap()).unwrap();
+        let index = key.encrypt(json.replace(old, new).as_bytes()).unwrap();
+        fs::write(file.with_file_name(backup::file_id(&index)), index).unwrap();
+        fs::remove_file(file).unwrap();
     }
 }
 
@@ -151,6 +171,70 @@ async fn a_repair_saves_the_intact_blobs_of_a_pack_and_deletes_only_by_force() {
     assert!(it.content(kept, name).await == noise(*seed, 9000));
     assert_eq!(it.list().await.unwrap(), std::slice::from_ref(kept));
     it.check().await.unwrap();
+}
+
+/// Faulty memory can change a pack before its ID is computed, or change the ID.
+#[tokio::test]
+async fn a_repair_replaces_a_pack_that_was_wrong_when_it_was_written() {
+    for part in ["blob", "header", "id"] {
+        let it = Fixture::new();
+        it.write("one", noise(1, 9000));
+        let made = it.back_up().await.unwrap();
+        let mut bytes = fs::read(it.largest_pack()).unwrap();
+        fs::remove_file(it.largest_pack()).unwrap();
+        let (old, in_header) = (backup::file_id(&bytes), bytes.len() - 10);
+        bytes[40] ^= u8::from(part == "blob");
+        bytes[in_header] ^= u8::from(part == "header");
+        let id = backup::file_id(if part == "id" { &bytes[1..] } else { &bytes });
+        let pack = it.store_pack(&id, &bytes);
+        it.rename_in_index(&old, &id);
+        // A restore reads the index, and does not need the header.
+        if part != "header" {
+            assert_eq!(kind(it.check().await), DAMAGED, "{part}");
+        }
+        let lost = Vec::from_iter((part == "blob").then_some(made.id));
+        assert_eq!(it.repair(true).await.unwrap(), lost, "{part}");
+        assert!(!fs::exists(pack).unwrap(), "{part}");
+        it.check().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_repair_leaves_intact_packs_and_key_files_as_they_are() {
+    let it = Fixture::new();
+    it.write("one", "content");
+    it.back_up().await.unwrap();
+    // After a change of the passphrase, the old one must not open the repository again.
+    let (old, new) = (it.stored("keys").remove(0), b"of a new passphrase");
+    fs::write(old.with_file_name(backup::file_id(new)), new).unwrap();
+    fs::remove_file(old).unwrap();
+    let stored = || BTreeSet::from_iter(["data", "keys"].iter().flat_map(|name| it.stored(name)));
+    let before = stored();
+    it.repair(false).await.unwrap();
+    assert_eq!(stored(), before);
+}
+
+#[tokio::test]
+async fn a_repair_deletes_no_backup_that_the_server_refuses_to_read() {
+    let bucket = Bucket::start();
+    let it = Fixture::at(|_| bucket.1.clone());
+    let made = it.back_up().await.unwrap();
+    bucket.state().unreadable = Some("data/snapshots/");
+    assert_eq!(kind(it.repair(true).await), Some(ErrorKind::Other));
+    bucket.state().unreadable = None;
+    assert_eq!(it.list().await.unwrap(), [made]);
+}
+
+#[tokio::test]
+async fn a_check_names_the_missing_pack_and_not_one_that_an_interrupted_backup_left() {
+    let it = Fixture::new();
+    it.write("one", noise(1, 9000));
+    it.back_up().await.unwrap();
+    it.store_pack(&backup::file_id(b"left"), b"left");
+    let missing = backup::file_id(&fs::read(it.largest_pack()).unwrap());
+    harm(&it.largest_pack(), Harm::Missing);
+    let error = it.check().await.unwrap_err();
+    assert!(error.text.contains(&missing[..8]), "{error}");
 }
 
 #[tokio::test]

@@ -144,6 +144,23 @@ async fn a_prune_may_stop_at_any_step_and_reads_need_no_write() {
 }
 
 #[tokio::test]
+async fn a_prune_deletes_unfinished_files_and_takes_no_path_for_a_backup() {
+    let it = Fixture::new();
+    it.back_up().await.unwrap();
+    let refused = forget(it.access.clone(), vec!["../config".into()], quiet()).await;
+    assert_eq!(kind(refused), Some(ErrorKind::NoBackup));
+    let unfinished = ["snapshots", "index", "data"].map(|folder| {
+        let mut file = it.stored(folder).remove(0).into_os_string();
+        file.push(backup::DestinationClient::UNFINISHED);
+        fs::write(&file, "half").unwrap();
+        file
+    });
+    it.forget(&[]).await.unwrap();
+    assert!(unfinished.iter().all(|file| !fs::exists(file).unwrap()));
+    it.check().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_lock_keeps_prunes_out_until_its_backup_is_cancelled() {
     let it = Fixture::new();
     let (running, _writer) = it.begin_stream().await;

@@ -50,6 +50,19 @@ async fn the_last_backup_before_a_shrink_is_held_until_someone_lifts_the_hold() 
 }
 
 #[tokio::test]
+async fn a_shrink_holds_only_the_backup_before_it_and_one_release_frees_that() {
+    let (it, mut made) = (Fixture::new(), Vec::new());
+    for content in ["few", "many", ""] {
+        it.write("rows", content);
+        made.push(it.back_up().await.unwrap());
+    }
+    assert_eq!(made[2].shrunk_from.as_ref(), Some(&made[1].id));
+    let lifted = hold(it.access.clone(), vec![made[1].id.clone()], false);
+    lifted.await.unwrap();
+    it.forget(&[&made[0], &made[1]]).await.unwrap();
+}
+
+#[tokio::test]
 async fn what_a_restore_passes_over_stays_until_its_hold_is_lifted_and_displaces_nothing() {
     let it = Fixture::new();
     let mut ids = Vec::new();
