@@ -11,7 +11,7 @@ use console::table::align;
 use console::template::{Missing, Template, unescape};
 use serde_json::Value;
 
-/// Longer spec values are truncated in the text format, but not in JSON.
+/// Longer spec values are truncated in the text format, unless that would hide their difference. JSON has them whole.
 const VALUE_WIDTH: usize = 60;
 
 /// Flags of the commands that support a dry run.
@@ -110,6 +110,7 @@ pub fn changed(difference: &Difference) -> String {
         (_, true) => format!("- {path}: {}", short(old)),
         // The two sides of a difference are equal only if their values were redacted.
         _ if old == new => format!("~ {path}: {} (the hidden value changes)", short(new)),
+        _ if short(old) == short(new) => format!("~ {path}: {old} -> {new}"),
         _ => format!("~ {path}: {} -> {}", short(old), short(new)),
     }
 }
@@ -214,6 +215,9 @@ mod tests {
             json!("x".repeat(100)),
             &format!("+ A.B: \"{}…", "x".repeat(58)),
         );
+        let [old, new] = ["1", "2"].map(|end| json!("x".repeat(70) + end));
+        let whole = format!("~ A.B: {old} -> {new}");
+        check(old, new, &whole);
     }
 
     #[test]
