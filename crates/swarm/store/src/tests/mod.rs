@@ -1,4 +1,5 @@
 mod cluster;
+mod disposable;
 mod guards;
 mod networks;
 mod random;
@@ -10,5 +11,6 @@ mod routes;
 mod secrets_and_configs;
 mod services;
 mod size;
+mod standbys;
 mod volume_backups;
 mod volumes;

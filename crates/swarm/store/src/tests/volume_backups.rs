@@ -94,12 +94,14 @@ fn assert_failed(f: &mut Fixture, why: &str) {
 
 #[test]
 fn a_volume_that_is_created_again_does_not_inherit_the_backups_of_one_that_was_given_up() {
-    for (state, expected) in [
-        (ClaimState::New, &["n"][..]),
-        (ClaimState::Adopted, &["n", "m"]),
+    let format = model::Feature::BackupChecks.format();
+    for (format, state, expected) in [
+        (format, ClaimState::New, &["n"][..]),
+        (format, ClaimState::Adopted, &["n", "m"]),
+        // All managers must store the same claim, and an older one cannot record the difference.
+        (format - 1, ClaimState::New, &["n", "m"]),
     ] {
         let mut f = claimed();
-        let format = model::Feature::BackupChecks.format();
         f.must_apply([Change::RaiseFormat { format }]);
         f.must_apply(give_up("data"));
         f.must_apply([claim("data", "n2", "n", state)]);

@@ -1,9 +1,10 @@
 //! Claims of volumes, their moves, and the copies that nodes report.
 
 use crate::testing::*;
+use model::backup::RecoveryChange;
 use model::container::{Mount, MountKind};
 use model::volume::copies::{Copies, VolumeCopy};
-use model::volume::moves::{MoveChange, Pass, Phase, Progress};
+use model::volume::moves::{MoveChange, Pass, Phase, Progress, Undone};
 use model::{
     Availability, Change, Claim, ClaimState, ClusterSpec, DesiredState, Feature, NodeState,
     TaskState,
@@ -269,6 +270,64 @@ fn a_claim_changes_nodes_only_after_a_last_copy_without_a_writer() {
     }
 }
 
+/// `data` is moving from `n1` to `n2`, and its last pass is complete.
+fn before_the_switch(mut f: Fixture) -> Fixture {
+    f.must_apply(begin(&["data"], "n2"));
+    f.must_apply(enter(Phase::Copying));
+    f.must_apply(progress("move", Pass::First, 1, true));
+    f.must_apply(enter(Phase::Stopping));
+    f.must_apply(enter(Phase::Finishing));
+    f.must_apply(progress("move", Pass::Last, 1, true));
+    f
+}
+
+#[test]
+fn a_writer_that_a_restored_swarm_adopts_during_the_last_pass_prevents_the_switch() {
+    let mut f = fixture(Feature::Copies.format(), true);
+    f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
+    f.running("t", "n1");
+    let unknown = model::Task {
+        id: "unknown".into(),
+        slot: 2,
+        ..model::Task::clone(f.task("t"))
+    };
+    f.must_apply([set_state("t", TaskState::Shutdown)]);
+    let mut f = before_the_switch(f);
+    f.must_apply([Change::Recovery(RecoveryChange::AdoptTask(unknown.into()))]);
+    f.assert_refused(enter(Phase::Starting), "cannot enter that phase");
+    f.must_apply([set_state("unknown", TaskState::Shutdown)]);
+    f.must_apply(enter(Phase::Starting));
+}
+
+#[test]
+fn a_move_to_a_node_without_a_standby_leaves_the_old_copy_to_the_operator() {
+    let mut f = before_the_switch(claimed());
+    let format = Feature::LastRounds.format();
+    f.must_apply([Change::RaiseFormat { format }]);
+    f.must_apply(enter(Phase::Starting));
+    assert!(!data(&f).retired[0].is_handed_over);
+}
+
+#[test]
+fn only_the_last_move_can_be_undone() {
+    let undo = |id: &str| {
+        [Change::Move(MoveChange::Undo {
+            id: "undo".into(),
+            volumes: vec!["data".into()],
+            receiver: "n1".into(),
+            undone: Undone {
+                id: id.into(),
+                node: "n2".into(),
+                error: String::new(),
+            },
+        })]
+    };
+    let mut f = before_the_switch(claimed());
+    f.must_apply(enter(Phase::Starting));
+    f.assert_refused(undo("earlier"), "has moved again");
+    f.must_apply(undo("move"));
+}
+
 #[test]
 fn a_failed_move_has_its_receiver_discard_what_was_copied() {
     let mut f = claimed();
@@ -391,6 +450,32 @@ fn a_claim_that_was_given_up_is_remembered_as_a_copy_that_the_next_claim_follows
         f.must_apply([claim("data", "n2", "next", ClaimState::New)]);
         assert_eq!(data(&f).follows, marks);
         assert_eq!(copies(&f, "other").len(), 1);
+    }
+}
+
+#[test]
+fn a_claim_neither_succeeds_nor_replaces_a_copy_that_may_be_newer() {
+    for name in ["data", "data.retired"] {
+        let mut f = fixture(Feature::Copies.format(), true);
+        let reported = [copy(name, "o", &[], false)];
+        f.must_apply(report("n1", &reported));
+        f.must_apply([claim(name, "n1", "m", ClaimState::Marked)]);
+        assert!(f.store.claim(name).unwrap().follows.is_empty());
+        f.must_apply(give_up(name));
+        assert_eq!(copies(&f, "data"), reported);
+    }
+}
+
+#[test]
+fn a_standby_copy_takes_no_room_in_a_chain_once_all_managers_know_that() {
+    let format = Feature::NamedVolumes.format();
+    for (format, marks) in [(format, &["a"][..]), (format - 1, &["a", "a.standby"])] {
+        let mut f = fixture(format, false);
+        f.must_apply(report("n1", &[copy("data", "a", &[], true)]));
+        let standby = copy("data.retired", "a.standby", &[], true);
+        f.must_apply(report("n2", &[standby]));
+        f.must_apply([claim("data", "n1", "m", ClaimState::Adopted)]);
+        assert_eq!(data(&f).follows, marks);
     }
 }
 
