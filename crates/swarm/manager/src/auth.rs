@@ -219,3 +219,6 @@ fn was_removed(node: &NodeId) -> Status {
         "Permission denied: node {node} was removed from swarm"
     ))
 }
+
+#[cfg(test)]
+mod tests;
