@@ -191,6 +191,23 @@ fn a_volume_moves_back_if_its_service_does_not_start_on_the_standby() {
     }
 }
 
+/// Another service may run with the volume, after which the standby on the source supersedes its retired copy.
+#[test]
+fn a_volume_moves_back_after_its_retired_copy_is_deleted() {
+    let mut site = Site::new();
+    upgrade_managers(&mut site.s);
+    let removal = Write::RemoveService(site.web.clone());
+    site.s.h.execute(removal).unwrap();
+    site.begin("a", OPTIONS);
+    site.reach(Step::Moving);
+    site.s.h.agents.get_mut("b").unwrap().is_unhealthy = true;
+    site.pass(10);
+    site.s.h.tell("a", "data", News::Gone);
+    assert_eq!(site.s.claim().retired, []);
+    site.fails("volume data is back on host-a, because on host-b, service db does not");
+    assert_eq!(site.s.h.placements(&site.s.db), "a:1");
+}
+
 #[test]
 fn a_service_that_crashes_on_the_other_hosts_ends_the_drain() {
     let mut site = Site::new();
