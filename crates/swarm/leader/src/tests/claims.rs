@@ -4,7 +4,7 @@ use super::*;
 use model::container::{Mount, MountKind};
 use model::node::DrainConfig;
 use model::service::{HostWait, UpdateConfig, UpdateOrder};
-use model::task::Placement;
+use model::task::{Placement, RestartCondition, RestartPolicy};
 use model::{Availability, ClaimState};
 
 const LONG: Duration = Duration::from_secs(10);
@@ -126,6 +126,13 @@ fn a_service_starts_where_its_volume_was_imported() {
     harness.execute(claim("c")).unwrap();
     harness.execute(claim("c")).unwrap();
     assert!(harness.execute(claim("b")).is_err());
+    let misnamed = harness.execute(Write::ClaimVolume {
+        volume: "da ta".into(),
+        node: "c".into(),
+        mark: "import".into(),
+        replace: false,
+    });
+    assert!(matches!(misnamed, Err(ControlError::InvalidArgument(_))));
     let id = harness.start(db(1));
     assert_eq!(harness.placements(&id), "c:1");
     let claim = harness.store.claim("data").unwrap();
@@ -246,6 +253,11 @@ fn a_claimed_task_moves_only_after_its_claim_is_given_up() {
         id: "a".into(),
         force,
     };
+    harness.cut_off("c");
+    let (other, force) = ("c".into(), false);
+    harness
+        .execute(Write::RemoveNode { id: other, force })
+        .unwrap();
     let refusal = harness.execute(remove(false)).unwrap_err().to_string();
     assert!(refusal.contains("claimed volumes (data)"), "{refusal}");
     harness.execute(remove(true)).unwrap();
@@ -373,6 +385,9 @@ fn claims_stay_off_while_the_host_of_an_idle_services_volume_is_unknown() {
     assert_eq!(model::volume::claim::at_risk(services), ["db"]);
     let refusal = harness.set_volume_claims(true).unwrap_err().to_string();
     assert!(refusal.contains("service db has no task"), "{refusal}");
+    let anywhere = changed(&db(0), |task| task.placement = Some(Placement::default()));
+    harness.update(&id, anywhere).unwrap();
+    assert!(harness.set_volume_claims(true).is_err());
     harness.update(&id, on(&db(0), "b")).unwrap();
     harness.set_volume_claims(true).unwrap();
 }
@@ -493,4 +508,63 @@ fn an_update_of_the_swarm_adopts_no_volume_while_claims_stay_off() {
     harness.start(db(1));
     harness.set_volume_claims(false).unwrap();
     assert_eq!(harness.store.claims().len(), 0);
+}
+
+#[test]
+fn services_that_share_a_volume_or_have_yet_to_create_one_do_not_keep_claims_off() {
+    let mut h = Harness::new(&["a"]);
+    for (name, replicas) in [("db", 1), ("twin", 1), ("idle", 0)] {
+        h.start(mounting(&replicated(name, replicas), "data", false));
+    }
+    h.agents.get_mut("a").unwrap().silent = true;
+    h.start(mounting(&replicated("new", 1), "fresh", false));
+    h.set_volume_claims(true).unwrap();
+    assert!(h.store.claim("data").is_some());
+}
+
+#[test]
+fn an_operators_claim_names_only_a_service_that_runs_with_the_volume() {
+    for (is_running, service) in [(true, "db"), (false, "(imported)")] {
+        let mut h = Harness::new(&["a"]);
+        h.set_volume_claims(true).unwrap();
+        h.start(replicated("web", 1));
+        h.agents.get_mut("a").unwrap().silent = !is_running;
+        h.start(db(2));
+        h.execute(Write::ClaimVolume {
+            volume: "data".into(),
+            node: "a".into(),
+            mark: "chosen".into(),
+            replace: false,
+        })
+        .unwrap();
+        assert_eq!(h.store.claim("data").unwrap().service, service);
+    }
+}
+
+#[test]
+fn the_volume_of_a_slot_whose_task_has_ended_can_be_removed_while_the_others_run() {
+    let mut h = Harness::new(&["a"]);
+    h.set_volume_claims(true).unwrap();
+    let queue = mounting(&replicated("queue", 2), "q{{.Task.Slot}}", false);
+    let id = h.start(changed(&queue, |task| {
+        task.restart = Some(RestartPolicy {
+            condition: RestartCondition::None,
+            ..RestartPolicy::default()
+        });
+    }));
+    let task = h.store.tasks_of_service(&id).find(|it| it.slot == 2);
+    let id = task.unwrap().id.clone();
+    let states = &mut h.agents.get_mut("a").unwrap().states;
+    states.insert(id.clone(), TaskState::Complete);
+    let status = TaskStatus::new(TaskState::Complete, h.now, "");
+    h.write(vec![Change::SetTaskStatus { id, status }]);
+    h.settle();
+    for (volume, is_removed) in [("q1", false), ("q2", true)] {
+        let answer = h.execute(Write::GiveUpUnused {
+            volume: volume.into(),
+            node: "a".into(),
+            force: true,
+        });
+        assert_eq!(answer.is_ok(), is_removed, "{answer:?}");
+    }
 }

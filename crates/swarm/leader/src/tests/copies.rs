@@ -9,7 +9,7 @@ use model::{Availability, Claim};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 
-fn copy(mark: &str, follows: &[&str]) -> VolumeCopy {
+pub(super) fn copy(mark: &str, follows: &[&str]) -> VolumeCopy {
     VolumeCopy {
         name: "data".into(),
         volume: "data".into(),
@@ -19,13 +19,23 @@ fn copy(mark: &str, follows: &[&str]) -> VolumeCopy {
     }
 }
 
+/// A settled copy of another volume, which is listed before those of `data`.
+pub(super) fn cache() -> VolumeCopy {
+    VolumeCopy {
+        name: "cache".into(),
+        volume: "cache".into(),
+        is_settled: true,
+        ..copy("cached", &[])
+    }
+}
+
 impl Harness {
     fn enable_copies(&mut self) {
         let format = model::Feature::Copies.format();
         self.write(vec![Change::RaiseFormat { format }]);
     }
 
-    fn has(&mut self, node: &str, list: &[VolumeCopy]) {
+    pub(super) fn has(&mut self, node: &str, list: &[VolumeCopy]) {
         let copies = Copies {
             is_reported: true,
             list: list.into(),
@@ -202,7 +212,7 @@ fn a_newer_copy_that_comes_late_holds_up_the_next_task_and_takes_no_claim() {
     let (mut h, id) = harness_with_db();
     h.enable_copies();
     let (mark, running) = (h.data().mark.to_string(), h.running(&id));
-    h.has("b", &[copy("newer", &[&mark])]);
+    h.has("b", &[cache(), copy("newer", &[&mark])]);
     assert_eq!(h.running(&id), running);
     h.cut_off("b");
     for force in [false, true] {
@@ -259,6 +269,7 @@ fn a_copy_that_was_given_up_before_the_upgrade_stays_released() {
         (h.store.claims().len(), h.store.copies_of("data").len()),
         (0, 1)
     );
+    assert!(matches!(h.give_up(), Err(ControlError::NotFound(_))));
     let id = h.start(db(1));
     assert_eq!(h.placements(&id), "a:1");
 }
@@ -359,7 +370,7 @@ fn a_full_chain_makes_room_for_the_chosen_copy() {
     for number in 0..=model::volume::copies::MAX_CHAIN {
         h.choose("a", &format!("import{number}")).unwrap();
     }
-    h.has("b", &[copy("left", &[])]);
+    h.has("b", &[cache(), copy("left", &[])]);
     h.choose("b", "chosen").unwrap();
     assert!(h.claimed_copy().succeeds(&copy("left", &[])));
 }
@@ -391,4 +402,37 @@ fn an_update_during_the_wait_of_a_restore_prevents_the_freeze() {
     h.all_report(&lost, &[("a", &first), ("c", &second)]);
     h.advance(Duration::from_secs(10));
     assert_eq!(h.placements(&id), "c:1");
+}
+
+#[test]
+fn an_import_succeeds_the_volume_of_a_removed_node() {
+    let (mut h, _, first) = reported();
+    h.cut_off("a");
+    let (id, force) = ("a".into(), true);
+    h.execute(Write::RemoveNode { id, force }).unwrap();
+    h.choose("b", "import").unwrap();
+    assert!(h.claimed_copy().succeeds(&first));
+}
+
+#[test]
+fn a_repeated_choice_or_report_changes_nothing() {
+    let (mut h, id, first) = reported();
+    let running = h.running(&id);
+    h.choose("a", &first.mark).unwrap();
+    assert_eq!(h.running(&id), running);
+    let node = h.store.node(&"a".into()).unwrap();
+    let change = crate::volumes::copies::report(&h.store, &node.id, &node.copies);
+    assert_eq!(change, None);
+}
+
+#[test]
+fn an_import_on_the_claimed_node_waits_for_no_task_that_is_stopping_or_has_not_started() {
+    let (mut h, id, _) = reported();
+    h.agents.get_mut("a").unwrap().silent = true;
+    let reader = h.start(mounting(&replicated("reader", 1), "data", true));
+    let task = h.store.tasks_of_service(&reader).next().unwrap().clone();
+    assert_eq!(task.status.state, TaskState::Assigned);
+    h.scale(&id, 0);
+    h.choose("a", "import").unwrap();
+    assert!(!h.store.is_meant_to_run(&task.id));
 }

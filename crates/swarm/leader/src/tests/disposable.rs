@@ -8,8 +8,9 @@ use model::stack::{DeployedService, StackAction, StackDeploy, StackWrite};
 use model::user::{UserAction, UserWrite};
 use model::volume::backup::{BACKUP_LABEL, VolumeBackupChange};
 use model::volume::copies::{Copies, VolumeCopy};
+use model::volume::moves::Pass;
 use model::volume::named::{NamedVolume, NamedVolumes};
-use model::volume::standby::STANDBY_LABEL;
+use model::volume::standby::{Member, STANDBY_LABEL, StandbyChange, Standbys};
 
 const LONG: Duration = Duration::from_secs(60);
 const NONE: [&str; 0] = [];
@@ -424,4 +425,82 @@ fn what_if_leaves_out_a_disposable_stack_even_before_its_first_deploy() {
     assert!(plan.unwrap().notes.contains(&"true".to_owned()));
     h.start(mounting(&replicated("reader", 1), "pr-1_data", true));
     assert_eq!(effects(&h), 1);
+}
+
+#[test]
+fn older_managers_get_no_stamp_from_a_node_that_was_in_another_swarm() {
+    let mut h = routing::current(&["a"]);
+    let format = model::Feature::NamedVolumes.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    report(&mut h, "a", &[("pr-1_data", "foreign")]);
+    let named = h.store.node(&"a".into()).unwrap().copies.named.as_ref();
+    assert_eq!(named.unwrap().list[0].stamp, "");
+}
+
+#[test]
+fn a_move_keeps_the_volume_on_its_source_unless_the_volume_has_returned() {
+    let passes = |h: &mut Harness, receiver| {
+        for pass in [Pass::First, Pass::Last] {
+            h.tell(receiver, "pr-1_data", moves::copied(pass));
+        }
+    };
+    for has_returned in [false, true] {
+        let mut h = swarm();
+        deploy(&mut h, "previews", db("pr-1"));
+        let stamp = stamp(&h, "pr-1").unwrap();
+        report(&mut h, "a", &[("pr-1_data", &stamp)]);
+        assert_eq!(h.ask_move("pr-1_data", Some("b")), "");
+        if has_returned {
+            passes(&mut h, "b");
+            assert_eq!(h.ask_move("pr-1_data", Some("a")), "");
+            passes(&mut h, "a");
+            remove(&mut h, "pr-1");
+            assert_eq!(orders(&h), ["a deletes pr-1_data"]);
+            continue;
+        }
+        remove(&mut h, "pr-1");
+        assert_eq!(orders(&h), ["a keeps pr-1_data"]);
+        passes(&mut h, "b");
+        h.write(vec![Change::CreateNode(Box::new(node("c")))]);
+        report(&mut h, "c", &[("pr-1_data", &stamp)]);
+        assert_eq!(orders(&h), ["a keeps pr-1_data", "c deletes pr-1_data"]);
+    }
+}
+
+#[test]
+fn a_volume_is_not_deleted_while_a_failover_needs_its_claim() {
+    let (mut h, _) = with_preview();
+    let member = Member {
+        id: "copy".into(),
+        node: "b".into(),
+        host: "host-b".into(),
+    };
+    let set = StandbyChange::Set {
+        volume: "pr-1_data".into(),
+        mark: h.store.claim("pr-1_data").unwrap().mark.clone(),
+        standbys: Box::new(Standbys {
+            members: vec![member],
+            ..Standbys::default()
+        }),
+    };
+    let begin = StandbyChange::Begin {
+        id: "failover".into(),
+        standby: "copy".into(),
+        is_forced: true,
+    };
+    h.write(vec![Change::Standbys(set), Change::Standbys(begin)]);
+    remove(&mut h, "pr-1");
+    assert_eq!(crate::volumes::disposable::claims_to_give_up(&h.store), []);
+    assert_eq!(orders(&h), NONE);
+}
+
+#[test]
+fn a_restored_swarm_deletes_nothing_while_it_waits_for_its_nodes() {
+    let (mut h, _) = with_preview();
+    remove(&mut h, "pr-1");
+    h.restore(h.store.snapshot());
+    assert_eq!(orders(&h), NONE);
+    let end = model::backup::RecoveryChange::EndWait;
+    h.write(vec![Change::Recovery(end)]);
+    assert_eq!(orders(&h), ["a deletes pr-1_data"]);
 }

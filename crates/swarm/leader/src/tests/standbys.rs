@@ -9,6 +9,7 @@ mod reboots;
 mod remedies;
 mod starts;
 mod sync_volumes;
+mod takeovers;
 mod what_if;
 
 use super::claims::{db, harness_with_db, mounting, on};
@@ -332,7 +333,13 @@ fn a_copy_is_deleted_only_while_its_primary_has_the_volume() {
     assert_eq!(s.fate(standby.clone()), (1, 0));
     s.lose("a", 10);
     assert_eq!(s.fate(standby), (0, 1));
-    assert_eq!(s.fate(copy(&"unknown".into())), (0, 1));
+    for reserved_for in [None, Some("failed".into())] {
+        let unknown = CopyReport {
+            reserved_for,
+            ..copy(&"unknown".into())
+        };
+        assert_eq!(s.fate(unknown), (0, 1));
+    }
     s.pass(1);
     assert!(s.state().dropped.is_empty());
 }

@@ -102,3 +102,13 @@ fn tasks_that_could_not_start_again_are_not_stopped() {
     assert_eq!((state.run, state.failure.unwrap().count), (None, 2));
     assert_eq!(h.running(&id), tasks);
 }
+
+#[test]
+fn a_newer_copy_fails_the_run_and_then_gets_the_claim() {
+    let (mut h, _) = preparing();
+    h.tell_backup("data", at(Phase::Stopping, 0));
+    let first = h.store.claim("data").unwrap().mark.to_string();
+    h.has("a", &[copies::copy("newer", &[&first])]);
+    assert!(h.backup_error("logs").contains("may be newer"));
+    assert_eq!(h.store.claim("data").unwrap().mark.as_str(), "newer");
+}

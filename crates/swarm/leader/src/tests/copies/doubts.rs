@@ -1,6 +1,22 @@
 //! Which reported copies give way to a claim.
 
 use super::*;
+use crate::tests::claims::on;
+use crate::volumes::copies::decide;
+use model::backup::RecoveryChange;
+use model::volume::copies::MAX_COPIES;
+use model::{ClaimState, Feature};
+
+/// A node's first report, which no leader has seen yet.
+fn first_report(h: &mut Harness, node: &str, is_reported: bool, list: Vec<VolumeCopy>) {
+    let copies = Copies {
+        is_reported,
+        list: list.into(),
+        named: None,
+    };
+    let id = node.into();
+    h.apply(vec![Change::SetNodeCopies { id, copies }]);
+}
 
 #[test]
 fn a_duplicate_gives_way_only_while_the_claimed_node_is_known_to_have_the_volume() {
@@ -14,7 +30,8 @@ fn a_duplicate_gives_way_only_while_the_claimed_node_is_known_to_have_the_volume
         let mut h = unreported();
         h.start(db(1));
         let own = h.claimed_copy();
-        let list = Vec::from_iter(has_it.then(|| own.clone())).into();
+        let list = [cache()].into_iter().chain(has_it.then(|| own.clone()));
+        let list = list.collect();
         h.write(vec![Change::SetNodeCopies {
             id: "a".into(),
             copies: Copies {
@@ -72,8 +89,129 @@ fn no_task_creates_a_volume_that_a_standby_has_a_copy_of() {
     let mut h = unreported();
     h.agents.get_mut("a").unwrap().silent = true;
     h.start(db(1));
-    assert_eq!(h.data().state, model::ClaimState::New);
+    assert_eq!(h.data().state, ClaimState::New);
     let standby = VolumeCopy::of_standby("data", "s", &[h.data().mark.to_string()]);
     h.has("b", &[standby.unwrap()]);
     assert!(h.store.is_in_doubt("data"));
+}
+
+#[test]
+fn a_copy_that_was_given_up_casts_no_doubt_on_a_found_one() {
+    let mut h = unreported();
+    let given_up = VolumeCopy {
+        is_settled: true,
+        ..copy("old", &[])
+    };
+    h.has("c", &[given_up]);
+    h.has("b", &[copy("found", &[])]);
+    assert_eq!(h.data().node.as_str(), "b");
+}
+
+#[test]
+fn an_older_copy_does_not_stop_the_task_that_creates_the_volume_again() {
+    let mut h = unreported();
+    h.has("c", &[copy("old", &[])]);
+    h.give_up().unwrap();
+    h.agents.get_mut("a").unwrap().silent = true;
+    h.start(db(1));
+    let task = TaskId::from(h.data().mark.as_str());
+    h.has("b", &[copy("old", &[])]);
+    assert!(!h.store.is_in_doubt("data") && h.store.is_meant_to_run(&task));
+}
+
+#[test]
+fn a_report_makes_claims_only_until_its_own_node_has_the_most() {
+    let mut h = unreported();
+    h.choose("b", "import").unwrap();
+    h.start(on(&mounting(&replicated("web", 1), "pages", false), "a"));
+    let numbered = (0..MAX_COPIES).map(|number| VolumeCopy {
+        name: format!("v{number}"),
+        volume: format!("v{number}"),
+        ..copy("x", &[])
+    });
+    first_report(&mut h, "b", true, numbered.collect());
+    assert_eq!(decide(&h.store, false).len(), MAX_COPIES - 1);
+}
+
+#[test]
+fn a_found_copy_must_have_its_mark_only_if_its_node_has_read_that_from_the_disk() {
+    for (is_upgraded, is_reported, state) in [
+        (true, true, ClaimState::Marked),
+        (true, false, ClaimState::Adopted),
+        (false, true, ClaimState::Adopted),
+    ] {
+        let mut h = unreported();
+        h.upgraded.extend(is_upgraded.then(|| NodeId::from("b")));
+        h.connect(&"b".into());
+        h.settle();
+        first_report(&mut h, "b", is_reported, vec![copy("x", &[])]);
+        h.apply(decide(&h.store, false).concat());
+        assert_eq!(h.data().state, state);
+    }
+}
+
+#[test]
+fn a_task_from_a_backup_does_not_keep_the_claim_and_only_a_workers_copy_freezes_its_service() {
+    for (is_newer, role) in [(true, Role::Worker), (false, Role::Manager)] {
+        let (mut h, id, first) = reported();
+        let (mut backup, task) = (h.store.snapshot(), h.running(&id).pop_first().unwrap());
+        Arc::make_mut(&mut backup.nodes[1]).role = role;
+        h.restore(backup);
+        let found = match is_newer {
+            true => copy("newer", &[&first.mark]),
+            false => first,
+        };
+        first_report(&mut h, "b", true, vec![found]);
+        h.apply(decide(&h.store, true).concat());
+        assert_eq!(h.data().node.as_str(), "b");
+        assert!(!h.store.is_meant_to_run(&task));
+        assert_eq!(h.store.is_frozen(&id), role == Role::Worker);
+    }
+}
+
+#[test]
+fn a_claim_from_after_a_restore_outweighs_an_unrelated_copy_while_its_task_runs() {
+    let mut h = unreported();
+    let lost = h.restore(h.store.snapshot());
+    h.hear(&lost, "a", true);
+    h.write(vec![Change::Recovery(RecoveryChange::EndWait)]);
+    let id = h.start(on(&db(1), "a"));
+    assert!(h.placements(&id) == "a:1" && h.store.recovery().is_some());
+    h.has("b", &[copy("other", &[])]);
+    assert!(!h.store.is_in_doubt("data"));
+}
+
+#[test]
+fn a_newer_copy_on_the_claimed_node_gets_the_claim_once_a_move_has_failed() {
+    for feature in [Feature::Copies, Feature::BackupHistories] {
+        let (mut h, id) = harness_with_db();
+        let format = feature.format();
+        h.write(vec![Change::RaiseFormat { format }]);
+        h.scale(&id, 0);
+        assert_eq!(h.ask_move("data", Some("b")), "");
+        let first = h.data().mark.to_string();
+        h.has("a", &[copy("newer", &[&first])]);
+        assert_eq!(h.data().mark.as_str(), "newer");
+        assert!(!h.store.is_frozen(&id));
+        // Older managers cannot read an origin.
+        let origin = (feature == Feature::BackupHistories).then_some(first);
+        assert_eq!(h.data().origin, origin);
+    }
+}
+
+#[test]
+fn a_host_that_takes_its_former_nodes_place_keeps_the_claim_as_it_was_before_it_is_ready() {
+    let (mut h, id) = harness_with_db();
+    h.enable_copies();
+    h.scale(&id, 0);
+    h.write(vec![Change::CreateNode(Box::new(node("new")))]);
+    h.has("new", &[h.claimed_copy()]);
+    let [old, new] = ["a", "new"].map(|id| h.store.node(&id.into()).unwrap());
+    h.apply(crate::recovery::take_place(&h.store, old, new, &[], h.now));
+    h.apply(decide(&h.store, false).concat());
+    assert!(!h.store.is_in_doubt("data"));
+    assert_eq!(
+        (h.data().node.as_str(), h.data().state),
+        ("new", ClaimState::Marked)
+    );
 }

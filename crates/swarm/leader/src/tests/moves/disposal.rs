@@ -1,7 +1,8 @@
 //! The copy on the receiver of a failed move, which may be the only one.
 
 use super::*;
-use model::volume::copies::{Copies, VolumeCopy};
+use crate::volumes::moves::may_allow_discard;
+use model::volume::copies::{Copies, MAX_CHAIN, VolumeCopy};
 
 impl Harness {
     /// `a` reports the volume with this chain, or that it has none.
@@ -62,6 +63,9 @@ fn the_copy_stays_until_a_task_runs_on_the_source_again() {
     h.agents.get_mut("a").unwrap().fails = false;
     h.advance(Duration::from_secs(10));
     assert_eq!(h.discards(), 1);
+    assert!(h.ordered_chain().is_empty(), "the task is proof enough");
+    h.cut_off("a");
+    assert_eq!(h.orders_of("b"), [], "the source may be lost by now");
 }
 
 #[test]
@@ -77,6 +81,7 @@ fn the_source_of_a_stopped_service_proves_its_volume_after_each_failure() {
     }
     h.fill_disk("a");
     assert_eq!(h.orders_of("b"), [], "its disk may have failed since");
+    assert_eq!(h.ordered_chain().len(), 2);
 }
 
 #[test]
@@ -112,4 +117,64 @@ fn a_kept_copy_hinders_no_move_and_is_deleted_after_it() {
     assert_eq!(h.discards(), 0);
     h.move_data_to("b");
     assert_eq!(h.discards(), 1);
+}
+
+#[test]
+fn the_proof_after_a_failed_move_counts_for_the_earlier_ones() {
+    let mut h = reported(0);
+    h.cancel_in_last_pass();
+    h.cancel_in_last_pass();
+    h.source_has(Some(h.ordered_chain()));
+    assert_eq!(h.discards(), 2);
+}
+
+#[test]
+fn a_proof_takes_no_marks_place_in_a_full_chain() {
+    let mut h = reported(0);
+    let full = Vec::from_iter((0..MAX_CHAIN).map(|number| format!("m{number}")));
+    h.source_has(Some(full.clone()));
+    h.cancel_in_last_pass();
+    assert_eq!(h.ordered_chain(), full);
+}
+
+#[test]
+fn a_retired_copy_or_another_volume_proves_nothing_and_an_older_receiver_gets_no_order() {
+    let edits: [fn(&mut VolumeCopy); 2] = [
+        |copy| copy.name = "data.retired-1".into(),
+        |copy| copy.mark = "other".into(),
+    ];
+    for edit in edits {
+        let mut h = reported(0);
+        h.cancel_in_last_pass();
+        let mut copy = VolumeCopy::of(h.store.claim("data").unwrap());
+        copy.follows = h.ordered_chain();
+        edit(&mut copy);
+        h.has("a", &[copy]);
+        assert_eq!(h.orders_of("b"), []);
+    }
+}
+
+#[test]
+fn only_a_task_that_runs_after_a_failed_move_causes_new_orders() {
+    for has_failed in [false, true] {
+        let mut h = reported(0);
+        if has_failed {
+            h.cancel_in_last_pass();
+        }
+        h.agents.get_mut("a").unwrap().silent = true;
+        let service = h.start(mounting(&replicated("other", 1), "data", false));
+        let task = h.store.tasks_of_service(&service).next().unwrap().clone();
+        for (state, causes) in [
+            (TaskState::Starting, false),
+            (TaskState::Running, has_failed),
+        ] {
+            let (id, status) = (task.id.clone(), TaskStatus::new(state, h.now, ""));
+            let committed = h.apply(vec![Change::SetTaskStatus { id, status }]);
+            let Input::Committed { events, .. } = committed else {
+                panic!("the change is not committed");
+            };
+            let may_allow = events.iter().any(|it| may_allow_discard(&h.store, it));
+            assert_eq!(may_allow, causes, "{state:?}");
+        }
+    }
 }

@@ -88,6 +88,7 @@ fn a_current_standby_stays_although_its_node_has_an_unrelated_copy() {
     let id = s.state().members[0].id.clone();
     let unrelated = VolumeCopy::of_standby("data", "other", &["unknown".into()]).unwrap();
     s.restore(Some(&[s.standby_after(&[]), unrelated]));
+    assert_eq!(s.orders["b"].standbys.len(), 1);
     assert_eq!(s.fate(copy(&id)), (0, 0));
 }
 
@@ -175,4 +176,56 @@ fn a_failover_retires_the_dropped_copies_and_those_that_a_live_primary_could_sti
     s.lose("a", 25);
     assert_eq!(s.claim().node.as_str(), "c");
     assert_eq!(s.fate(copy(&id)), (0, 1));
+}
+
+#[test]
+fn a_standby_gets_rounds_only_if_the_claim_or_the_primarys_own_copy_succeeds_it() {
+    for (source, gets_rounds) in [("own", true), ("later", false)] {
+        let mut s = Swarm::with(AUTO);
+        s.deploy(labelled(mounting(&db(1), "wal", false), AUTO));
+        let member = s.state().members[0].clone();
+        let settled = |copy| VolumeCopy {
+            is_settled: true,
+            ..copy
+        };
+        let standby = |volume, source: &str| {
+            settled(VolumeCopy::of_standby(volume, member.id.as_str(), &[source.into()]).unwrap())
+        };
+        let (node, wal) = (member.node.as_str(), s.h.store.claim("wal").unwrap());
+        let list = [standby("data", source), standby("wal", wal.mark.as_str())];
+        s.h.has("a", &[copies::cache(), settled(copies::copy("own", &[]))]);
+        s.h.has(node, &list);
+        let orders = s.exchange(node, s.report(node));
+        assert_eq!(orders.standbys.len(), usize::from(gets_rounds));
+    }
+}
+
+#[test]
+fn a_copy_that_is_dropped_after_a_restore_is_deleted_only_once_it_is_known_to_be_older() {
+    for (later, fate) in [(&[][..], (1, 0)), (&["later"], (0, 1))] {
+        let mut s = Swarm::with(AUTO);
+        let (id, reported) = (s.state().members[0].id.clone(), s.standby_after(later));
+        s.restore(None);
+        s.deploy(db(1));
+        assert_eq!(s.fate(copy(&id)), (0, 0));
+        s.h.has("b", &[reported]);
+        assert_eq!(s.fate(copy(&id)), fate);
+    }
+}
+
+#[test]
+fn a_failed_moves_copy_is_retired_after_a_failover_even_if_a_move_follows() {
+    let mut s = Swarm::with(AUTO);
+    let is_retired = |s: &Swarm| {
+        let failed = &s.claim().discarded[0].id;
+        let mut orders = s.h.orders_of("c").into_iter();
+        orders.any(|it| matches!(it, Order::Retire { id, .. } if id == *failed))
+    };
+    assert_eq!(s.h.ask_move("data", Some("c")), "");
+    s.h.execute(Write::CancelMove("data".into())).unwrap();
+    assert!(!is_retired(&s));
+    s.lose("a", 25);
+    assert!(is_retired(&s));
+    s.h.move_data_to("c");
+    assert!(is_retired(&s));
 }

@@ -275,3 +275,59 @@ fn a_standby_that_is_drained_while_it_is_down_is_replaced() {
     s.pass(5);
     assert_eq!(s.nodes(), "ac");
 }
+
+#[test]
+fn a_host_compares_its_own_old_copies_while_a_task_runs_except_one_that_can_undo_the_last_move() {
+    let mut s = with_sync(SYNC);
+    // Only the first receiver is not a standby. `compared` has positions among the retired copies.
+    for (from, to, compared) in [("a", "b", &[][..]), ("b", "a", &[1]), ("a", "b", &[0, 2])] {
+        s.h.move_data_to(to);
+        s.h.set_availability("c", model::Availability::Drain);
+        s.pass(5);
+        ask(&mut s, to);
+        s.pass(3);
+        assert_eq!(s.nodes(), format!("{to}{from}"));
+        let names = (compared.iter()).map(|at: &usize| s.claim().retired[*at].name("data"));
+        assert_eq!(s.orders[from].comparable, Vec::from_iter(names));
+    }
+    s.deploy(labelled(db(0), SYNC));
+    assert!(s.orders["a"].comparable.is_empty());
+}
+
+#[test]
+fn older_managers_get_no_record_of_writes_that_were_not_synced() {
+    let mut s = Swarm::with(AUTO);
+    let format = Feature::SyncStandbys.format();
+    s.h.write(vec![Change::RaiseFormat { format }]);
+    s.has_server = true;
+    s.deploy(labelled(db(1), SYNC));
+    ask(&mut s, "a");
+    s.edit = silence;
+    s.lose("a", 10);
+    assert!(s.claim().retired[0].is_handed_over);
+}
+
+#[test]
+fn max_loss_does_not_apply_to_a_standby_in_step() {
+    let mut s = with_sync(SYNC);
+    (s.age, s.edit) = (Some(SECOND * 3600), silence);
+    ask(&mut s, "a");
+    s.lose("a", 10);
+    assert_eq!(s.claim().node.as_str(), "c");
+}
+
+#[test]
+fn the_other_synchronous_copies_are_overwritten_only_after_a_failover_with_all_commits() {
+    for is_in_step in [true, false] {
+        let mut s = with_sync("sync=commit,copies=2");
+        let other = s.claim().standby_on(&"c".into()).unwrap().clone();
+        if is_in_step {
+            ask(&mut s, "a");
+        }
+        s.lose("a", 30);
+        assert_eq!(s.fail_over("b", true), "");
+        s.pass(2);
+        assert_eq!(s.claim().node.as_str(), "b");
+        assert_eq!(s.state().members.contains(&other), is_in_step);
+    }
+}

@@ -109,6 +109,9 @@ fn a_shutdown_without_a_last_round_is_waited_for_also_by_the_next_leader() {
 #[test]
 fn the_wait_ends_with_the_hosts_return_or_an_operators_failover() {
     let mut s = Swarm::with(AUTO);
+    // The wait counts from the shutdown, and not from the leader's election.
+    s.now += SHUTDOWN_WAIT;
+    s.pass(1);
     s.shut_down_without_last_round();
     s.h.reconnect("a");
     s.pass(10);
@@ -131,6 +134,10 @@ fn after_a_restart_of_all_hosts_the_primary_is_waited_for() {
     s.change_leader();
     s.lose("a", 60);
     assert!(s.status().obstacle.contains("host-a may have shut down"));
+    let (id, force) = ("a".into(), true);
+    s.h.execute(Write::RemoveNode { id, force }).unwrap();
+    s.pass(5);
+    assert_eq!(s.primary(), "b", "a removed node does not return");
 
     // This leader has seen the primary fail.
     let mut s = Swarm::with(AUTO);
@@ -148,7 +155,7 @@ fn a_primary_with_a_dead_disk_is_replaced_once_its_lease_has_ended() {
     assert_eq!(s.state().failover, None, "a short fault begins nothing");
     s.pass(14);
     assert!(!s.orders["a"].primaries[0].is_granted);
-    assert_eq!(s.primary(), "a");
+    assert_eq!((s.primary(), s.status().obstacle.as_str()), ("a", ""));
     s.pass(6);
     assert_eq!(s.h.placements(&s.db), "b:1");
     let old = s.h.store.task(&old).map(|it| it.status.state);
@@ -221,5 +228,45 @@ fn a_silent_primary_stays_while_its_standbys_grant_its_leases() {
     assert_eq!(s.state().failover, None);
     s.edit = |node, _, _| node != "a";
     s.pass(3);
+    assert_eq!(s.primary(), "b");
+}
+
+#[test]
+fn a_last_round_hands_over_the_old_copy_and_keeps_the_other_standbys() {
+    let mut s = Swarm::with("copies=2,every=10s,failover=auto");
+    let format = Feature::UnsyncedWrites.format();
+    s.h.write(vec![Change::RaiseFormat { format }]);
+    let mut others = s.state().members.clone();
+    s.leave(Away::Host);
+    // The other standby's age is unknown, because it does not report during the failover.
+    s.edit = |node, orders, report| node != "c" && last_round(node, orders, report);
+    s.pass(3);
+    others.retain(|it| it.node.as_str() != "b");
+    assert_eq!((s.primary(), &s.state().members), ("b", &others));
+    assert!(s.claim().retired[0].is_handed_over);
+}
+
+#[test]
+fn a_dead_disk_without_a_standby_is_not_blamed_on_manual_failover() {
+    let mut s = Swarm::with(AUTO);
+    s.deploy(db(1));
+    s.deploy(labelled(on(&db(1), "a"), AUTO));
+    s.edit = dead_disk;
+    s.pass(10);
+    assert_eq!(
+        (s.nodes(), s.status().obstacle),
+        ("a".into(), String::new())
+    );
+}
+
+#[test]
+fn force_replaces_a_primary_whose_daemon_has_just_stopped() {
+    let mut s = Swarm::with("copies=1");
+    (s.h.absence_limit, s.h.answering) = (Some(SECOND * 60), ["a".into()].into());
+    s.h.connect(&"a".into());
+    s.pass(1);
+    s.leave(Away::Daemon);
+    assert_eq!(s.fail_over("b", true), "");
+    s.lose("a", 2);
     assert_eq!(s.primary(), "b");
 }

@@ -31,6 +31,16 @@ impl Swarm {
         assert_eq!(s.claim().failing_over().unwrap().to.host, "host-b");
         s
     }
+
+    /// The seconds until the failover fails, and its error.
+    fn await_failure(&mut self) -> (u32, String) {
+        let seconds = (1..100).find(|_| {
+            self.pass(1);
+            self.claim().failing_over().is_none()
+        });
+        let error = self.state().failover.as_ref().unwrap().error.clone();
+        (seconds.unwrap(), error)
+    }
 }
 
 #[test]
@@ -114,4 +124,49 @@ fn a_failover_ends_as_soon_as_its_copy_is_reported_damaged() {
     };
     s.pass(2);
     assert_eq!(s.claim().failing_over(), None);
+}
+
+#[test]
+fn a_standby_that_reports_an_error_or_no_copy_gets_a_minute_and_one_that_is_down_gets_less() {
+    let cases: [(fn(&mut Swarm), _, _); 3] = [
+        (
+            |s| {
+                s.edit = |_, _, report| {
+                    (report.copies.iter_mut()).for_each(|it| it.error = "busy".into());
+                    true
+                };
+            },
+            45..50,
+            "busy",
+        ),
+        (|s| s.age = None, 45..50, "it took too long"),
+        (|s| s.lose("b", 0), 1..15, "node host-b is down"),
+    ];
+    for (trouble, seconds, why) in cases {
+        let mut s = Swarm::stuck(AUTO);
+        trouble(&mut s);
+        let (waited, error) = s.await_failure();
+        assert!(seconds.contains(&waited), "{waited} s: {error}");
+        assert!(error.ends_with(why), "{error}");
+    }
+}
+
+#[test]
+fn a_slow_standby_gives_way_to_another_which_gets_more_time() {
+    let mut s = Swarm::stuck("copies=2,every=10s,failover=auto");
+    s.damaged = "bc";
+    assert!(s.await_failure().0 < 60);
+    s.pass(10);
+    let next = s.claim().failing_over().unwrap().clone();
+    assert_eq!(next.to.host, "host-c");
+    s.pass(120);
+    assert_eq!(s.claim().failing_over(), Some(&next));
+}
+
+#[test]
+fn a_failover_that_replaces_another_gets_its_own_time() {
+    let mut s = Swarm::stuck("copies=2,every=10s,failover=auto");
+    s.damaged = "bc";
+    assert_eq!(s.fail_over("c", false), "");
+    assert!(s.await_failure().0 >= 60);
 }

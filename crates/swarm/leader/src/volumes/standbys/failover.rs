@@ -323,10 +323,7 @@ impl Coordinator {
         if self.has_last_round(view, group, &failover.to, now) {
             return Ok(Some(Duration::ZERO));
         }
-        if !failover.is_forced
-            && !group.state.policy.allows_older_copies()
-            && group.state.policy.is_sync
-        {
+        if !failover.is_forced && !group.state.policy.allows_older_copies() {
             return Err(not_in_step(&failover.to));
         }
         let since_grant = self.since_grant(group, now).min(report.since_grant);

@@ -60,3 +60,15 @@ fn a_copy_from_a_swarm_with_older_managers_stays() {
     assert!(superseded(&mut s).is_empty());
     assert_eq!(s.nodes(), "ba");
 }
+
+#[test]
+fn only_its_own_host_deletes_a_copy_and_not_while_the_volume_is_in_doubt() {
+    let mut s = Site::new().s;
+    s.deploy(labelled(db(1), "copies=2"));
+    s.h.move_data_to("b");
+    assert_eq!(superseded(&mut s), [s.claim().retired[0].name("data")]);
+    assert_eq!(s.orders["a"].superseded.len(), 1);
+    let newer = copies::copy("newer", &[s.claim().mark.as_str()]);
+    s.h.has("c", &[newer]);
+    assert!(superseded(&mut s).is_empty());
+}
