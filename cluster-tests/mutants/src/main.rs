@@ -5,6 +5,7 @@
 //! checkout, because a build for each would take a day. Each meets only the tests in which its guard has the other value.
 #![forbid(unsafe_code)]
 
+mod confine;
 mod guards;
 mod suites;
 mod switch;
@@ -31,10 +32,8 @@ fn main() -> Result<()> {
     let (work, texts) = arguments
         .split_first()
         .context("usage: mutants WORK-DIRECTORY [TEXT...]")?;
-    let (tree, cache) = (
-        Path::new(work).join("tree"),
-        Path::new(work).join("baselines"),
-    );
+    let [tree, cache, scratch] =
+        ["tree", "baselines", "scratch"].map(|it| Path::new(work).join(it));
     let (paths, suites) = read_selection()?;
     let mut mutants = copy_checkout(&tree, &paths)?;
     let explained = read_survivors()?;
@@ -54,7 +53,9 @@ fn main() -> Result<()> {
 
     let tests = suites::build(&tree, &suites)?;
     fs::create_dir_all(&cache)?;
-    let baselines = in_parallel(&tests, |test| test.baseline(&cache))?;
+    // Tests are confined without a mutant too, or else one that fails because of it would seem to catch them all.
+    let confine = |job: usize| confine::this_thread(&scratch.join(job.to_string()), &cache);
+    let baselines = in_parallel(&tests, confine, |test| test.baseline(&cache))?;
     let mut passing = Vec::new();
     for (test, baseline) in tests.iter().zip(baselines) {
         match baseline {
@@ -68,7 +69,9 @@ fn main() -> Result<()> {
     passing.sort_by_key(|(_, baseline)| baseline.duration);
     println!("{} tests", passing.len());
 
-    let are_caught = in_parallel(&mutants, |mutant| is_caught(mutant, &passing))?;
+    let are_caught = in_parallel(&mutants, confine, |mutant| is_caught(mutant, &passing))?;
+    // Tests that were killed have left their files.
+    fs::remove_dir_all(&scratch)?;
     let survivors = mutants
         .iter()
         .zip(are_caught)
@@ -112,8 +115,10 @@ fn is_caught(mutant: &Mutant, tests: &[(&Test, Baseline)]) -> Result<bool> {
     Ok(false)
 }
 
+/// Each thread calls `prepare` with its number first, and does no work if that fails.
 fn in_parallel<T: Sync, R: Send>(
     items: &[T],
+    prepare: impl Fn(usize) -> Result<()> + Sync,
     work: impl Fn(&T) -> Result<R> + Sync,
 ) -> Result<Vec<R>> {
     let (queue, results) = (
@@ -121,19 +126,19 @@ fn in_parallel<T: Sync, R: Send>(
         Mutex::new(BTreeMap::new()),
     );
     let next = || queue.lock().expect("no worker panics").next();
-    std::thread::scope(|scope| {
-        for _ in 0..JOBS {
-            scope.spawn(|| {
-                while let Some((position, item)) = next() {
-                    let result = work(item);
-                    results
-                        .lock()
-                        .expect("no worker panics")
-                        .insert(position, result);
-                }
-            });
+    let run = |job| -> Result<()> {
+        prepare(job)?;
+        while let Some((position, item)) = next() {
+            let result = work(item);
+            let mut results = results.lock().expect("no worker panics");
+            results.insert(position, result);
         }
-    });
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let workers = Vec::from_iter((0..JOBS).map(|job| scope.spawn(move || run(job))));
+        (workers.into_iter()).try_for_each(|it| it.join().expect("no worker panics"))
+    })?;
     results
         .into_inner()
         .expect("no worker panics")
