@@ -2,7 +2,7 @@
 
 use crate::volumes::mirror::seal::{Outline, SEAL, is_broken};
 use std::fs::{self, File};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 #[test]
 fn a_seal_ignores_the_times_of_directories_and_vouches_for_nothing_unless_it_is_read() {
@@ -32,5 +32,24 @@ fn a_seal_covers_the_bytes_of_up_to_256_mib_of_regular_files() {
         file.set_len(size).unwrap();
         let outline = Outline::of(scratch.path(), &|| Ok(())).unwrap();
         assert_eq!(outline.is_small(), is_small);
+    }
+}
+
+#[test]
+fn other_bytes_or_another_time_of_a_file_break_a_seal() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (copy, file) = (scratch.path(), scratch.path().join("_data/file"));
+    fs::create_dir(copy.join("_data")).unwrap();
+    let write = |content: &str, seconds| {
+        fs::write(&file, content).unwrap();
+        let time = UNIX_EPOCH + Duration::from_secs(seconds);
+        File::open(&file).unwrap().set_modified(time).unwrap();
+    };
+    write("good", 1);
+    let outline = Outline::of(copy, &|| Ok(())).unwrap();
+    outline.write_seal(copy).unwrap();
+    for (content, seconds, breaks) in [("gold", 1, true), ("good", 2, true), ("good", 1, false)] {
+        write(content, seconds);
+        assert_eq!(is_broken(copy).unwrap(), breaks, "{content} at {seconds} s");
     }
 }
