@@ -30,7 +30,8 @@ start_postgres() {
 }
 
 check_volume_fs() {
-    [ -x "$fs_tools/bin/fsx" ] || compile run cargo install --debug --root "$fs_tools" pjdfstest@0.2.2 fsx@0.3.2
+    [ -x "$fs_tools/bin/pjdfstest" ] || compile run cargo install --debug --root "$fs_tools" pjdfstest@0.2.2
+    [ -x "$fs_tools/bin/fsx" ] || compile run cargo install --root "$fs_tools" fsx@0.3.2
     truncate -s 1G "$scratch/disk"
     mkfs.ext4 -q "$scratch/disk"
     mkdir "$scratch/ext4"
@@ -46,7 +47,10 @@ check_volume_fs() {
         say "$place"
         "$fs_tools/bin/pjdfstest" -c "$work/pjdfstest.toml" -p "$scratch/ext4/$place" -s "$scratch" >"$work/$place.txt" 2>&1 || true
         grep '^Summary' "$work/$place.txt"
-        run "$fs_tools/bin/fsx" -f "$work/fsx.toml" -P "$work" -N "${1:-200000}" -S "$seed" "$scratch/ext4/$place/fsx"
+        # fsx never unmaps what it has read, which slows down each later operation. So it runs many short times.
+        for offset in $(seq 0 5000 $((${1:-200000} - 1))); do
+            run "$fs_tools/bin/fsx" -f "$work/fsx.toml" -P "$work" -N 5000 -S $((seed + offset)) "$scratch/ext4/$place/fsx"
+        done
     done
     sync "$scratch/ext4/mount/fsx"
     run diff -r "$scratch/ext4/content" "$scratch/ext4/standby/content"
