@@ -203,3 +203,19 @@ fn only_what_can_take_over_is_committed() {
     assert!(error.to_string().contains("user.large"), "{error}");
     assert_eq!(standby.describe(), old);
 }
+
+#[test]
+fn damage_between_a_reservation_and_the_takeover_breaks_the_seal() {
+    let (Some(source), Some(standby_disk)) = (Disk::new("ext4"), Disk::new("ext4")) else {
+        return;
+    };
+    let (mut primary, mut standby) = (Primary::new(&source), Standby::new(&standby_disk));
+    primary.write("file", 0, 100, 1);
+    primary.snapshot();
+    standby.round(&primary);
+    let content = standby.tree().unwrap();
+    let is_broken = || crate::volumes::mirror::seal::is_broken(content.parent().unwrap()).unwrap();
+    assert!(!is_broken());
+    fs::remove_file(content.join("file")).unwrap();
+    assert!(is_broken());
+}
