@@ -3,12 +3,14 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 
 /// Where tests keep their files. Each thread has its own, so that one mutant cannot make the test of another fail.
 const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp/starling-hosts"];
@@ -19,9 +21,34 @@ fn mount_at(source: &Path, target: &Path, flags: MsFlags) -> nix::Result<()> {
     mount(Some(source), target, None::<&str>, flags, None::<&str>)
 }
 
+/// A thread's mount namespace. Dropping it kills the processes in it and their children, because a test that fails may leave
+/// its supervisor and containers.
+pub(crate) struct Confinement(PathBuf);
+
+fn parent_of(pid: i32) -> Option<i32> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let mut lines = status.lines();
+    lines.find_map(|it| it.strip_prefix("PPid:")?.trim().parse().ok())
+}
+
+impl Drop for Confinement {
+    fn drop(&mut self) {
+        let is_inside =
+            |pid: i32| fs::read_link(format!("/proc/{pid}/ns/mnt")).is_ok_and(|it| it == self.0);
+        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|it| it.file_name().to_str()?.parse().ok());
+        let left = pids.filter(|&pid| is_inside(pid) || parent_of(pid).is_some_and(is_inside));
+        // All are listed first, because a killed parent loses its children.
+        for pid in Vec::from_iter(left) {
+            // It may have ended meanwhile.
+            let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+        }
+    }
+}
+
 /// Gives this thread and the programs that it starts a mount namespace in which all files are read-only, except those in
-/// `writable`. Their temporary files are in `scratch`.
-pub(crate) fn this_thread(scratch: &Path, writable: &Path) -> Result<()> {
+/// `writable`. Their temporary files are in `scratch`. This must not be the main thread, whose namespace is the process's.
+pub(crate) fn this_thread(scratch: &Path, writable: &Path) -> Result<Confinement> {
     let writable = writable.canonicalize()?;
     ensure!(
         !TEMPORARY.iter().any(|it| writable.starts_with(it)),
@@ -53,7 +80,7 @@ pub(crate) fn this_thread(scratch: &Path, writable: &Path) -> Result<()> {
             result => result.with_context(|| format!("cannot protect {}", point.display()))?,
         }
     }
-    Ok(())
+    Ok(Confinement(fs::read_link("/proc/thread-self/ns/mnt")?))
 }
 
 #[cfg(test)]
@@ -62,7 +89,7 @@ mod tests {
     use std::process::Command;
 
     #[test]
-    fn a_program_can_delete_only_its_own_files() {
+    fn a_program_deletes_only_its_own_files_and_ends_with_its_job() {
         if !nix::unistd::geteuid().is_root() {
             return test_support::not_checked("root", "a mount namespace needs root");
         }
@@ -73,11 +100,14 @@ mod tests {
         fs::write(&kept, "").unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                this_thread(&scratch, &writable).unwrap();
+                let confinement = this_thread(&scratch, &writable).unwrap();
                 let mut shell = Command::new("sh");
                 shell.args(["-c", r#"rm -f "$1" "$2"; touch "$0/new" /tmp/new"#]);
                 shell.args([&writable, &kept, shared.path()]);
                 assert!(shell.output().unwrap().status.success());
+                let mut left = Command::new("sleep").arg("10").spawn().unwrap();
+                drop(confinement);
+                assert_eq!(left.wait().unwrap().code(), None);
             });
         });
         let (new, temporary) = (writable.join("new"), scratch.join("0/new"));

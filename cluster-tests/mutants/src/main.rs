@@ -18,6 +18,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use confine::Confinement;
 use guards::Mutant;
 use suites::{Baseline, Suite, Test};
 
@@ -115,10 +116,10 @@ fn is_caught(mutant: &Mutant, tests: &[(&Test, Baseline)]) -> Result<bool> {
     Ok(false)
 }
 
-/// Each thread calls `prepare` with its number first, and does no work if that fails.
+/// Each thread calls `confine` with its number first, and does no work if that fails.
 fn in_parallel<T: Sync, R: Send>(
     items: &[T],
-    prepare: impl Fn(usize) -> Result<()> + Sync,
+    confine: impl Fn(usize) -> Result<Confinement> + Sync,
     work: impl Fn(&T) -> Result<R> + Sync,
 ) -> Result<Vec<R>> {
     let (queue, results) = (
@@ -127,7 +128,7 @@ fn in_parallel<T: Sync, R: Send>(
     );
     let next = || queue.lock().expect("no worker panics").next();
     let run = |job| -> Result<()> {
-        prepare(job)?;
+        let _confinement = confine(job)?;
         while let Some((position, item)) = next() {
             let result = work(item);
             let mut results = results.lock().expect("no worker panics");
