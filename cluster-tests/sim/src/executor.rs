@@ -230,7 +230,8 @@ impl World {
         let why = format!("check {number} failed");
         let weak = image.starts_with(WEAK_IMAGE);
         let health = match &container.health {
-            Some(Health::Unhealthy(_)) => return, // It stays so until it is stopped.
+            // It stays so until it is stopped, or until `finish_initializing`.
+            Some(Health::Unhealthy(_)) => return,
             Some(Health::Healthy) if weak && falters && !calm => Health::Unhealthy(why),
             _ if calm || weak => Health::Healthy,
             _ if image.starts_with(SLOW_IMAGE) && number >= CHECKS / 3 => Health::Healthy,
@@ -251,6 +252,25 @@ impl World {
         if changed {
             self.trace(|| format!("host {host}: {task} is {health:?}"));
             self.step_worker(host, Input::Did(task, Outcome::Health(health)));
+        }
+    }
+
+    /// Lets the checks of the unhealthy containers that may be initializing their data succeed. Their hosts leave them
+    /// running, and a real engine keeps probing them, so they recover when the faults end.
+    pub(super) fn finish_initializing(&mut self, host: Id) {
+        let mut recovered = Vec::new();
+        for (task, container) in &mut self.hosts[host].containers {
+            let initializes = container.task.initializes && !container.was_healthy;
+            let is_unhealthy = matches!(container.health, Some(Health::Unhealthy(_)));
+            if initializes && is_unhealthy && container.is_running() {
+                container.health = Some(Health::Healthy);
+                container.was_healthy = true;
+                recovered.push(task.clone());
+            }
+        }
+        for task in recovered {
+            self.trace(|| format!("host {host}: {task} is Healthy"));
+            self.step_worker(host, Input::Did(task, Outcome::Health(Health::Healthy)));
         }
     }
 

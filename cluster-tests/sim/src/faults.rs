@@ -217,6 +217,7 @@ impl World {
         for host in 0..HOSTS {
             self.after(Duration::from_millis(10), Event::Boot { host });
             self.after(Duration::from_millis(3000), Event::StartDaemon { host });
+            self.finish_initializing(host);
         }
         self.after(Duration::from_secs(1), Event::ReactivateNodes);
     }
