@@ -24,6 +24,8 @@ pub(super) struct Rehearsal {
     effects: Vec<Effect>,
     /// The containers of each service before the loss.
     before: BTreeMap<String, usize>,
+    /// The services whose update was under way before the loss.
+    updating: BTreeSet<String>,
     /// Until when each was seen to be stopped.
     outages: BTreeMap<(EffectKind, String), Duration>,
 }
@@ -102,12 +104,17 @@ impl World {
             .position(|host| host.node == loss.node)
             .expect("a host");
         self.trace(|| format!("predicted: {loss:?}"));
+        let updating = self.checker.reference.services().filter(|service| {
+            let update = service.update_status.as_ref();
+            update.is_some_and(|it| it.state.is_under_way())
+        });
         let rehearsal = Rehearsal {
             host,
             began: self.now,
             had_router: !self.routers().is_empty(),
             effects: loss.effects,
             before: self.containers_of_services(),
+            updating: updating.map(|it| it.spec.name.clone()).collect(),
             outages: BTreeMap::new(),
         };
         self.lose_power(host);
@@ -124,6 +131,7 @@ impl World {
             host,
             had_router,
             before,
+            updating,
             outages,
             effects,
             ..
@@ -185,14 +193,25 @@ impl World {
                     matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused)
                 })
         };
+        // Nor does it count on a spec that no task has run with, while an update is under way.
+        let is_untried = |effect: &Effect| {
+            effect.needs_person
+                && updating.contains(&effect.name)
+                && effect.reason.ends_with("a spec that has not run yet")
+        };
+        let doubts_spec = |effect: &Effect| is_paused(effect) || is_untried(effect);
         let doubts_routes = effects
             .iter()
-            .any(|it| it.kind == EffectKind::Service && is_paused(it));
+            .any(|it| it.kind == EffectKind::Service && doubts_spec(it));
         let is_doubt = |it: &mut Effect| {
-            is_paused(it) || (doubts_routes && it.kind == EffectKind::Route && it.needs_person)
+            doubts_spec(it) || (doubts_routes && it.kind == EffectKind::Route && it.needs_person)
         };
         for doubt in effects.extract_if(.., is_doubt) {
-            outages.retain(|(_, name), _| *name != doubt.name);
+            outages.remove(&key(&doubt));
+            // A service that runs against the prediction may do so with fewer tasks.
+            if doubt.kind == EffectKind::Service {
+                outages.remove(&(EffectKind::Replicas, doubt.name));
+            }
         }
         let is_true = |effect: &Effect| {
             effect
