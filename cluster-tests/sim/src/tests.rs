@@ -9,7 +9,20 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 9] = [302, 343, 664, 867, 1722, 1741, 5126, 70_039, 971_251_012];
+const REGRESSION_SEEDS: [u64; 12] = [
+    302,
+    343,
+    664,
+    867,
+    1722,
+    1741,
+    5126,
+    70_039,
+    971_251_012,
+    3_296_700_134,
+    3_296_700_159,
+    3_296_700_206,
+];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;
 /// The run stops after this many failures. `STARLING_FAILURES=n` overrides it.
