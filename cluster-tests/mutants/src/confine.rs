@@ -47,7 +47,8 @@ impl Drop for Confinement {
 }
 
 /// Gives this thread and the programs that it starts a mount namespace in which all files are read-only, except those in
-/// `writable`. Their temporary files are in `scratch`. This must not be the main thread, whose namespace is the process's.
+/// `writable` and [`KERNEL`]. Their temporary files are in `scratch`. This must not be the main thread, whose namespace is
+/// the process's.
 pub(crate) fn this_thread(scratch: &Path, writable: &Path) -> Result<Confinement> {
     let writable = writable.canonicalize()?;
     ensure!(
