@@ -1,5 +1,6 @@
 //! A server in a mount namespace of the test's thread, with the test as its leader.
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -40,6 +41,10 @@ impl Rig {
     /// The script `before` runs before the server starts. The standby is in memory, where its syncs wait for no other test.
     pub(crate) fn new(before: &str) -> Rig {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+        // As the daemon does. Each standby keeps hundreds of files open, and tests may share a process.
+        let mut limit = getrlimit(Resource::Nofile);
+        limit.current = limit.maximum;
+        setrlimit(Resource::Nofile, limit).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let server = Server(directory.path().join("server"));
         let state = Replication {
