@@ -142,8 +142,10 @@ fn keeps_its_task(plan: &ServicePlan<'_>, slot: &SlotKey) -> bool {
 /// Under start-first: whether the new task ended with no attempts left, while the old one still runs.
 fn is_given_up(plan: &ServicePlan<'_>, members: &[Member]) -> bool {
     let ended = |m: &&Member| m.is_over() && m.is_of(plan.service.spec_version);
-    let newest = members.iter().rfind(ended);
-    newest
+    // A canary that ended before its slot returned to the stable spec was no attempt to replace that task.
+    let mut attempts = members.iter().rev().take_while(|m| !m.dirty);
+    attempts
+        .find(ended)
         .and_then(|m| m.task.as_ref())
         .is_some_and(|task| restart::is_final(task))
 }

@@ -366,6 +366,24 @@ fn a_global_service_keeps_its_old_nodes_and_its_number_of_canaries() {
 }
 
 #[test]
+fn a_promotion_reaches_the_node_of_a_former_canary_that_is_not_restarted() {
+    let mut world = World::new();
+    world.create_as("s", Mode::Global, |s| {
+        s.update_canary = 1;
+        restart(s, RestartCondition::None, 0);
+    });
+    world.update(|s| image(s, "v2"));
+    assert_awaits(&mut world, "v2 good good");
+    world.write_node_state("n1", NodeState::Down);
+    world.end_at(&model::SlotKey::Node("n1".into()), TaskState::Failed);
+    assert_awaits(&mut world, "v2 good");
+    world.node_state("n1", NodeState::Ready);
+    assert_awaits(&mut world, "good v2 good");
+    promote(&mut world);
+    assert_eq!(images(&world), "v2 v2 v2");
+}
+
+#[test]
 fn canaries_wait_for_dependencies_and_dependents_for_the_promotion() {
     let after = |service: &str| {
         let (service, condition) = (service.into(), Condition::Started);
