@@ -170,6 +170,7 @@ features! {
     PortForwards:     "'starling service port-forward'",      V0_6, OwnNode;
     PathRestores:     "'starling volume backup restore --path'", V0_6, OwnNode;
     TrackedWrites:    "track=writes",                         V0_6, Managers | AllNodes;
+    LateRounds:       "doubt about a round that ends after a restore", V0_6, Managers;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -114,6 +114,16 @@ fn is_reported(view: &Store, claim: &Claim) -> bool {
         && copies.any(|it| it.name == claim.volume && it.mark == claim.mark.as_str())
 }
 
+/// Whether the volume is in doubt because of a copy that succeeds the node's own. A claim would end that doubt, since its
+/// new mark is in no chain.
+fn is_outdated(view: &Store, node: &Node, volume: &str) -> bool {
+    let own = node.copies.list.iter().find(|copy| copy.name == volume);
+    own.is_some_and(|own| {
+        let mut copies = view.copies_of(volume).into_iter();
+        copies.any(|(_, copy)| !copy.is_settled && copy.succeeds(own))
+    })
+}
+
 /// Whether each shared volume of one service is split. Finding that out visits all of its tasks.
 type Splits = BTreeMap<String, bool>;
 
@@ -131,6 +141,7 @@ fn adopted(view: &Store, service: &Service, task: &Task, splits: &mut Splits) ->
         .iter()
         .filter(|v| v.is_claimed_by(&service.spec) && view.claim(&v.name).is_none())
         .filter(|v| !v.is_shared_in(&service.spec) || !is_split(&v.name))
+        .filter(|v| !is_outdated(view, node, &v.name))
         .map(|v| Claim::new(v.name.clone(), task, node, ClaimState::Adopted))
         .collect()
 }

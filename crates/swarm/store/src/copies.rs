@@ -4,7 +4,7 @@ use crate::Store;
 use crate::indexes::Indexes;
 use crate::tables::Tables;
 use model::volume::copies::{Copies, Doubt, VolumeCopy};
-use model::{Node, Task};
+use model::{Feature, Node, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -63,7 +63,17 @@ impl Tables {
             && (self.local_volumes(task).iter()).any(|it| self.is_in_doubt(&it.name))
     }
 
-    pub(crate) fn copies_after(&self, node: &Node, report: &Copies) -> Copies {
+    /// Whether a standby's copy is of a later claim than the swarm's own, or replaces one that may be. After a restore, a
+    /// standby follows its former orders for a while, so a round can end after the node's first report.
+    fn is_of_late_round(&self, node: &Node, copy: &VolumeCopy) -> bool {
+        let claim = self.claims.get(&copy.volume);
+        let mut known = node.copies.list.iter();
+        copy.source().is_some()
+            && (claim.is_some_and(|it| copy.follows.iter().any(|mark| mark == it.mark.as_str()))
+                || known.any(|it| it.name == copy.name && !it.is_settled))
+    }
+
+    pub(crate) fn copies_after(&self, node: &Node, report: &Copies, format: u32) -> Copies {
         let is_first = !node.copies.is_reported;
         let is_restored = (self.cluster()).is_some_and(|it| it.backups.recovery.is_some());
         let known = node.copies.list.iter().map(|it| ((&it.name, &it.mark), it));
@@ -81,10 +91,11 @@ impl Tables {
             }
             let is_claimed = (self.claims.get(&copy.name))
                 .is_some_and(|claim| claim.node == node.id && claim.mark.as_str() == copy.mark);
-            // Only a node's first report can reveal a claim that the swarm does not know, so later reports make no
-            // copy unsettled. An unsettled copy stays so when it is retired under another name.
+            // Except for late rounds, only a node's first report can reveal a claim that the swarm does not know. An
+            // unsettled copy stays so when it is retired under another name.
             let may_be_newer = (is_first && (is_restored || !copy.is_settled))
-                || unsettled.contains(&(&reported.volume, &reported.mark));
+                || unsettled.contains(&(&reported.volume, &reported.mark))
+                || (Feature::LateRounds.is_in(format) && self.is_of_late_round(node, reported));
             copy.is_settled =
                 is_claimed || !may_be_newer || copy.mark.is_empty() || !self.claims_are_on();
             copy
@@ -127,6 +138,6 @@ impl Store {
 
     /// What would be known of a node's copies after this report.
     pub fn copies_after(&self, node: &Node, report: &Copies) -> Copies {
-        self.tables.copies_after(node, report)
+        self.tables.copies_after(node, report, self.format)
     }
 }

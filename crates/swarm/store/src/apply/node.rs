@@ -43,7 +43,7 @@ impl Run<'_> {
             }
             Change::SetNodeCopies { id, copies } => {
                 let old = self.tables.known_node(id)?;
-                let copies = self.tables.copies_after(&old, copies);
+                let copies = self.tables.copies_after(&old, copies, self.format);
                 self.write_node(id, |node| node.copies = copies)
             }
             Change::RemoveNode { id } => {

@@ -68,7 +68,7 @@ fn evidence(feature: Feature) -> &'static str {
         SyncStandbys => "Standbys.in_step ",
         FailoverOptions | ConvertedCopies => "StandbyPolicy.failover_after ",
         UnsyncedWrites => "PromoteStandby.may_lack_writes ",
-        StartChecks | UndoneMoves | ProjectFiles => "VolumeMove.undoes ",
+        StartChecks | UndoneMoves | ProjectFiles | LateRounds => "VolumeMove.undoes ",
         RebootQueues => "RebootRun.asking ",
         ProviderChecks => "Provider.servers ",
         Providers => "RoutingState.providers ",

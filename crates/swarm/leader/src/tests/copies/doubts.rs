@@ -96,6 +96,55 @@ fn no_task_creates_a_volume_that_a_standby_has_a_copy_of() {
 }
 
 #[test]
+fn a_running_task_gets_no_claim_while_a_standby_has_a_later_copy() {
+    for is_later in [true, false] {
+        let mut h = unreported();
+        h.start(db(1));
+        let own = h.claimed_copy();
+        h.has("a", std::slice::from_ref(&own));
+        let mut marks = vec!["next".to_owned()];
+        marks.extend(is_later.then_some(own.mark));
+        let standby = VolumeCopy::of_standby("data", "s", &marks).unwrap();
+        // As in a swarm that was restored from before the claim.
+        let mut state = h.store.snapshot();
+        state.claims.clear();
+        h.store = Store::restore(state);
+        first_report(&mut h, "b", true, vec![standby]);
+        crate::tests::routing::elect(&mut h);
+        h.settle();
+        assert_eq!(h.store.claim("data").is_none(), is_later);
+        assert_eq!(h.store.is_in_doubt("data"), is_later);
+    }
+}
+
+#[test]
+fn a_standbys_later_report_casts_doubt_if_it_is_of_a_later_claim() {
+    for (is_later, is_known) in [(true, true), (false, true), (true, false)] {
+        let (mut h, _, own) = reported();
+        let format = Feature::LateRounds.format();
+        h.write(Vec::from_iter(
+            is_known.then_some(Change::RaiseFormat { format }),
+        ));
+        let mut marks = Vec::from_iter(is_later.then(|| "next".to_owned()));
+        marks.push(own.mark);
+        h.has("b", &[VolumeCopy::of_standby("data", "s", &marks).unwrap()]);
+        assert_eq!(h.store.is_in_doubt("data"), is_later && is_known);
+    }
+}
+
+#[test]
+fn a_round_does_not_settle_the_standby_copy_that_it_replaces() {
+    let mut h = unreported();
+    let format = Feature::LateRounds.format();
+    h.write(vec![Change::RaiseFormat { format }]);
+    for mark in ["first", "second"] {
+        let standby = VolumeCopy::of_standby("data", "s", &[mark.into()]);
+        h.has("b", &[standby.unwrap()]);
+        assert!(h.store.is_in_doubt("data"), "{mark}");
+    }
+}
+
+#[test]
 fn a_copy_that_was_given_up_casts_no_doubt_on_a_found_one() {
     let mut h = unreported();
     let given_up = VolumeCopy {
