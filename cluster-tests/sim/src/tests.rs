@@ -9,7 +9,7 @@ use std::time::Instant;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = ENOUGH_SEEDS;
 /// Additional seeds that once found a bug.
-const REGRESSION_SEEDS: [u64; 12] = [
+const REGRESSION_SEEDS: [u64; 18] = [
     302,
     343,
     664,
@@ -19,9 +19,15 @@ const REGRESSION_SEEDS: [u64; 12] = [
     5126,
     70_039,
     971_251_012,
+    1_907_455_510,
+    1_907_455_827,
+    1_907_455_939,
     3_296_700_134,
     3_296_700_159,
     3_296_700_206,
+    3_296_700_219,
+    3_296_700_471,
+    3_296_700_910,
 ];
 /// The number of seeds that is enough to cover every kind of event.
 const ENOUGH_SEEDS: u64 = 40;

@@ -24,7 +24,7 @@ pub(super) struct Rehearsal {
     effects: Vec<Effect>,
     /// The containers of each service before the loss.
     before: BTreeMap<String, usize>,
-    /// The services whose update was under way before the loss.
+    /// The services whose update was under way or not promoted before the loss.
     updating: BTreeSet<String>,
     /// Until when each was seen to be stopped.
     outages: BTreeMap<(EffectKind, String), Duration>,
@@ -106,7 +106,7 @@ impl World {
         self.trace(|| format!("predicted: {loss:?}"));
         let updating = self.checker.reference.services().filter(|service| {
             let update = service.update_status.as_ref();
-            update.is_some_and(|it| it.state.is_under_way())
+            service.canary.is_some() || update.is_some_and(|it| it.state.is_under_way())
         });
         let rehearsal = Rehearsal {
             host,
@@ -173,13 +173,14 @@ impl World {
             self.after(PERIOD, Event::Observe(rehearsal));
             return false;
         }
-        let is_replicated = |name: &str| {
+        // A paused start-first update leaves more tasks than replicas.
+        let lacks_replicas = |name: &str, count: usize| {
             view.service_by_name(name)
-                .is_some_and(|service| !service.spec.mode.is_global())
+                .is_some_and(|it| !it.spec.mode.is_global() && it.spec.replicas() > count as u64)
         };
-        let fewer = now
-            .iter()
-            .filter(|(name, count)| before.get(*name) > Some(count) && is_replicated(name));
+        let fewer = now.iter().filter(|(name, count)| {
+            before.get(*name) > Some(count) && lacks_replicas(name, **count)
+        });
         outages.extend(fewer.map(|(name, _)| ((EffectKind::Replicas, name.clone()), passed)));
         // The simulation of volumes checks the lost writes.
         effects.retain(|effect| effect.kind != EffectKind::Volume);
@@ -193,12 +194,8 @@ impl World {
                     matches!(it.state, UpdateState::Paused | UpdateState::RollbackPaused)
                 })
         };
-        // Nor does it count on a spec that no task has run with, while an update is under way.
-        let is_untried = |effect: &Effect| {
-            effect.needs_person
-                && updating.contains(&effect.name)
-                && effect.reason.ends_with("a spec that has not run yet")
-        };
+        // Nor does it count on a spec that no task has run with, or on the one that a failed update would return to.
+        let is_untried = |effect: &Effect| effect.needs_person && updating.contains(&effect.name);
         let doubts_spec = |effect: &Effect| is_paused(effect) || is_untried(effect);
         let doubts_routes = effects
             .iter()

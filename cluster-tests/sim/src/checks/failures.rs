@@ -70,11 +70,13 @@ impl Failures {
             .running_at
             .is_none_or(|at| new.status.applied_at.since(at) <= monitor);
         if ends && early && new.spec_version == service.spec_version {
+            // Whether such an exit is a failure depends on the task's predecessor, which the orchestrator's tests cover.
+            let may_be_done = new.status.state == TaskState::Complete && service.spec.may_finish();
             let all = self.services.entry(service.id.clone()).or_default();
             all.push(End {
                 at: step.index,
                 spec_version: new.spec_version,
-                counts: is_under_way(service) && old.is_wanted(),
+                counts: is_under_way(service) && old.is_wanted() && !may_be_done,
             });
         }
     }

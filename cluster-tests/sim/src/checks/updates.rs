@@ -1,6 +1,6 @@
 //! Rolling updates and rollbacks: which tasks are stopped, and how many slots are unavailable.
 
-use super::placement::suits;
+use super::placement::{satisfies, suits};
 use super::{CheckResult, Step, jobs};
 use model::node::{Availability, NodeState};
 use model::service::{Mode, Service, UpdateConfig, UpdateOrder, UpdateState};
@@ -16,6 +16,17 @@ pub(super) struct Updates {
     overlapping: BTreeSet<ServiceId>,
     /// Slots whose running task the current update has stopped and not yet replaced.
     out: BTreeMap<ServiceId, (u64, BTreeSet<SlotKey>)>,
+}
+
+/// Whether a global service has no canary on this node any more, and its stable spec excludes the node.
+fn has_lost_its_canary(step: &Step<'_>, service: &Service, task: &Task, node: &Node) -> bool {
+    let in_slot = step.view.tasks_in_slot(&service.id, &task.slot_key());
+    let is_canary = |t: &Arc<Task>| t.is_wanted() && !is_dirty(service, t);
+    let stable = service.canary.as_ref().map(|canary| &canary.stable.task);
+    service.spec.mode.is_global()
+        && stable.is_some_and(|stable| !satisfies(stable, node))
+        && is_dirty(service, task)
+        && !in_slot.iter().any(is_canary)
 }
 
 impl Updates {
@@ -86,7 +97,10 @@ impl Updates {
             return Ok(false);
         }
         let node = new.node.as_ref().and_then(|id| step.view.node(id));
-        if node.is_none_or(|node| !suits(step.view, service, new, node)) {
+        let may_stay = |node: &Arc<Node>| {
+            suits(step.view, service, new, node) && !has_lost_its_canary(step, service, new, node)
+        };
+        if !node.is_some_and(may_stay) {
             return Ok(false);
         }
         if service.spec.mode.is_job() {

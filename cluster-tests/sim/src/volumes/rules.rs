@@ -158,7 +158,8 @@ impl Hosts {
             });
         }
         let copy = self[receiver].disk.arrived(volume, mark);
-        let left = self[source].disk.volumes.get(volume);
+        // A directory without a mark has taken the place of a volume that was lost.
+        let left = (self[source].disk.volumes.get(volume)).filter(|it| !it.mark.is_empty());
         let is_whole = copy.is_some_and(|copy| left.is_none_or(|it| it.writes == copy.writes));
         let is_usable =
             self[source].users.contains_key(volume) || left.is_some_and(|it| !it.is_leaving);

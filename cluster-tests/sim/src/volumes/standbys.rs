@@ -211,7 +211,11 @@ impl Hosts {
             Message::Round(id, job, copy, boots) => {
                 let mut orders = own.daemon.leases.orders().standbys.iter();
                 let order = orders.find(|it| it.primary.copy == id && it.primary.node == peer)?;
+                let old = own.disk.standbys.get(&id).map(|it| &it.files.mark);
+                let is_news = copy.as_ref().is_some_and(|it| old != Some(&it.files.mark));
                 if order.job == job && !own.disk.is_dead && self.take_round(to, &id, &job, copy) {
+                    // The swarm knows nothing of this copy until one of the two hosts reports.
+                    self[to].is_heard &= !is_news || self[from].is_heard;
                     return Some(Message::Committed(id, boots?));
                 }
             }

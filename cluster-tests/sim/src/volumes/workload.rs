@@ -15,7 +15,8 @@ use model::container::{Mount, MountKind};
 use model::control::Write;
 use model::service::HostWait;
 use model::volume::backup::{BACKUP_LABEL, SNAPSHOT_LABEL, VolumeBackupChange};
-use model::{Claim, Feature, Mode, NodeId, Proposal, ServiceSpec, TaskId, Timestamp};
+use model::volume::moves::{Move, Phase};
+use model::{Claim, DesiredState, Feature, Mode, NodeId, Proposal, ServiceSpec, TaskId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -298,8 +299,18 @@ impl World {
 
     /// The other rules at rest then require that the tasks run.
     pub(crate) fn volumes_are_at_rest(&self) -> Result<(), String> {
-        let mut claims = self.checker.reference.claims();
-        match claims.find(|claim| claim.moving().is_some() || claim.is_paused()) {
+        let view = &self.checker.reference;
+        // Some jobs here never end.
+        let waits_for_job = |claim: &Claim, moving: &Move| {
+            let mut tasks = view.tasks_using(claim);
+            moving.phase == Phase::Copying
+                && moving.copied
+                && tasks.any(|task| task.desired == DesiredState::Complete)
+        };
+        let is_busy = |claim: &Claim| {
+            claim.is_paused() || claim.moving().is_some_and(|it| !waits_for_job(claim, it))
+        };
+        match view.claims().find(|claim| is_busy(claim)) {
             Some(claim) => Err(format!(
                 "a move or a backup's pause has not ended: {claim:?}"
             )),

@@ -15,6 +15,9 @@ use std::time::Duration;
 /// Long enough for a standby to be replaced.
 const LONG_ABSENCE: Duration = Duration::from_secs(600);
 
+/// A new leader waits for about 20 s. The reservation and the entries that are held up at random take up to 7 more.
+const FAILOVER_SECONDS: u32 = 30;
+
 type Disturbance = fn(&mut World);
 
 /// The kinds of disturbance, each with the most steps of an outage in which it prevails, and the percentage of those
@@ -311,7 +314,7 @@ impl World {
         let lost = self.primary();
         self.isolate(lost.unwrap_or(0));
         self.elect();
-        self.pass(25);
+        self.pass(FAILOVER_SECONDS);
         if self.primary() == lost {
             let standbys = self.standbys();
             (self.hosts).fail(format!("no standby has taken over: {standbys:?}"));

@@ -18,6 +18,8 @@ const MOMENT: usize = 10;
 /// The most looks at the problems, and the most refusals in a row that lead to another command.
 const MAX_LOOKS: usize = 12;
 const MAX_REFUSALS: usize = 2;
+/// How often the operator runs one command, which makes a new claim each time, before they turn to the next problem.
+const MAX_REPEATS: usize = 3;
 
 /// The commands in a message, without the program's name.
 fn commands(text: &str) -> impl Iterator<Item = &str> {
@@ -150,8 +152,10 @@ impl World {
         all.dedup();
         for command in all {
             let mark = self.store.claim(VOLUME).map(|it| it.mark.clone());
-            let attempt = format!("{command} with {mark:?}");
-            if done.contains(&attempt) {
+            let start = format!("{command} with ");
+            let attempt = format!("{start}{mark:?}");
+            let repeats = done.iter().filter(|it| it.starts_with(&start)).count();
+            if done.contains(&attempt) || repeats >= MAX_REPEATS {
                 continue;
             }
             let why = match self.insist(&command, asks_to_stop(text)) {

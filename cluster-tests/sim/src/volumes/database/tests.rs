@@ -5,6 +5,19 @@ use crate::Counts;
 /// The default number of seeds. `scripts/slow sim` runs more.
 const SEEDS: u64 = 64;
 
+/// Additional seeds that once failed.
+const REGRESSION_SEEDS: [u64; 9] = [
+    1_907_455_149,
+    1_907_455_784,
+    1_907_455_844,
+    1_907_455_950,
+    3_296_700_613,
+    3_296_700_771,
+    3_296_701_038,
+    3_296_701_094,
+    3_296_701_341,
+];
+
 /// What the default seeds must contain.
 const EVENTS: &[&str] = &[
     "an overruled host writes",
@@ -91,5 +104,14 @@ fn the_rules_of_volumes_hold_under_all_faults() {
     }
     if is_full {
         assert_all_occurred(&total);
+    }
+}
+
+#[test]
+fn the_rules_of_volumes_hold_on_seeds_that_once_failed() {
+    for seed in REGRESSION_SEEDS {
+        if let Err(failure) = crate::run_volumes(seed) {
+            panic!("{failure}");
+        }
     }
 }
