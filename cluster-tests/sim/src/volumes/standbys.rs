@@ -13,6 +13,8 @@ use std::time::Duration;
 /// The least age of a snapshot. The log has the age zero only for a last round.
 const ROUND_TIME: Duration = Duration::from_millis(1);
 
+const DAMAGED: &str = "the copy is damaged";
+
 impl Host {
     fn has_volume_of(&self, group: &Primary) -> bool {
         let own = self.disk.volumes.get(VOLUME).filter(|_| !self.disk.is_dead);
@@ -53,10 +55,15 @@ impl Host {
         let intact = Vec::from_iter(intact.iter().map(|group| group.term.clone()));
         let ordered = orders.standbys.iter().map(|it| &it.primary.copy);
         let ids = BTreeSet::from_iter(self.disk.standbys.keys().chain(ordered).cloned());
+        let to_reserve = (orders.standbys.iter()).filter(|it| matches!(it.job, Job::Reserve(_)));
+        let to_reserve = BTreeSet::from_iter(to_reserve.map(|it| it.primary.copy.clone()));
         let (obstacle, own_time) = (self.obstacle(VOLUME), self.clock.read(now));
         let copies = Vec::from_iter(ids.into_iter().map(|id| {
             let copy = self.disk.standbys.get(&id);
-            let snapshot = copy.map(|it| Snapshot {
+            // The attempt to reserve a copy finds its damage.
+            let is_damaged = copy.is_some_and(|it| it.is_damaged) && to_reserve.contains(&id);
+            let damage = is_damaged.then(|| DAMAGED.to_owned());
+            let snapshot = copy.filter(|_| !is_damaged).map(|it| Snapshot {
                 term: it.term.clone(),
                 age: now.since(it.taken) + ROUND_TIME,
                 bytes: 1,
@@ -69,7 +76,7 @@ impl Host {
                 silence: Duration::ZERO,
                 is_blocked: obstacle.is_some(),
                 is_failing: false,
-                error: obstacle.clone().unwrap_or_default(),
+                error: damage.or(obstacle.clone()).unwrap_or_default(),
             }
         }));
         Report {
@@ -184,7 +191,7 @@ impl Hosts {
     fn reserve(&mut self, host: usize, id: &StandbyId, mark: &MoveId) -> Result<(), String> {
         if (self[host].disk.standbys.get(id)).is_none_or(|it| it.is_damaged) {
             self.count("not reserved");
-            return Err("the copy is damaged".into());
+            return Err(DAMAGED.into());
         }
         self.vacate(host, VOLUME)?;
         let copy = self[host].disk.standbys.get_mut(id);
