@@ -117,7 +117,7 @@ impl Load<'_> {
     pub fn full_disk_at_first_copy(&self) -> Result<()> {
         let (source, receiver) = self.database.source_and_receiver()?;
         // Too little for the volume, but enough for the node to take tasks.
-        fill(receiver, 10_000_000 + 1_250_000 * self.database.scale)?;
+        leave_free(receiver, 10_000_000 + 1_250_000 * self.database.scale)?;
         let manager = self.database.cluster.follower()?;
         let refusal = manager.cli_refuses("volume move", &[VOLUME, receiver.name()])?;
         ensure!(refusal.contains(FULL), "{refusal}");
@@ -138,7 +138,7 @@ impl Load<'_> {
             ensure!(refusal.contains("is being moved"), "{refusal}");
             Ok(())
         })?;
-        fill(held.receiver, 0)?;
+        fill(held.receiver)?;
         held.release()?;
         self.fails_for_lack_of_space(held.source, held.receiver)
     }
@@ -151,7 +151,7 @@ impl Load<'_> {
             error.contains(FULL) || error.contains(NEARLY_FULL),
             "{moved}"
         );
-        sh(receiver, "rm data/ballast data/ballast-rest")?;
+        sh(receiver, "rm -f data/ballast data/ballast-rest")?;
         eventually("the new host takes tasks again", DEADLINE, || {
             let info = self
                 .database
@@ -220,14 +220,19 @@ impl Load<'_> {
     }
 }
 
-/// Fills the disk of `w2`, but for so many bytes. `fallocate` takes most of the space without writing it.
-fn fill(host: &Host, spare: u32) -> Result<()> {
-    let script = format!(
-        "mountpoint -q data; head -c {spare} /dev/zero >data/spare
-         fallocate -l $(stat -c %s disk) data/ballast || true
-         dd if=/dev/zero of=data/ballast-rest bs=4k 2>&1 || true; rm data/spare"
-    );
-    let said = sh(host, &script)?;
+/// Fills the disk of `w2`, but for so many bytes. It is never fuller meanwhile, because a node that has seen a full disk
+/// needs more free space to take tasks again.
+fn leave_free(host: &Host, bytes: u32) -> Result<()> {
+    let size = format!("$(($(stat -f -c '%a * %S' data) - {bytes}))");
+    let script = format!("mountpoint -q data; fallocate -l {size} data/ballast");
+    sh(host, &script).map(drop)
+}
+
+/// Fills the disk of `w2`. `fallocate` takes most of the space without writing it.
+fn fill(host: &Host) -> Result<()> {
+    let script = "mountpoint -q data; fallocate -l $(stat -c %s disk) data/ballast || true
+         dd if=/dev/zero of=data/ballast-rest bs=4k 2>&1 || true";
+    let said = sh(host, script)?;
     ensure!(said.contains(NO_SPACE), "{said}");
     Ok(())
 }
