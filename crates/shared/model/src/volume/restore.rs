@@ -71,9 +71,7 @@ impl Import<'_> {
             // of the former files, or by a copy that a node has yet to report after a restore.
             let mut standbys = claim.standbys.iter();
             let has_standby = standbys.any(|it| !it.members.is_empty() || !it.dropped.is_empty());
-            // It would also pass for the volume that a failed move has copied, and that copy would be deleted.
-            let has_copy = has_standby || !claim.discarded.is_empty();
-            return Ok(has_copy || self.is_in_doubt || self.awaits_nodes);
+            return Ok(has_standby || self.is_in_doubt || self.awaits_nodes);
         }
         let why = if !self.is_lost && !self.is_in_doubt {
             format!(
@@ -99,7 +97,6 @@ mod tests {
     use super::*;
     use crate::volume::claim::tests::{claim, node};
     use crate::volume::copies::VolumeCopy;
-    use crate::volume::moves::Leftover;
     use crate::volume::standby::Member;
 
     fn import<'a>(claim: &'a Claim, node: &'a Node) -> Import<'a> {
@@ -149,19 +146,6 @@ mod tests {
                 Ok(members + dropped > 0)
             );
         }
-    }
-
-    #[test]
-    fn an_import_in_place_gets_a_new_mark_after_a_failed_move() {
-        let mut claim = claim();
-        claim.discarded.push(Leftover {
-            id: "move".into(),
-            node: "w2".into(),
-            host: "w2".into(),
-            mark: claim.mark.to_string(),
-            is_handed_over: false,
-        });
-        assert_eq!(import(&claim, &node("w1")).replaces_claim(), Ok(true));
     }
 
     #[test]
