@@ -4,8 +4,8 @@
 //! it. That chain alone says which of two copies is newer.
 //!
 //! A swarm normally knows of each copy, because it made the claim. A node's first report, after it has joined or the
-//! swarm was restored, may have others. They are *unsettled*: no task starts with their volume until they are claimed,
-//! are known to be older, or an operator has chosen.
+//! swarm was restored, may have others, and so may a standby whose round ends after that report. They are *unsettled*:
+//! no task starts with their volume until they are claimed, are known to be older, or an operator has chosen.
 //!
 //! Since 0.4.0, no task starts on an empty or older copy while a newer one is known. What a node reports is in the log,
 //! and the store assigns no task with the volume of an unsettled copy until `leader::volumes::copies` or an operator has settled
