@@ -1,7 +1,7 @@
 //! Services of all modes under random requests and faults, with a leader change at any step. `invariants` has the
 //! checks after each commit; `World` itself checks that an applied decision is not followed by another one.
 //!
-//! `STARLING_SEEDS` sets the number of seeds, and `STARLING_SEED` selects a single one.
+//! `STARLING_SEEDS` sets the number of seeds, `STARLING_FIRST_SEED` the first, and `STARLING_SEED` selects a single one.
 
 use super::world::{Behaviour, SECOND, World, constraints, image, reserve};
 use model::dependency::{Condition, Dependency};
@@ -414,11 +414,14 @@ impl Run {
                 );
             }
         }
-        let lost = store
+        let mut lost = store
             .tasks()
             .filter(|t| t.is_wanted() && !t.status.state.is_terminal())
             .filter(|t| t.status.state != TaskState::Running);
-        assert_eq!(lost.count(), 0);
+        if let Some(task) = lost.next() {
+            let service = store.service(&task.service).map(|it| self.describe(it));
+            panic!("{task:?} does not run: {}", service.unwrap_or_default());
+        }
         let gone = store.services_with_tasks();
         for service in gone {
             assert!(store.service(service).is_some(), "{service} left tasks");
@@ -509,7 +512,10 @@ fn services_converge_after_random_requests_and_faults() {
     let number = |name| std::env::var(name).ok().and_then(|s| s.parse::<u64>().ok());
     let seeds = match number("STARLING_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("STARLING_SEEDS").unwrap_or(SEEDS),
+        None => {
+            let first = number("STARLING_FIRST_SEED").unwrap_or(0);
+            first..first + number("STARLING_SEEDS").unwrap_or(SEEDS)
+        }
     };
     for seed in seeds {
         if let Err(panic) = std::panic::catch_unwind(|| run(seed)) {
