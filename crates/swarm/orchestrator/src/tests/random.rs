@@ -414,10 +414,17 @@ impl Run {
                 );
             }
         }
+        // A held service replaces nothing, not even a successor that its node does not suit any more.
+        let is_held_successor = |task: &Task| {
+            let mut others = store.tasks_in_slot(&task.service, &task.slot_key()).iter();
+            task.status.state == TaskState::Pending
+                && (store.service(&task.service)).is_some_and(|it| it.hold.is_some())
+                && others.any(|it| it.is_wanted() && it.status.state == TaskState::Running)
+        };
         let mut lost = store
             .tasks()
             .filter(|t| t.is_wanted() && !t.status.state.is_terminal())
-            .filter(|t| t.status.state != TaskState::Running);
+            .filter(|t| t.status.state != TaskState::Running && !is_held_successor(t));
         if let Some(task) = lost.next() {
             let service = store.service(&task.service).map(|it| self.describe(it));
             panic!("{task:?} does not run: {}", service.unwrap_or_default());
