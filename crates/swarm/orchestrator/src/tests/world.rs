@@ -188,8 +188,23 @@ impl World {
             .store
             .nodes()
             .any(|node| crate::drain::drains_gradually(node));
+        let is_predecessor = |id: &TaskId| {
+            let mut tasks = self.store.tasks().filter(|it| it.is_wanted());
+            tasks.any(|it| {
+                it.predecessor.as_ref() == Some(id) && it.spec.reservations() != Default::default()
+            })
+        };
         let needs_another_pass = |change: &Change| match change {
             Change::UpdateService { .. } | Change::SetScheduleStatus { .. } => true,
+            // A pause changes which slots are canaries.
+            Change::SetUpdateStatus { id, status, .. } => {
+                status
+                    .as_ref()
+                    .is_some_and(|it| it.state == UpdateState::Paused)
+                    && self.store.service(id).is_some_and(|it| it.canary.is_some())
+            }
+            // Its successor has shared its resources, and may now lack room.
+            Change::SetDesired { id, .. } if is_predecessor(id) => true,
             // A task that does not move after all passes its turn to another one.
             Change::SetDesired { .. } | Change::RemoveTask { .. } => in_turns,
             _ => false,
