@@ -4,7 +4,7 @@ use crate::Store;
 use crate::indexes::Indexes;
 use crate::tables::Tables;
 use model::volume::copies::{Copies, Doubt, VolumeCopy};
-use model::{Feature, Node, Task};
+use model::{ClaimState, Feature, Node, Task};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -63,13 +63,15 @@ impl Tables {
             && (self.local_volumes(task).iter()).any(|it| self.is_in_doubt(&it.name))
     }
 
-    /// Whether a standby's copy is of a later claim than the swarm's own, or replaces one that may be. After a restore, a
-    /// standby follows its former orders for a while, so a round can end after the node's first report.
-    fn is_of_late_round(&self, node: &Node, copy: &VolumeCopy) -> bool {
+    /// Whether a standby's copy is of a later claim than the swarm's own, replaces one that may be, or is of a volume that
+    /// a restored swarm would create empty. After a restore, a standby follows its former orders for a while, so a round
+    /// can end after the node's first report.
+    fn is_of_late_round(&self, node: &Node, copy: &VolumeCopy, is_restored: bool) -> bool {
         let claim = self.claims.get(&copy.volume);
         let mut known = node.copies.list.iter();
         copy.source().is_some()
-            && (claim.is_some_and(|it| copy.follows.iter().any(|mark| mark == it.mark.as_str()))
+            && ((is_restored && claim.is_none_or(|it| it.state == ClaimState::New))
+                || claim.is_some_and(|it| copy.follows.iter().any(|mark| mark == it.mark.as_str()))
                 || known.any(|it| it.name == copy.name && !it.is_settled))
     }
 
@@ -95,7 +97,8 @@ impl Tables {
             // unsettled copy stays so when it is retired under another name.
             let may_be_newer = (is_first && (is_restored || !copy.is_settled))
                 || unsettled.contains(&(&reported.volume, &reported.mark))
-                || (Feature::LateRounds.is_in(format) && self.is_of_late_round(node, reported));
+                || (Feature::LateRounds.is_in(format)
+                    && self.is_of_late_round(node, reported, is_restored));
             copy.is_settled =
                 is_claimed || !may_be_newer || copy.mark.is_empty() || !self.claims_are_on();
             copy

@@ -133,6 +133,31 @@ fn a_standbys_later_report_casts_doubt_if_it_is_of_a_later_claim() {
 }
 
 #[test]
+fn a_standbys_first_round_casts_doubt_if_a_restored_swarm_would_create_the_volume() {
+    for (is_restored, has_claim) in [(true, false), (true, true), (false, false)] {
+        let mut h = unreported();
+        h.agents.get_mut("a").unwrap().silent = true;
+        let mut mark = "unknown".to_owned();
+        if has_claim {
+            h.start(db(1));
+            assert_eq!(h.data().state, ClaimState::New);
+            mark = h.data().mark.to_string();
+        }
+        if is_restored {
+            h.restore(h.store.snapshot());
+        }
+        let format = Feature::LateRounds.format();
+        h.write(vec![Change::RaiseFormat { format }]);
+        first_report(&mut h, "b", true, Vec::new());
+        h.has(
+            "b",
+            &[VolumeCopy::of_standby("data", "s", &[mark]).unwrap()],
+        );
+        assert_eq!(h.store.is_in_doubt("data"), is_restored, "{has_claim}");
+    }
+}
+
+#[test]
 fn a_round_does_not_settle_the_standby_copy_that_it_replaces() {
     let mut h = unreported();
     let format = Feature::LateRounds.format();
