@@ -214,12 +214,12 @@ pub fn take_place(
         // An adopted volume has no mark to be recognized by.
         let is_adopted = *state == ClaimState::Adopted && volumes.contains(volume);
         if is_adopted || held.contains(&(volume.as_str(), mark.as_str())) {
-            let own = Claim {
+            let mut own = Claim {
                 follows: VolumeCopy::of(claim).follows,
-                unrelated: claim.unrelated.clone(),
                 origin: claim.origin.clone(),
                 ..Claim::with_mark(volume.clone(), mark.clone(), service, new, *state)
             };
+            own.inherit(claim);
             let volume = volume.clone();
             changes.push(Change::RemoveClaim { volume });
             changes.push(Change::CreateClaim(Box::new(own)));

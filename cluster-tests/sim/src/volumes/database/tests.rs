@@ -6,10 +6,11 @@ use crate::Counts;
 const SEEDS: u64 = 64;
 
 /// Additional seeds that once failed.
-const REGRESSION_SEEDS: [u64; 9] = [
+const REGRESSION_SEEDS: [u64; 10] = [
     1_907_455_149,
     1_907_455_784,
     1_907_455_844,
+    1_907_455_950,
     1_907_456_081,
     3_296_700_613,
     3_296_700_771,

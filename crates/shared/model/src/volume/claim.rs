@@ -54,7 +54,7 @@ pub struct Claim {
     pub moved: Option<Box<Move>>,
     /// The copies that former nodes keep, until an operator removes them.
     pub retired: Vec<Leftover>,
-    /// The copies that the receivers of failed moves may delete, newest first.
+    /// The copies that the receivers of failed moves may delete, newest first. A claim that replaces this one keeps them.
     pub discarded: Vec<Leftover>,
     /// Its backups; absent until it has a policy or a request. Written by the steps of backups, and not sent to nodes.
     pub backups: Option<Box<crate::volume::backup::ClaimBackups>>,

@@ -1,6 +1,8 @@
 //! Putting a backup or an archive in the place of a claimed volume: when that is allowed, and the advice that names it.
 //! The simulator's operator follows these texts, so each must lead to a running service.
 
+use crate::volume::backup::ClaimBackups;
+use crate::volume::moves::Leftover;
 use crate::{Claim, Intent, Node};
 
 /// The command that puts an archive in the place of a volume whose host is lost.
@@ -71,7 +73,12 @@ impl Import<'_> {
             // of the former files, or by a copy that a node has yet to report after a restore.
             let mut standbys = claim.standbys.iter();
             let has_standby = standbys.any(|it| !it.members.is_empty() || !it.dropped.is_empty());
-            return Ok(has_standby || self.is_in_doubt || self.awaits_nodes);
+            // It would also pass for the volume that a failed move has copied, so that the receiver would delete its copy.
+            // A node that reports no copies cannot get a new claim.
+            let mut discarded = claim.discarded.iter();
+            let was_copied =
+                node.copies.is_reported && discarded.any(|it| it.mark == claim.mark.as_str());
+            return Ok(has_standby || was_copied || self.is_in_doubt || self.awaits_nodes);
         }
         let why = if !self.is_lost && !self.is_in_doubt {
             format!(
@@ -89,6 +96,26 @@ impl Import<'_> {
             return Ok(true);
         };
         Err(format!("volume {name} is claimed on {}, {why}", claim.host))
+    }
+}
+
+impl Claim {
+    /// Takes over what must outlast the claim `old`, which this one replaces: the copies that failed moves have left,
+    /// which would otherwise stay hidden, and a failed check, which keeps all backups.
+    pub fn inherit(&mut self, old: &Claim) {
+        // The chosen copy may be the one that a move has left on this node, or the source of that one. It must not be
+        // retired, and it proves nothing about the writes that the move has copied.
+        let is_other = |it: &&Leftover| it.node != self.node && it.mark != self.mark.as_str();
+        self.discarded = old.discarded.iter().filter(is_other).cloned().collect();
+        let failed = old.backups.as_ref().filter(|it| it.has_failed_check());
+        self.backups = failed.map(|old| {
+            let mut backups = Box::<ClaimBackups>::default();
+            backups.damage.clone_from(&old.damage);
+            backups.checks.error.clone_from(&old.checks.error);
+            backups.checks.passes = old.checks.passes;
+            backups
+        });
+        self.unrelated.clone_from(&old.unrelated);
     }
 }
 
@@ -146,6 +173,56 @@ mod tests {
                 Ok(members + dropped > 0)
             );
         }
+    }
+
+    #[test]
+    fn an_import_in_place_gets_a_new_mark_if_a_failed_move_has_copied_the_present_one() {
+        for (is_present, is_reported) in [(true, true), (false, true), (true, false)] {
+            let (mut claim, mut node) = (claim(), node("w1"));
+            node.copies.is_reported = is_reported;
+            claim.discarded.push(Leftover {
+                id: "move".into(),
+                node: "w2".into(),
+                host: "w2".into(),
+                mark: match is_present {
+                    true => claim.mark.to_string(),
+                    false => "earlier".into(),
+                },
+                is_handed_over: false,
+            });
+            let replaces = import(&claim, &node).replaces_claim();
+            assert_eq!(replaces, Ok(is_present && is_reported));
+        }
+    }
+
+    #[test]
+    fn a_new_claim_keeps_a_failed_check_and_the_leftovers_of_other_copies() {
+        let leftover = |node: &str, mark: &str| Leftover {
+            id: "move".into(),
+            node: node.into(),
+            host: node.into(),
+            mark: mark.into(),
+            is_handed_over: false,
+        };
+        let (mut old, mut new) = (claim(), claim());
+        new.mark = "chosen".into();
+        old.discarded = vec![
+            leftover(new.node.as_str(), "a"),
+            leftover("w2", "a"),
+            leftover("w2", "chosen"),
+        ];
+        old.backups = Some(Box::default());
+        new.inherit(&old);
+        assert_eq!(new.discarded, [leftover("w2", "a")]);
+        assert_eq!(new.backups, None);
+
+        let mut failed = ClaimBackups::default();
+        (failed.damage, failed.checks.error) = (Some("cut".into()), Some("exit 1".into()));
+        failed.checks.passes = 3;
+        old.backups = Some(Box::new(failed.clone()));
+        old.backups.as_mut().unwrap().checks.is_requested = true;
+        new.inherit(&old);
+        assert_eq!(new.backups.as_deref(), Some(&failed));
     }
 
     #[test]

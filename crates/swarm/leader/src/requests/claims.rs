@@ -80,7 +80,7 @@ pub(super) fn create(
         }
         changes.extend(remove(view, old, old.node == node.id)?);
         new.service.clone_from(&old.service);
-        new.unrelated.clone_from(&old.unrelated);
+        new.inherit(old);
         new.origin = old
             .next_origin()
             .filter(|_| view.has(Feature::BackupHistories));

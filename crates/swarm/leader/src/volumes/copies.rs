@@ -154,16 +154,16 @@ fn claim_copy(view: &Store, replaced: Option<&Claim>, (node, copy): Held<'_>) ->
         false => ClaimState::Adopted,
     };
     let (volume, mark) = (copy.volume.clone(), copy.mark.as_str().into());
-    let claim = Claim {
+    let mut claim = Claim {
         follows: copy.follows.clone(),
-        unrelated: replaced
-            .map(|claim| claim.unrelated.clone())
-            .unwrap_or_default(),
         origin: replaced
             .and_then(Claim::next_origin)
             .filter(|_| view.has(Feature::BackupHistories)),
         ..Claim::with_mark(volume, mark, service, node, state)
     };
+    if let Some(replaced) = replaced {
+        claim.inherit(replaced);
+    }
     let settled = settle(&copy.volume, [(node, copy)]).into_iter();
     Vec::from_iter(settled.chain([Change::CreateClaim(Box::new(claim))]))
 }

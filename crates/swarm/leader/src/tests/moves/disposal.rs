@@ -111,6 +111,31 @@ fn the_copy_is_retired_once_the_volume_is_known_to_be_lost() {
 }
 
 #[test]
+fn the_copy_is_retired_after_an_import_has_replaced_the_claim() {
+    let mut h = reported(0);
+    let receiver = h.store.node(&"b".into()).unwrap();
+    let (id, mut description) = (receiver.id.clone(), receiver.description.clone().unwrap());
+    description.features = model::feature::Release::CURRENT.features();
+    let description = Box::new(description);
+    h.write(vec![Change::SetNodeDescription { id, description }]);
+    h.cancel_in_last_pass();
+    let id = h.moved("data").id;
+    let import = Write::ClaimVolume {
+        volume: "data".into(),
+        node: "a".into(),
+        mark: "imported".into(),
+        replace: true,
+    };
+    h.execute(import).unwrap();
+    h.settle();
+    let orders = h.orders_of("b");
+    assert!(
+        matches!(&orders[..], [Order::Retire { mark, .. }] if mark == id.as_str()),
+        "{orders:?}"
+    );
+}
+
+#[test]
 fn a_kept_copy_hinders_no_move_and_is_deleted_after_it() {
     let mut h = reported(0);
     h.cancel_in_last_pass();

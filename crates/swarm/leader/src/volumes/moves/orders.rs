@@ -26,6 +26,11 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
     };
     let epoch = view.recovery().map(|it| it.epoch);
     for claim in view.claims() {
+        for copy in &claim.discarded {
+            if let Some(order) = disposal::order(view, claim, copy) {
+                add(&copy.node, order);
+            }
+        }
         if claim.moved.is_none()
             && claim
                 .standbys
@@ -43,11 +48,6 @@ pub(crate) fn orders(view: &Store, ports: &BTreeMap<NodeId, u16>) -> BTreeMap<No
                 name: copy.name(&claim.volume),
             };
             add(&copy.node, retire);
-        }
-        for copy in &claim.discarded {
-            if let Some(order) = disposal::order(view, claim, copy) {
-                add(&copy.node, order);
-            }
         }
         // `Order::Own` lets containers use a volume again after a last pass. It is withheld while the tasks are
         // stopped for a move, and for a claim from a backup: neither a deposed leader nor a backup can tell whether the
