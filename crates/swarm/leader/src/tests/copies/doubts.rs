@@ -5,6 +5,7 @@ use crate::tests::claims::on;
 use crate::volumes::copies::decide;
 use model::backup::RecoveryChange;
 use model::volume::copies::MAX_COPIES;
+use model::volume::moves::Leftover;
 use model::{ClaimState, Feature};
 
 /// A node's first report, which no leader has seen yet.
@@ -288,4 +289,39 @@ fn a_host_that_takes_its_former_nodes_place_keeps_the_claim_as_it_was_before_it_
         (h.data().node.as_str(), h.data().state),
         ("new", ClaimState::Marked)
     );
+}
+
+#[test]
+fn a_claim_that_is_replaced_without_an_operator_keeps_the_copy_of_a_failed_move() {
+    for takes_place in [false, true] {
+        let (mut h, id) = harness_with_db();
+        h.enable_copies();
+        h.scale(&id, 0);
+        let (mut claim, first) = (h.data().clone(), h.claimed_copy());
+        let left = Leftover {
+            id: "move".into(),
+            node: "b".into(),
+            host: "b".into(),
+            mark: "earlier".into(),
+            is_handed_over: false,
+        };
+        claim.discarded.push(left.clone());
+        let volume = claim.volume.clone();
+        h.write(vec![
+            Change::RemoveClaim { volume },
+            Change::CreateClaim(Box::new(claim)),
+        ]);
+        let expected = if takes_place {
+            h.write(vec![Change::CreateNode(Box::new(node("new")))]);
+            h.has("new", std::slice::from_ref(&first));
+            let [old, new] = ["a", "new"].map(|id| h.store.node(&id.into()).unwrap());
+            h.apply(crate::recovery::take_place(&h.store, old, new, &[], h.now));
+            ("new", first.mark.as_str())
+        } else {
+            h.has("a", &[copy("newer", &[&first.mark])]);
+            ("a", "newer")
+        };
+        assert_eq!((h.data().node.as_str(), h.data().mark.as_str()), expected);
+        assert_eq!(h.data().discarded, [left]);
+    }
 }
