@@ -182,6 +182,21 @@ mod tests {
     }
 
     #[test]
+    fn an_import_is_refused_during_a_move() {
+        let claim = claim(Some(Phase::Copying), false, None);
+        let import = crate::volume::restore::Import {
+            claim: &claim,
+            node: &crate::volume::claim::tests::node("w1"),
+            force: true,
+            is_lost: false,
+            is_in_doubt: false,
+            awaits_nodes: false,
+        };
+        let refusal = import.replaces_claim().unwrap_err();
+        assert!(refusal.contains("is being moved to b"), "{refusal}");
+    }
+
+    #[test]
     fn tasks_stop_for_the_last_pass_and_for_a_backup_that_asks_for_it() {
         assert!(!claim(Some(Phase::Copying), false, None).is_paused());
         assert!(!claim(None, true, Some(false)).is_paused());

@@ -374,6 +374,56 @@ fn only_a_first_report_puts_a_volume_in_doubt() {
 }
 
 #[test]
+fn a_later_report_casts_no_doubt_unless_it_is_of_a_late_round() {
+    let standby = |marks: [&str; 2]| VolumeCopy::of_standby("data", "s", &marks.map(String::from));
+    let (of_claim, older) = (standby(["m", "l"]).unwrap(), standby(["l", "k"]).unwrap());
+    let retired = VolumeCopy {
+        name: "data.retired-move".into(),
+        ..copy("data", "l", &[], false)
+    };
+    // Whether the swarm is restored, and two reports of a node.
+    for (is_restored, first, later) in [
+        (true, None, of_claim.clone()),
+        (true, None, copy("data", "next", &["m"], false)),
+        (true, Some(copy("other", "x", &[], false)), of_claim.clone()),
+        (false, Some(older), of_claim),
+        (false, Some(copy("data", "l", &[], false)), retired),
+    ] {
+        let mut f = fixture(Feature::LateRounds.format(), is_restored);
+        f.must_apply([claim("data", "n1", "m", ClaimState::Marked)]);
+        let settled = |copy| VolumeCopy {
+            is_settled: true,
+            ..copy
+        };
+        f.must_apply(report("n2", &Vec::from_iter(first.map(settled))));
+        f.must_apply(report("n2", std::slice::from_ref(&later)));
+        assert!(!f.store.is_in_doubt("data"), "{later:?}");
+    }
+}
+
+#[test]
+fn a_doubt_is_about_unsettled_copies_and_ends_when_claims_are_turned_off() {
+    let mut f = fixture(Feature::Copies.format(), false);
+    f.must_apply(report("n2", &[copy("data", "o", &[], false)]));
+    let doubt = f.store.doubt("data");
+    f.must_apply(report("n1", &[copy("data", "p", &[], true)]));
+    assert!(doubt.is_some());
+    assert_eq!(f.store.doubt("data"), doubt);
+    f.must_apply(turn_off(&f));
+    assert_eq!(f.store.doubt("data"), None);
+    assert_eq!(f.store.volumes_in_doubt().count(), 0);
+}
+
+#[test]
+fn a_report_casts_no_doubt_while_claims_are_off() {
+    let mut f = fixture(Feature::Copies.format(), true);
+    f.must_apply(turn_off(&f));
+    f.must_apply(report("n2", &[copy("data", "o", &[], false)]));
+    let copies = f.store.copies_of("data");
+    assert!(matches!(copies[..], [(_, copy)] if copy.is_settled));
+}
+
+#[test]
 fn a_volume_in_doubt_is_not_used_until_its_copies_are_settled() {
     let mut f = fixture(Feature::Copies.format(), true);
     let other = copy("other", "x", &[], false);
