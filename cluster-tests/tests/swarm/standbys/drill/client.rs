@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::hosts::eventually;
 use test_support::DEADLINE;
 
@@ -119,11 +119,12 @@ impl<'a> Client<'a> {
             let last = rows.last_chunk::<IN_A_ROW>();
             ensure!(
                 last.is_some_and(|it| it[IN_A_ROW - 1] - it[0] < IN_A_ROW as u64),
-                "it has acknowledged {rows:?}, and answers {:?}",
-                self.shop.ask("GET", "/", PATIENCE)
+                "it has acknowledged {rows:?}"
             );
             Ok(())
         })
+        // Only afterwards: a request takes a replica's only connection, so that a write beside it fails.
+        .with_context(|| format!("it answers {:?}", self.shop.ask("GET", "/", PATIENCE)))
     }
 
     /// The numbers that have both a row and an upload.
