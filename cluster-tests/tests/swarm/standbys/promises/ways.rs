@@ -21,8 +21,12 @@ impl Site {
                 } else {
                     "--accept-pause"
                 };
-                let reboot = || self.cli(&format!("node reboot {pause} {}", primary.name()));
-                ensure!(obey_during(&self.swarm.cluster, reboot)? == [primary.name()]);
+                let line = format!("node reboot {pause} {}", primary.name());
+                // A host that shut down after its manager is listed as ready before it has a session again.
+                eventually("the reboot would begin", DEADLINE, || {
+                    self.cli(&format!("{line} --dry-run"))
+                })?;
+                ensure!(obey_during(&self.swarm.cluster, || self.cli(&line))? == [primary.name()]);
                 ensure!(!self.mode.has_standby() || self.workers()?.0.name() == other.name());
             }
             Way::Failover => {
