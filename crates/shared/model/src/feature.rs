@@ -17,20 +17,23 @@ pub enum Release {
     V0_5,
     /// 0.6.0.
     V0_6,
+    /// 0.7.0.
+    V0_7,
 }
 
 impl Release {
     /// All of them, oldest first.
-    pub const ALL: [Release; 6] = [
+    pub const ALL: [Release; 7] = [
         Self::V0_1,
         Self::V0_2,
         Self::V0_3,
         Self::V0_4,
         Self::V0_5,
         Self::V0_6,
+        Self::V0_7,
     ];
     /// This version.
-    pub const CURRENT: Release = Release::V0_6;
+    pub const CURRENT: Release = Release::V0_7;
     /// The oldest release that may share a swarm with this one. Stored data stays readable whatever this is.
     pub const OLDEST_IN_SWARM: Release = Release::V0_1;
 
@@ -43,6 +46,7 @@ impl Release {
             Release::V0_4 => 5,
             Release::V0_5 => 6,
             Release::V0_6 => 7,
+            Release::V0_7 => 8,
         }
     }
 
@@ -171,6 +175,7 @@ features! {
     PathRestores:     "'starling volume backup restore --path'", V0_6, OwnNode;
     TrackedWrites:    "track=writes",                         V0_6, Managers | AllNodes;
     LateRounds:       "doubt about a round that ends after a restore", V0_6, Managers;
+    StackRecords:     "the record of a protected stack",      V0_7, Managers | AllNodes;
 }
 
 // The set in memory is not stored, so it can be widened at any time.

@@ -9,6 +9,11 @@ pub const PROTECTED_LABEL: &str = "starling.stack.protect";
 /// The label of a volume mount that replaces a directory of a project. As for a bind, a missing subpath is created. If
 /// the volume was created with the label, and not imported, a directory that is root's goes to the container's user.
 pub const DIRECTORY_LABEL: &str = "starling.stack.directory";
+/// The label of a new archive to which the leader adds files of a stored one, since no client can read those. It is a JSON
+/// list: the name of that secret, and then the paths below [`ARCHIVE_ROOT`]. It is not stored.
+pub const KEPT_FILES_LABEL: &str = "starling.stack.keep";
+/// The bytes of the record in a revision of a protected stack. Ten revisions must fit into one answer.
+pub const MAX_RECORD_BYTES: usize = 256 << 10;
 
 /// The mode of a secret's reference whose content is a tar archive, perhaps compressed with gzip. It is Go's
 /// `ModeIrregular`, which Docker's clients keep when they update a service.

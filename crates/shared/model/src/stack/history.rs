@@ -64,6 +64,8 @@ pub struct StackSource {
     pub is_dirty: bool,
     /// One line about the release.
     pub message: String,
+    /// For a protected stack, the files, variables and uploads that the deploy had, as JSON. Only clients interpret it.
+    pub record: String,
 }
 
 /// A service in a revision.

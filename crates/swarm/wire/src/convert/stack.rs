@@ -15,7 +15,7 @@ messages! {
     StackRevision = pb::StackRevision {
         number, index, created_at, user, cause, restores, timeout, outcome, since, failure, services, source: OmitDefault,
     }
-    StackSource = pb::StackSource { commit, is_dirty, message }
+    StackSource = pb::StackSource { commit, is_dirty, message, record }
     StackMember = pb::StackMember { spec: SPEC, revision, is_written }
     Handover = pb::Handover { is_leaving, ceded, lent, awaited }
     LentRoute = pb::LentRoute { route: Required("a lent route"), is_serving }

@@ -78,6 +78,7 @@ fn evidence(feature: Feature) -> &'static str {
         RebootRequests => "RebootWindow.set_at ",
         BackupGuards => "ClaimBackups.checks ",
         NewPassphrase => "BackupTarget.wrapping_key ",
+        StackRecords => "StackSource.record ",
         LastRounds => "MoveLeftover.is_handed_over ",
     }
 }
@@ -113,6 +114,7 @@ fn each_release_announces_its_features_in_the_fields_that_it_has() {
         (Release::V0_4.features(), [true; 4], of_0_4),
         (Release::V0_5.features(), [true; 4], of_0_5),
         (Release::V0_6.features(), [true; 4], of_0_5 | 1 << 58),
+        (Release::V0_7.features(), [true; 4], of_0_5 | 2 << 58),
         (unknown, [true; 4], of_0_5 | 63 << 58),
     ] {
         let description = NodeDescription {

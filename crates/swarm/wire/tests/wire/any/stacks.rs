@@ -16,11 +16,12 @@ fn cause() -> BoxedStrategy<StackCause> {
 }
 
 pub fn source() -> BoxedStrategy<StackSource> {
-    (text(), any::<bool>(), text())
-        .prop_map(|(commit, is_dirty, message)| StackSource {
+    (text(), any::<bool>(), text(), text())
+        .prop_map(|(commit, is_dirty, message, record)| StackSource {
             commit,
             is_dirty,
             message,
+            record,
         })
         .boxed()
 }
