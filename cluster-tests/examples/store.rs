@@ -2,13 +2,15 @@
 //!
 //!     cargo run -p cluster-tests --example store -- /path/to/released/starling cluster-tests/data/VERSION.json
 //!
-//! It writes what a client saw to that file, and the data root after a power loss to `VERSION.tar.gz` next to it. With
-//! the archive of a data root that was used by hand as a third argument, it only writes what a client sees of that.
+//! It writes what a client saw to that file, and the data root after a power loss to `VERSION.tar.gz` next to it. Those of
+//! two hosts with protected stacks go to `VERSION.protected-HOST.tar.gz`. With the archive of a data root that was used by
+//! hand as a third argument, it only writes what a client sees of that.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cluster_tests::hosts::{Daemon, stored};
+use cluster_tests::hosts::Daemon;
+use cluster_tests::hosts::stored::{self, protected};
 
 fn main() -> Result<()> {
     let mut args = std::env::args_os().skip(1).map(PathBuf::from);
@@ -16,7 +18,7 @@ fn main() -> Result<()> {
     let (binary, expected) = (args.next().context(usage)?, args.next().context(usage)?);
     let (used, args) = (args.next(), Vec::new());
     let daemon = Daemon::Starling { binary, args };
-    let builder = stored::one_host().daemon(daemon).without_swarm();
+    let builder = stored::one_host().daemon(daemon.clone()).without_swarm();
     let cluster = match &used {
         Some(archive) => stored::open_used(builder, archive)?,
         None => builder.start()?,
@@ -30,6 +32,18 @@ fn main() -> Result<()> {
     if used.is_none() {
         host.crash()?;
         stored::pack(&host.dir().join("data"), &expected.with_extension("tar.gz"))?;
+        record_protected_stacks(daemon, &expected)?;
+    }
+    cluster.take_down()
+}
+
+fn record_protected_stacks(daemon: Daemon, expected: &Path) -> Result<()> {
+    let cluster = protected::hosts().daemon(daemon).start()?;
+    protected::fill(&cluster)?;
+    cluster.crash_all()?;
+    for host in cluster.hosts() {
+        let archive = protected::archive(expected, host.name());
+        stored::pack(&host.dir().join("data"), &archive)?;
     }
     cluster.take_down()
 }

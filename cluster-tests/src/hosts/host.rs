@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -46,8 +46,8 @@ pub struct Host {
     harness: Arc<Harness>,
     /// Arguments that only its own daemon gets.
     daemon_args: Vec<String>,
-    /// The daemon that it runs after an upgrade.
-    upgraded: OnceLock<Daemon>,
+    /// The daemon that it runs instead of the cluster's. Each is leaked, because [`Host::binary`] lends its path.
+    replaced: Mutex<Option<&'static Daemon>>,
     life: Mutex<Life>,
 }
 
@@ -73,7 +73,7 @@ impl Host {
             dir,
             harness,
             daemon_args: Vec::new(),
-            upgraded: OnceLock::new(),
+            replaced: Mutex::default(),
             life: Mutex::default(),
         })
     }
@@ -348,16 +348,22 @@ impl Host {
         self.crash()
     }
 
-    /// Stops the daemon and starts this binary in its place, once in the host's life: what a package's upgrade does.
+    /// Stops the daemon and starts this binary in its place: what a package's upgrade does.
     pub fn upgrade(&self, binary: &Path) -> Result<()> {
+        self.replace_daemon(self.harness.daemon.at(binary))
+    }
+
+    /// Stops the daemon and starts another one, which may have other arguments.
+    pub fn replace_daemon(&self, daemon: Daemon) -> Result<()> {
         self.stop_daemon()?;
-        let upgraded = self.upgraded.set(self.harness.daemon.at(binary));
-        ensure!(upgraded.is_ok(), "{} was upgraded before", self.name);
+        *self.replaced.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(Box::leak(Box::new(daemon)));
         self.start()
     }
 
     fn program(&self) -> &Daemon {
-        self.upgraded.get().unwrap_or(&self.harness.daemon)
+        let replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        replaced.unwrap_or(&self.harness.daemon)
     }
 
     /// SIGKILL of the process that is the parent of all containers.

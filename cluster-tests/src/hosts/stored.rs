@@ -1,6 +1,8 @@
 //! What a released version stored, for the test that every later version opens it whole: `examples/store.rs` has the
 //! released binary write it, `tests/swarm/released.rs` opens it.
 
+pub mod protected;
+
 use std::fs::File;
 use std::path::Path;
 
@@ -55,14 +57,7 @@ pub fn open_used(builder: Builder, archive: &Path) -> Result<Cluster> {
 pub fn fill(cluster: &Cluster) -> Result<()> {
     let host = cluster.host("m1");
     let api = host.api();
-    let (name, tag) = STORED_IMAGE.split_once(':').expect("it has a tag");
-    let files: &[(&str, u32, &[u8])] = &[
-        ("pause", 0o755, &program(&PAUSE_CODE)),
-        ("true", 0o755, &program(&EXIT_CODE)),
-        ("data/kept", 0o644, b"kept\n"),
-    ];
-    let path = format!("/images/create?fromSrc=-&repo={name}&tag={tag}");
-    api.upload(&path, image::tar_of(files)?)?;
+    import_image(&api)?;
     cluster.form_swarm()?;
     let node = &api.get("/nodes")?[0];
     let (id, version) = (text(node, "ID")?, &node["Version"]["Index"]);
@@ -98,6 +93,18 @@ pub fn fill(cluster: &Cluster) -> Result<()> {
         ensure!(job["ServiceStatus"]["CompletedTasks"] == 3, "{job}");
         Ok::<_, anyhow::Error>(())
     })
+}
+
+fn import_image(api: &Api) -> Result<()> {
+    let (name, tag) = STORED_IMAGE.split_once(':').expect("it has a tag");
+    let files: &[(&str, u32, &[u8])] = &[
+        ("pause", 0o755, &program(&PAUSE_CODE)),
+        ("true", 0o755, &program(&EXIT_CODE)),
+        ("data/kept", 0o644, b"kept\n"),
+    ];
+    let path = format!("/images/create?fromSrc=-&repo={name}&tag={tag}");
+    api.upload(&path, image::tar_of(files)?)?;
+    Ok(())
 }
 
 /// Version 0.1.0 has no networks, builds or containers outside of services.

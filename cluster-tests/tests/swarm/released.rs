@@ -1,16 +1,21 @@
 //! Data roots of released versions open without loss. Each archive in `data/` is a data root that a released binary
 //! wrote, stored beside what its API returned. Needs root.
 
+mod documented;
+
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use cluster_tests::hosts::registries::{says, sh};
 use cluster_tests::hosts::service::{force_update, serves, serving, settled, summary};
-use cluster_tests::hosts::stored::{self, VOLUME, VOLUME_FILE};
+use cluster_tests::hosts::stored::{self, VOLUME, VOLUME_FILE, protected};
 use cluster_tests::hosts::web::{Browser, route_ca};
 use cluster_tests::hosts::{Cluster, Host, Story, eventually};
 use test_support::DEADLINE;
+
+/// The MD5 of the file `table` in the protected stack that was used by hand.
+const TABLE_SUM: &str = "98131f9a0f1c30a240f1a0a2f90388f1";
 
 #[test]
 fn the_data_root_of_0_1_0_opens_whole() -> Result<()> {
@@ -49,22 +54,92 @@ fn the_used_data_root_of_0_3_0_opens_whole_and_its_other_files_work() -> Result<
 
 #[test]
 fn the_used_data_root_of_0_4_0_opens_whole_and_its_site_and_backups_work() -> Result<()> {
-    its_site_and_backups_work(open_used("0.4.0")?, "0.4.0")
+    let cluster = open_used("0.4.0")?;
+    its_site_and_backups_work(&cluster, "0.4.0")?;
+    its_other_files_work(cluster.host("m1"), "0.4.0")?;
+    cluster.take_down()
 }
 
 #[test]
 fn the_used_data_root_of_0_5_0_opens_whole_and_its_provider_site_and_backups_work() -> Result<()> {
     let cluster = open_used("0.5.0")?;
     says(cluster.host("m1"), "starling provider ls", "cloud")?;
-    its_site_and_backups_work(cluster, "0.5.0")
+    its_site_and_backups_work(&cluster, "0.5.0")?;
+    its_other_files_work(cluster.host("m1"), "0.5.0")?;
+    cluster.take_down()
 }
 
-fn its_site_and_backups_work(cluster: Cluster, version: &str) -> Result<()> {
+#[test]
+fn the_used_data_root_of_0_6_0_opens_whole_and_its_protected_stack_works() -> Result<()> {
+    let cluster = open_used("0.6.0")?;
+    let host = cluster.host("m1");
+    let has_its_files = || {
+        let script = "starling service exec safe_app sh -c 'find /etc/app /etc/app.ini /d/row -type f | xargs cat; md5sum /d/table' | sort -u";
+        let files = format!("{TABLE_SUM}  /d/table\none\nrow\ntwo");
+        eventually("the task has its files", DEADLINE, || {
+            says(host, script, &files)
+        })
+    };
+    has_its_files()?;
+    host.cli_words(
+        "service update --force --update-monitor 200ms safe_app",
+        &[],
+    )?;
+    has_its_files()?;
+    says(host, "starling provider ls", "cloud")?;
+    its_site_and_backups_work(&cluster, "0.6.0")?;
+    says(
+        host,
+        "starling volume backup cat safe_dir.data table | md5sum",
+        TABLE_SUM,
+    )?;
+    its_other_files_work(host, "0.6.0")?;
+    has_its_files()?;
+    cluster.take_down()
+}
+
+/// Only the standbys' host starts, so the data can only come from the copies that the release has written.
+#[test]
+fn the_standbys_of_protected_stacks_of_0_6_0_and_later_take_over() -> Result<()> {
+    for version in &stored::releases()[5..] {
+        let cluster = protected::hosts().without_start().start()?;
+        for host in cluster.hosts() {
+            let archive = protected::archive(&seen_file(version), host.name());
+            stored::unpack(&archive, &host.dir().join("data"))?;
+        }
+        let [standby, primary] = ["m1", "w1"].map(|name| cluster.host(name));
+        standby.start()?;
+        for stack in protected::STACKS {
+            let takes_over = format!(
+                "starling volume copies --format '{{{{.Kind}}}} {{{{.Host}}}}' {stack}_dir.data | grep -x 'current m1' ||
+                 starling volume failover --force {stack}_dir.data"
+            );
+            eventually("the standby takes over", DEADLINE, || {
+                sh(standby, &takes_over)
+            })?;
+            serves(&standby.api(), &format!("{stack}_app"), 1, DEADLINE)?;
+            for (file, content) in [
+                ("rows/row", protected::ROW),
+                ("app.ini", protected::SETTING),
+            ] {
+                let read =
+                    format!("starling cp $(starling ps -qf name={stack}_app):/{file} - | tar -xO");
+                says(standby, &read, content)?;
+            }
+        }
+        primary.start()?;
+        protected::have_standbys(standby, primary)?;
+        cluster.take_down()?;
+    }
+    Ok(())
+}
+
+fn its_site_and_backups_work(cluster: &Cluster, version: &str) -> Result<()> {
     let host = cluster.host("m1");
     let browser = Browser {
-        cluster: &cluster,
+        cluster,
         address: host.address().into(),
-        roots: route_ca(&cluster, host)?,
+        roots: route_ca(cluster, host)?,
     };
     let page = browser.soon("https://site.internal/page", &[], 200)?;
     ensure!(page.body.trim() == "served", "{page:?}");
@@ -75,8 +150,11 @@ fn its_site_and_backups_work(cluster: Cluster, version: &str) -> Result<()> {
     sh(host, &format!("tar -xJf {destination} && starling {set}"))?;
     host.cli_words("volume backup restore rows --as restored", &[])?;
     ensure!(fs::read(host.dir().join("data/volumes/restored/_data/row"))? == b"first\n");
-    its_other_files_work(host, version)?;
-    cluster.take_down()
+    Ok(())
+}
+
+fn seen_file(version: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("data/{version}.json"))
 }
 
 fn used_file(version: &str, name: &str) -> String {
@@ -129,7 +207,7 @@ fn its_other_files_work(host: &Host, version: &str) -> Result<()> {
 }
 
 fn open_recorded(version: &str) -> Result<()> {
-    let expected = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("data/{version}.json"));
+    let expected = seen_file(version);
     let story = Story::begin(&format!("the data root of {version}"));
     let cluster = stored::one_host().without_swarm().without_start().start()?;
     let host = cluster.host("m1");

@@ -47,8 +47,13 @@ fn from_0_4_0() -> Result<()> {
 }
 
 #[test]
-fn from_0_5_0_and_later() -> Result<()> {
-    for version in &stored::releases()[4..] {
+fn from_0_5_0() -> Result<()> {
+    no_write_is_lost_and_no_container_restarts("0.5.0")
+}
+
+#[test]
+fn from_0_6_0_and_later() -> Result<()> {
+    for version in &stored::releases()[5..] {
         no_write_is_lost_and_no_container_restarts(version)?;
     }
     Ok(())
