@@ -9,6 +9,7 @@ mod search;
 mod transfer;
 
 pub use transfer::save_archive;
+pub(crate) use transfer::save_subtree;
 
 pub use manifest::{ManifestCommand, manifest};
 pub use prune::PruneArgs;

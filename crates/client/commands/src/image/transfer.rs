@@ -1,6 +1,7 @@
 //! `image load`, `save`, `import` and `pull`: large transfers and their progress.
 
 use super::{ImportArgs, LoadArgs, PullArgs, SaveArgs};
+use crate::volume::subtree::Subtree;
 use api_types::image::ProgressMessage;
 use client::{Download, Error, Lines, Result};
 use console::progress_lines::{ProgressLines, bar};
@@ -77,12 +78,53 @@ pub async fn save_archive(
     query: &[(&str, &str)],
     output: Option<&Path>,
 ) -> Result<()> {
+    save_subtree(session, path, query, output, None).await
+}
+
+/// An archive as it is saved.
+struct Saved {
+    download: Download,
+    subtree: Option<Subtree>,
+    has_ended: bool,
+}
+
+impl Saved {
+    async fn next(&mut self) -> Result<Option<bytes::Bytes>> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        let bytes = self.download.next().await?;
+        self.has_ended = bytes.is_none();
+        match (
+            bytes,
+            self.subtree.take_if(|_| self.has_ended),
+            &mut self.subtree,
+        ) {
+            (_, Some(subtree), _) => Ok(Some(subtree.finish()?.into())),
+            (Some(bytes), _, Some(subtree)) => Ok(Some(subtree.push(&bytes)?.into())),
+            (bytes, ..) => Ok(bytes),
+        }
+    }
+}
+
+/// Like [`save_archive`], but perhaps only a part of it.
+pub(crate) async fn save_subtree(
+    session: &mut Session,
+    path: &str,
+    query: &[(&str, &str)],
+    output: Option<&Path>,
+    subtree: Option<Subtree>,
+) -> Result<()> {
     if output.is_none() && session.console.terminal {
         return Err(Error::usage(
             "cowardly refusing to save to a terminal: use the -o flag or redirect",
         ));
     }
-    let mut answer = session.client.stream(Method::GET, path, query).await?;
+    let mut answer = Saved {
+        download: session.client.stream(Method::GET, path, query).await?,
+        subtree,
+        has_ended: false,
+    };
     match output {
         None => {
             while let Some(bytes) = answer.next().await? {
@@ -95,7 +137,7 @@ pub async fn save_archive(
 }
 
 /// Writes to a temporary file and renames it, so that an incomplete archive never has the final name.
-async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
+async fn save_file(answer: &mut Saved, path: &Path) -> Result<()> {
     let failed = |source| Error::File {
         what: format!("cannot write {}", path.display()),
         source,
@@ -134,7 +176,7 @@ async fn save_file(answer: &mut Download, path: &Path) -> Result<()> {
     copied
 }
 
-async fn copy(answer: &mut Download, file: &mut std::fs::File, path: &Path) -> Result<()> {
+async fn copy(answer: &mut Saved, file: &mut std::fs::File, path: &Path) -> Result<()> {
     while let Some(bytes) = answer.next().await? {
         file.write_all(&bytes).map_err(|source| Error::File {
             what: format!("cannot write {}", path.display()),

@@ -1,5 +1,6 @@
 //! `volume export` and `volume import`.
 
+use super::subtree::{Subtree, directory};
 use crate::parse::lists::label;
 use api_types::starling::VolumeImported;
 use clap::Args;
@@ -46,6 +47,12 @@ pub struct ExportArgs {
     /// Fail if the snapshot would pause the volume's writers for longer (default: a container's label, or 5s)
     #[arg(long, value_name = "DURATION", value_parser = notation::units::parse_positive_duration, conflicts_with = "live")]
     max_pause: Option<i64>,
+    /// Write only this directory of the volume, as if it were all of it
+    #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
+    path: Option<String>,
+    /// Put the files into this directory of the archive
+    #[arg(long, value_name = "DIRECTORY", value_parser = directory)]
+    prefix: Option<String>,
 }
 
 /// Flags of `volume import`.
@@ -74,7 +81,9 @@ pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<(
         .output
         .as_deref()
         .filter(|file| file.as_os_str() != "-");
-    let saved = crate::image::save_archive(session, &path, &query, output).await;
+    let [from, into] = [&args.path, &args.prefix].map(|it| it.as_deref().unwrap_or_default());
+    let subtree = (!from.is_empty() || !into.is_empty()).then(|| Subtree::new(from, into));
+    let saved = crate::image::save_subtree(session, &path, &query, output, subtree).await;
     saved.map_err(|error| match error {
         Error::Api { status: 501, .. } => too_old("export"),
         Error::Transport(_) => Error::Failed(format!(

@@ -7,6 +7,7 @@ pub(crate) mod claims;
 mod copies;
 pub mod moves;
 mod standbys;
+pub(crate) mod subtree;
 
 pub use copies::{NewVolumes, TogetherFlags, restore_together};
 
