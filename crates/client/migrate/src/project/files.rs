@@ -1,6 +1,6 @@
 //! Reads the project's Compose files on its host, and names the files that a checkout may lack.
 
-use super::layout::{Bind, Data, Origin, is_within, relative};
+use super::layout::{Bind, Data, Origin, Project, is_within, relative};
 use super::old::Old;
 use crate::report::{Level, Report};
 use api_types::StringMap;
@@ -36,6 +36,34 @@ impl compose::Files for Fetched {
     }
 }
 
+/// The absolute paths in a label of the project's newest container.
+fn listed(project: &Project, label: &str) -> Vec<String> {
+    let newest = project.containers.iter().max_by_key(|it| it.created);
+    let text = newest.map_or("", |it| labels::get(&it.labels, label));
+    let paths = text.split_terminator(',');
+    Vec::from_iter(paths.map(|it| notation::path::absolute(&project.directory, it)))
+}
+
+/// The flags with which a deploy reads the files that Compose has read, each after a space. Unasked, it reads one
+/// file with a usual name, and `.env`.
+pub(super) fn deploy_flags(project: &Project) -> String {
+    let flags = |flag: &str, label: &str, is_usual: &dyn Fn(&str) -> bool| {
+        let paths = listed(project, label).into_iter();
+        match &Vec::from_iter(paths.map(|it| relative(&project.directory, &it)))[..] {
+            [only] if is_usual(only) => String::new(),
+            all => String::from_iter(all.iter().map(|it| format!(" {flag} {}", quoted(it)))),
+        }
+    };
+    let is_usual = |name: &str| {
+        matches!(
+            name.trim_start_matches("docker-"),
+            "compose.yaml" | "compose.yml" | "-"
+        )
+    };
+    flags("-c", labels::FILES, &is_usual)
+        + &flags("--env-file", labels::ENV_FILES, &|it| it == ".env")
+}
+
 /// Without the files, as for a project of Portainer, the same data is copied, and the user gets more lines to write.
 pub(super) async fn read(old: &Old) -> Written {
     let project = &old.project;
@@ -43,12 +71,7 @@ pub(super) async fn read(old: &Old) -> Written {
     if directory.is_empty() || old.mount([origin.clone()].into()).await.is_err() {
         return Written::default();
     }
-    let newest = project.containers.iter().max_by_key(|it| it.created);
-    let list = |label: &str| {
-        let text = newest.map_or("", |it| labels::get(&it.labels, label));
-        let paths = text.split_terminator(',');
-        Vec::from_iter(paths.map(|it| notation::path::absolute(directory, it)))
-    };
+    let list = |label: &str| listed(project, label);
     let options = compose::Options {
         working_directory: directory.clone(),
         directory: Some(directory.clone()),

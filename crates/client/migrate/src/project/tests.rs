@@ -344,3 +344,19 @@ fn the_command_for_files_survives_two_shells() {
         r"ssh ssh://old 'tar -chf - -C /srv '\''./$(a b)'\''' | tar -xf -"
     );
 }
+
+#[test]
+fn the_printed_deploy_reads_the_files_that_compose_has_read() {
+    for (files, flags) in [
+        ("/srv/shop/docker-compose.yml", ""),
+        ("/srv/shop/prod.yml", " -c prod.yml"),
+        (
+            "/srv/shop/compose.yaml,/srv/shop/compose.override.yaml",
+            " -c compose.yaml -c compose.override.yaml",
+        ),
+    ] {
+        let mut web = container("web", &[]);
+        web.labels.insert(labels::FILES.into(), files.into());
+        assert_eq!(super::files::deploy_flags(&shop([web])), flags);
+    }
+}
