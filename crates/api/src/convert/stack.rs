@@ -143,11 +143,12 @@ pub(crate) fn revision(
         cause: revision.cause.name().into(),
         restores: revision.restores,
         outcome: revision.outcome.name().into(),
-        source: (revision.source != Default::default()).then(|| json::StackSource {
+        source: Some(json::StackSource {
             commit: revision.source.commit.clone(),
             dirty: revision.source.is_dirty,
             message: revision.source.message.clone(),
-        }),
+        })
+        .filter(|it| *it != json::StackSource::default()),
         atomic: revision.timeout.is_some(),
         deadline: revision.deadline().map(timestamp),
         failure: revision.failure.as_ref().map(|it| json::StackFailure {

@@ -4,12 +4,17 @@ use crate::ApiError;
 use crate::body::{Body, json};
 use crate::router::Call;
 use api_types::stack::StackProtection;
+use api_types::stack_record::{StackRecord, StackVolumes};
 use futures_util::future::join_all;
 use http::Response;
+use model::container::MountKind;
 use model::control::{Query, Selector};
-use model::{Availability, Feature, Node, NodeState};
+use model::stack::{Stack, StackCause, StackRevision};
+use model::volume::copies::MAX_COPIES;
+use model::{Availability, Claim, Feature, Node, NodeState};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The nodes whose distance is measured.
@@ -20,6 +25,7 @@ const CONNECTIONS: usize = 5;
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 
 /// Route `stack.protection`: Returns the facts from which `stack deploy --protect` decides.
+/// - Query `volumes` (`string`): The names of more volumes to tell about, separated by commas.
 /// - Response 200 (`stack::StackProtection`)
 pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, ApiError> {
     let api = &call.api;
@@ -46,7 +52,17 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
     times.sort_unstable();
     let median = times.get(times.len() / 2).copied().unwrap_or_default();
     let outdated = nodes.iter().find(|node| !node.has(Feature::ProjectFiles));
+    let keeps_records = nodes.iter().all(|node| node.has(Feature::StackRecords));
+    let history = match keeps_records && may_see {
+        true => api.swarm.query(Query::Stack(stack.into())).await?.stack,
+        false => None,
+    };
+    let asked = call.query.get("volumes").split_terminator(',');
+    let is_admin = !crate::scope::is_deployer(&api.actor);
     Ok(json(&StackProtection {
+        data: may_see.then(|| data_of(stack, asked.collect(), is_admin, &nodes, &claims)),
+        keeps_records,
+        record: history.as_deref().and_then(record_of),
         has_claims: cluster.spec.volume_claims,
         has_backups: cluster.volume_backups.destination.is_some(),
         outdated: outdated.map(|it| it.hostname().into()).unwrap_or_default(),
@@ -54,6 +70,63 @@ pub(crate) async fn facts(call: Call, stack: &str) -> Result<Response<Body>, Api
         round_trip: i64::try_from(median.as_nanos()).unwrap_or(i64::MAX),
         volumes: volumes.into_iter().cloned().collect(),
     }))
+}
+
+/// After a rollback or a return, the volumes that only the undone revisions had are out of date too.
+fn record_of(stack: &Stack) -> Option<StackRecord> {
+    let mut record: StackRecord = serde_json::from_str(stack.record()).ok()?;
+    let revisions = stack.revisions.iter().rev();
+    let since_deploy = revisions.take_while(|it| it.cause != StackCause::Deploy);
+    let went_back = since_deploy.filter(|it| it.cause != StackCause::Found);
+    let restored = went_back.map(|it| it.restores).min().unwrap_or(u64::MAX);
+    let volumes = |revision: &StackRevision| {
+        let mounts = (revision.services.iter()).flat_map(|it| &it.spec.task.container.mounts);
+        let volumes = mounts.filter(|it| matches!(it.kind, MountKind::Volume(_)));
+        BTreeSet::from_iter(volumes.map(|it| it.source.clone()))
+    };
+    let in_use = volumes(stack.last()?);
+    for undone in stack.revisions.iter().filter(|it| it.number > restored) {
+        (record.superseded).extend(volumes(undone).difference(&in_use).cloned());
+    }
+    Some(record)
+}
+
+/// A deployer learns only of its stack's volumes, and of the claims that it can see anyway.
+fn data_of(
+    stack: &str,
+    asked: BTreeSet<&str>,
+    is_admin: bool,
+    nodes: &[&Node],
+    claims: &[Arc<Claim>],
+) -> StackVolumes {
+    let (prefix, mut data) = (format!("{stack}_"), StackVolumes::default());
+    let mut missing = asked.clone();
+    // A node that has reported nothing, or its limit, may have any volume.
+    let is_whole =
+        |node: &&Node| (node.copies.named.as_ref()).is_some_and(|it| it.list.len() < MAX_COPIES);
+    missing.retain(|_| is_admin && nodes.iter().all(is_whole));
+    let named = nodes.iter().flat_map(|node| &node.copies.named);
+    for volume in named.flat_map(|it| it.list.iter()) {
+        let name = &volume.name;
+        missing.remove(name.as_str());
+        let is_own =
+            volume.stack == stack || (volume.stack.is_empty() && name.starts_with(&prefix));
+        if !volume.is_empty && (is_own || (is_admin && asked.contains(name.as_str()))) {
+            let is_first = data.hosts.insert(name.clone(), String::new()).is_none();
+            data.own.extend((is_own && is_first).then(|| name.clone()));
+        }
+    }
+    for claim in claims {
+        let name = claim.volume.as_str();
+        missing.remove(name);
+        if asked.contains(name) || name.starts_with(&prefix) || data.hosts.contains_key(name) {
+            let node = nodes.iter().find(|it| it.id == claim.node);
+            let host = node.map_or("", |it| it.hostname());
+            data.hosts.insert(name.into(), host.into());
+        }
+    }
+    data.missing = missing.into_iter().map(str::to_owned).collect();
+    data
 }
 
 /// The time in which a node's kernel accepts a connection.

@@ -33,6 +33,7 @@ pub mod schedule;
 pub mod secret_or_config;
 pub mod service;
 pub mod stack;
+pub mod stack_record;
 pub mod standby;
 pub mod starling;
 pub mod swarm;

@@ -3,6 +3,7 @@
 use crate::Timestamp;
 use crate::macros::go_json;
 use crate::service::ServiceSpec;
+use crate::stack_record::{StackRecord, StackVolumes};
 use crate::starling::{Difference, DryRunPlan};
 use crate::swarm_images::ImageNote;
 
@@ -40,6 +41,12 @@ go_json! {
         round_trip: i64 = "RoundTrip",
         /// The volumes with the stack's prefix that have a claim, or data on some node.
         volumes: Vec<String> = "Volumes",
+        /// More about the stack's volumes, and about those that the request names. Daemons before 0.7.0 omit it.
+        data: Option<StackVolumes> = "Data" omitempty,
+        /// Whether a deploy's record would be stored, which needs 0.7.0 on all nodes.
+        keeps_records: bool = "KeepsRecords" omitempty,
+        /// The record of the stack's present state, if there is one.
+        record: Option<StackRecord> = "Record" omitempty,
     }
 
     /// The response to `GET /stacks/{name}/history`.
@@ -124,6 +131,8 @@ go_json! {
         timeout: i64 = "Timeout" omitempty,
         /// It is not recorded while a manager is older than 0.5.0.
         source: Option<StackSource> = "Source" omitempty,
+        /// For a protected stack. It is not stored while a node is older than 0.7.0.
+        record: Option<StackRecord> = "Record" omitempty,
     }
 
     /// A service that a deploy creates or updates.

@@ -204,6 +204,8 @@ pub enum StackStep {
         /// Why it failed.
         failure: Option<StackFailure>,
     },
+    /// Replaces [`StackSource::record`] of the last revision, after a deploy that has changed no service.
+    Amend(String),
     /// Lets a job that has just got an earlier spec count as completed, without a run.
     SkipRun(ServiceId),
     /// Replaces a service's part in handovers.
@@ -287,6 +289,24 @@ impl Stack {
     pub fn revision(&self, number: u64) -> Option<&StackRevision> {
         let found = self.revisions.iter().find(|it| it.number == number);
         found.map(AsRef::as_ref)
+    }
+
+    /// The [record](StackSource::record) of the present state; empty if there is none. A change by hand or by an older
+    /// client leaves the earlier one in force.
+    pub fn record(&self) -> &str {
+        let mut newest = u64::MAX;
+        for revision in self.revisions.iter().rev() {
+            if revision.number > newest {
+                continue;
+            }
+            if !revision.source.record.is_empty() {
+                return &revision.source.record;
+            }
+            if matches!(revision.cause, StackCause::Rollback | StackCause::Return) {
+                newest = revision.restores;
+            }
+        }
+        ""
     }
 
     /// The last revision, if it is open.

@@ -99,7 +99,10 @@ fn notice(stack: &Stack, revision: &StackRevision) -> ReleaseNotice {
         stack: stack.name.clone(),
         revision: *number,
         outcome: revision.outcome.name().into(),
-        source: source.clone(),
+        source: model::stack::StackSource {
+            record: String::new(),
+            ..source.clone()
+        },
         text: shortened(parts.join("; "), MAX_TEXT_BYTES),
     }
 }

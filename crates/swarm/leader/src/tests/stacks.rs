@@ -5,6 +5,7 @@ mod code;
 mod first_starts;
 mod handovers;
 mod one_off;
+mod records;
 mod returns;
 mod rights;
 

@@ -2,6 +2,7 @@
 
 mod copies;
 pub(crate) mod forward;
+mod kept_files;
 mod leading;
 mod older;
 mod problems;
@@ -40,6 +41,8 @@ const COMPUTATION_WAIT: Duration = Duration::from_secs(60);
 
 /// Two, so that one user's dry runs never delay another's.
 static DRY_RUNS: Places = Places::new(2);
+/// One at a time, because each may take a core for a second, and 16 MiB.
+static MERGES: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
 
 /// Handles requests on the leader.
 #[derive(Clone)]
@@ -77,7 +80,7 @@ impl LocalControl {
         Err(refusal)
     }
 
-    async fn decide(&self, request: WriteRequest) -> Result<Written, ControlError> {
+    async fn decide(&self, mut request: WriteRequest) -> Result<Written, ControlError> {
         // The leader's state machine checks the rights too, but the steps below come before it.
         access::admit_kind(&request.actor, &request.write)?;
         if let Write::UpdateNode { .. } | Write::RemoveNode { .. } = &request.write {
@@ -89,8 +92,23 @@ impl LocalControl {
         if let Write::UpdateNode { .. } = &request.write {
             Box::pin(roles::may_change(self, &request.write)).await?;
         }
+        if let Write::CreateSecretOrConfig { .. } = &request.write {
+            request.write = Box::pin(self.with_kept_files(&request.actor, request.write)).await?;
+        }
         self.ask_hosts_about(&request.write).await;
         self.driver.write(request).await
+    }
+
+    /// Adds the files that a new archive asks for. The rights come first, so that no refusal tells of another stack.
+    async fn with_kept_files(&self, actor: &Actor, write: Write) -> Result<Write, ControlError> {
+        if !kept_files::is_asked_for(&write) {
+            return Ok(write);
+        }
+        let merge = {
+            let view = self.machine.view();
+            kept_files::Merge::of(&view, &access::admit(&view, actor, write)?)?
+        };
+        isolation::run_limited(&MERGES, move || merge.run()).await
     }
 
     /// Removes a down manager from the Raft group before its forced removal, since it cannot be asked to leave. Fails
@@ -130,6 +148,7 @@ impl LocalControl {
         self.raft.read_barrier().await.map_err(unavailable)?;
         if let Query::Plan(actor, write) = query {
             let write = access::admit(&self.machine.view(), actor, Write::clone(write))?;
+            let write = Box::pin(self.with_kept_files(actor, write)).await?;
             self.ask_hosts_about(&write).await;
             return Box::pin(self.plan(actor, write)).await;
         }

@@ -31,10 +31,14 @@ impl Run<'_> {
                 timeout,
                 source,
             } => {
-                let source = stack
+                let record = &source.record;
+                let mut source = stack
                     .revision(*restores)
                     .map_or(source, |it| &it.source)
                     .clone();
+                if !record.is_empty() {
+                    source.record.clone_from(record);
+                }
                 stack.supersede(self.at);
                 stack.revisions.push(Arc::new(StackRevision {
                     number: change.after + 1,
@@ -57,6 +61,11 @@ impl Run<'_> {
                 let open = stack.revisions.last_mut().filter(|it| it.outcome.is_open());
                 let open = Arc::make_mut(open.ok_or(Refusal::OutOfSequence)?);
                 (open.outcome, open.since, open.failure) = (*outcome, self.at, failure.clone());
+                self.put(stack);
+            }
+            StackStep::Amend(record) => {
+                let last = stack.revisions.last_mut().ok_or(Refusal::OutOfSequence)?;
+                Arc::make_mut(last).source.record.clone_from(record);
                 self.put(stack);
             }
             StackStep::SkipRun(id) => {

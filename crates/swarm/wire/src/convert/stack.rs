@@ -33,7 +33,7 @@ oneof! {
         Judge = Judge(pb::JudgeStack) { outcome, failure }
         Hand = Hand(pb::HandOver) { service, from: OmitDefault, to: OmitDefault }
     }
-    values { SkipRun.0 = SkipRun }
+    values { SkipRun.0 = SkipRun, Amend.0 = Amend }
     units { Forget = Forget(true) }
 }
 

@@ -18,6 +18,7 @@ use model::stack::{
     StackOutcome, StackSource, StackStep, StackWrite, TIMEOUTS,
 };
 use model::{Change, Feature, Service, validate};
+use notation::mounts::MAX_RECORD_BYTES;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::Store;
@@ -131,8 +132,17 @@ fn begin<'a, 'b>(
 
 fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
     let StackSource {
-        commit, message, ..
+        commit,
+        message,
+        record,
+        ..
     } = &plan.source;
+    if record.len() > MAX_RECORD_BYTES {
+        return invalid(format!(
+            "the record of a stack may have {} KiB",
+            MAX_RECORD_BYTES >> 10
+        ));
+    }
     notation::release::check(commit, message).or_else(invalid)?;
     if plan.timeout.is_some_and(|it| !TIMEOUTS.contains(&it)) {
         return invalid("the timeout of an atomic deploy must be between 1s and 24h");
@@ -167,10 +177,13 @@ fn check_plan(name: &str, plan: &StackDeploy) -> Result<(), Rejected> {
 fn deploy(
     context: &mut RequestContext<'_>,
     stack: &Stack,
-    plan: StackDeploy,
+    mut plan: StackDeploy,
 ) -> Result<Vec<Change>, Rejected> {
     let name = &stack.name;
     check_plan(name, &plan)?;
+    if !context.view.has(Feature::StackRecords) {
+        plan.source.record.clear();
+    }
     if let Some(open) = stack.open().filter(|it| it.timeout.is_some()) {
         return precondition(format!(
             "revision {} of stack {name}, an atomic deploy by {}, is still {}: wait for its end, or use 'stack promote' or 'stack rollback'",
@@ -184,7 +197,11 @@ fn deploy(
         stack.returned().is_some() || stack.last().is_some_and(|it| it.failure.is_some());
     let is_empty = plan.services.is_empty() && plan.remove.is_empty();
     if is_empty && !has_failed && is_recorded(context.view, stack, false) {
-        return Ok(Vec::new());
+        let record = plan.source.record;
+        let is_new = !record.is_empty() && record != stack.record() && stack.last().is_some();
+        return Ok(Vec::from_iter(
+            is_new.then(|| change(stack, StackStep::Amend(record))),
+        ));
     }
     let (view, grant) = (context.view, context.grant);
     let mut draft = match is_empty {
@@ -265,7 +282,16 @@ fn rollback(
     if !code_only {
         draft.end_ownerless_routes();
     }
-    draft.note(record(StackCause::Rollback, to));
+    draft.note(StackStep::Record {
+        cause: StackCause::Rollback,
+        restores: to,
+        timeout: None,
+        source: StackSource {
+            // Today's settings stay with the earlier code.
+            record: if code_only { stack.record() } else { "" }.into(),
+            ..StackSource::default()
+        },
+    });
     Ok(draft.changes)
 }
 

@@ -115,6 +115,7 @@ pub fn change() -> BoxedStrategy<Box<StackChange>> {
         record,
         verdict().prop_map(|(outcome, failure)| StackStep::Judge { outcome, failure }),
         id().prop_map(StackStep::SkipRun),
+        text().prop_map(StackStep::Amend),
         (id(), handover(), handover()).prop_map(|(service, from, to)| StackStep::Hand {
             service,
             from,

@@ -1,0 +1,90 @@
+//! What a revision of a protected stack records beyond its services' specs. Managers store it, and only clients
+//! interpret it. It is a stored format, so fields are only added.
+
+use crate::macros::go_json;
+use std::collections::BTreeMap;
+
+/// The origin of a file that the project's repository tracks.
+pub const TRACKED: &str = "tracked";
+/// The origin of another file of a checkout.
+pub const UNTRACKED: &str = "untracked";
+
+go_json! {
+    /// What a deploy had. Paths are relative to the project's directory, as in `./data`.
+    pub struct StackRecord {
+        /// The Compose files, in order.
+        files: Vec<RecordedFile> = "Files" omitempty,
+        /// The variables that were set, and had an effect.
+        variables: Vec<RecordedVariable> = "Variables" omitempty,
+        uploads: Vec<RecordedUpload> = "Uploads" omitempty,
+        /// The named volumes of the services in the files.
+        mounts: Vec<RecordedMount> = "Mounts" omitempty,
+        /// The unused volumes whose data was carried to another one, and is out of date since.
+        superseded: Vec<String> = "Superseded" omitempty,
+    }
+
+    /// A file of the checkout.
+    pub struct RecordedFile {
+        /// In an upload, it is relative to the source, and an empty directory ends with `/`.
+        path: String = "Path",
+        /// `tracked` or `untracked`; empty without Git.
+        origin: String = "Origin" omitempty,
+        /// In an upload, the beginning of the content's SHA-256.
+        digest: String = "Digest" omitempty,
+        mode: u32 = "Mode" omitempty,
+    }
+
+    /// A variable's name, and where a spec has its value.
+    pub struct RecordedVariable {
+        name: String = "Name",
+        /// The file that has set it; empty for the client's environment.
+        file: String = "File" omitempty,
+        /// The origin of that file.
+        origin: String = "Origin" omitempty,
+        /// Whether the file is a service's `env_file`.
+        is_env_file: bool = "EnvFile" omitempty,
+        /// The service whose spec has the value; empty if none has it verbatim.
+        service: String = "Service" omitempty,
+        /// The text of that spec, such as `Env.DATABASE_URL`.
+        field: String = "Field" omitempty,
+        /// The bytes of that text before the value.
+        before: u64 = "Before" omitempty,
+        /// Those after it.
+        after: u64 = "After" omitempty,
+    }
+
+    /// The source of a bind whose files were uploaded.
+    pub struct RecordedUpload {
+        source: String = "Source",
+        /// The version of the secret that has the files.
+        secret: String = "Secret" omitempty,
+        /// Where the source leads, if that is outside of the project.
+        outside: String = "Outside" omitempty,
+        files: Vec<RecordedFile> = "Files" omitempty,
+        /// Whether files are left out of the list, to keep the record within its limit.
+        is_partial: bool = "Partial" omitempty,
+        /// Whether the leader has added files of an earlier version, so that no client has the same archive.
+        is_merged: bool = "Merged" omitempty,
+        /// In a directory of data, the first files that were not uploaded.
+        left: Vec<String> = "Left" omitempty,
+    }
+
+    /// A part of a volume in a service.
+    pub struct RecordedMount {
+        service: String = "Service",
+        target: String = "Target",
+        volume: String = "Volume",
+        subpath: String = "Subpath" omitempty,
+    }
+
+    /// What the swarm knows about the volumes of a stack.
+    pub struct StackVolumes {
+        /// The host name of each volume that has data or a claim, and that is the stack's or was asked for. It is empty
+        /// if no claim tells.
+        hosts: BTreeMap<String, String> = "Hosts",
+        /// Those among them that are the stack's, by label or else by name, and that may have files.
+        own: Vec<String> = "Own",
+        /// The volumes that were asked for, and that no node has.
+        missing: Vec<String> = "Missing",
+    }
+}
